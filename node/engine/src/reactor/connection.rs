@@ -107,7 +107,7 @@ impl Reactor {
                 continue;
             }
             client.touched = false;
-            let mut result = self.flush(core, &mut client);
+            let mut result = self.flush_brought(core, &mut client);
             if client.session.waiting == Waiting::Pause {
                 client.session.waiting = Waiting::No;
                 result = result.and_then(|()| self.go_on(core, &mut client));
@@ -128,8 +128,7 @@ impl Reactor {
             let Some(key) = core.server.clients.dying.pop_front() else { break };
             // It may have disconnected meanwhile.
             let Some(mut client) = core.server.clients.take(key) else { continue };
-            // The client goes in either case.
-            let _ = self.flush(core, &mut client);
+            self.flush_last(core, &mut client);
             self.closing_work += core.server.forget_some(&mut client, CLOSING_WORK_MAX - self.closing_work);
             if client.closing_work() > 0 {
                 core.server.clients.dying.push_front(key);
@@ -157,8 +156,7 @@ impl Reactor {
     pub fn close_all(&mut self, core: &mut Core) {
         for key in core.server.clients.keys() {
             if let Some(mut client) = core.server.clients.take(key) {
-                // The client goes in either case.
-                let _ = self.flush(core, &mut client);
+                self.flush_last(core, &mut client);
                 client.transport.close(&client.socket);
                 core.server.clients.release(key);
             }

@@ -15,6 +15,11 @@ use crate::tls::Transport;
 const NOTEWORTHY: SessionFlags =
     SessionFlags::ENDED.union(SessionFlags::LEAVING).union(SessionFlags::INTRODUCED);
 
+/// Bytes sent to a client before others are served again: the socket of one that reads quickly is never full.
+const SENT_BYTES_MAX: usize = 256 << 10;
+/// The same for what others' commands bring a client: a subscriber has to keep up with all who publish.
+const BROUGHT_BYTES_MAX: usize = 4 << 20;
+
 impl Reactor {
     /// Send what was written; close the connection if that was its last reply.
     #[inline]
@@ -40,11 +45,29 @@ impl Reactor {
         Ok(())
     }
 
-    /// Send as much as the socket takes.
+    /// Send a client its share. The socket tells in the next batch if it has room for the rest.
     #[inline]
     pub(super) fn flush(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
+        self.flush_within(core, client, SENT_BYTES_MAX)
+    }
+
+    /// Send a client what the commands of others have brought it.
+    #[inline]
+    pub(super) fn flush_brought(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
+        self.flush_within(core, client, BROUGHT_BYTES_MAX)
+    }
+
+    /// Send as much as the socket takes to a client that goes in either case.
+    #[cold]
+    pub(super) fn flush_last(&mut self, core: &mut Core, client: &mut Client) {
+        let _ = self.flush_within(core, client, usize::MAX);
+    }
+
+    #[inline]
+    fn flush_within(&mut self, core: &mut Core, client: &mut Client, bytes_max: usize) -> Result<(), Closed> {
         let mut sent = 0u64;
-        let mut left = client.sendable_bytes();
+        let sendable = client.sendable_bytes();
+        let mut left = sendable.min(bytes_max);
         if left > 0 && core.server.lease.ended_since() && Self::is_late(client) {
             return Err(Closed);
         }
@@ -76,7 +99,7 @@ impl Reactor {
                 Err(Errno::INTR) => {}
                 Err(Errno::AGAIN) => break,
                 Err(_) => {
-                    Self::cut_off(client, left)?;
+                    Self::cut_off(client, sendable - sent as usize)?;
                     break;
                 }
             }

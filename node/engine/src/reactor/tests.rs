@@ -222,3 +222,22 @@ fn a_client_with_many_subscriptions_and_watched_keys_is_forgotten_between_the_re
     host.turn();
     assert_eq!((left(&host), host.core.server.clients.len()), ((0, 0), 1));
 }
+
+#[test]
+fn a_long_reply_leaves_in_portions_and_others_are_served_between_them() {
+    const LENGTH: usize = 8 << 20;
+    let mut host = Host::alone();
+    for connect in CONNECT {
+        let (mut reader, mut other) = (connect(&mut host), host.connect());
+        host.run(&mut other, &format!("SETRANGE long {} x", LENGTH - 1));
+        reader.send("GET long\nPING");
+        other.send("PING");
+        let before = host.core.server.stats.bytes_out;
+        host.step();
+        let sent = host.core.server.stats.bytes_out - before;
+        assert!(sent <= 1 << 20, "{sent}");
+        assert_eq!(other.received(), "+PONG\r\n");
+        let received = receive_until(&mut host, &mut reader, "x\r\n+PONG\r\n");
+        assert_eq!(received.len(), format!("${LENGTH}\r\n\r\n+PONG\r\n").len() + LENGTH);
+    }
+}
