@@ -120,6 +120,7 @@ pub(super) mod tests {
         pub room: Option<usize>,
         pub sync_fails: bool,
         pub truncate_fails: bool,
+        pub writes: usize,
         pub syncs: usize,
     }
 
@@ -132,6 +133,7 @@ pub(super) mod tests {
     impl Target for Disk {
         fn write_at(&mut self, bytes: &[u8], offset: u64) -> io::Result<usize> {
             let mut disk = self.state();
+            disk.writes += 1;
             let offset = offset as usize;
             let fits = disk.room.map_or(bytes.len(), |room| room.saturating_sub(offset).min(bytes.len()));
             // As a file system does: one byte at least, or the error.

@@ -15,6 +15,8 @@ use crate::log_lines;
 
 /// Microseconds from one sync to the next, and from one attempt to the next while nothing can be written.
 const SECOND_US: u64 = 1_000_000;
+/// Up to here, copying pieces together costs less than a call for each.
+const TOGETHER_BYTES_MAX: usize = 64 << 10;
 
 /// Owns the directory and the file that is appended to. Knows no thread: orders and the time are given to it.
 pub(super) struct Writer {
@@ -128,6 +130,7 @@ impl Writer {
     }
 
     fn try_work(&mut self, now_us: u64) -> io::Result<()> {
+        self.append_together();
         while let Some(order) = self.queue.pop_front() {
             match order {
                 Order::Append { bytes, end } => self.append(bytes, end, now_us)?,
@@ -173,19 +176,44 @@ impl Writer {
         Ok(())
     }
 
+    /// Append the short pieces that have come during the last sync by one call. If that fails they stay, and are tried one by
+    /// one: some may go in, and the error is reported there.
+    fn append_together(&mut self) {
+        let (mut bytes, mut count, mut end) = (Vec::new(), 0, 0);
+        for order in &self.queue {
+            match order {
+                Order::Append { bytes: piece, end: to }
+                    if bytes.len() + piece.len() <= TOGETHER_BYTES_MAX =>
+                {
+                    bytes.extend_from_slice(piece);
+                    (count, end) = (count + 1, *to);
+                }
+                _ => break,
+            }
+        }
+        if count > 1 && self.tail.append(&bytes).is_ok() {
+            self.queue.drain(..count);
+            self.note_written(bytes, end);
+        }
+    }
+
     fn append(&mut self, bytes: Vec<u8>, end: u64, now_us: u64) -> io::Result<()> {
         if let Err(error) = self.tail.append(&bytes) {
             self.queue.push_front(Order::Append { bytes, end });
             // The pieces before this one went in, and are not to suffer for it.
             return self.sync_if_due(now_us).and(Err(error));
         }
+        self.note_written(bytes, end);
+        Ok(())
+    }
+
+    fn note_written(&mut self, bytes: Vec<u8>, end: u64) {
         self.written = end;
         self.publish_size();
         self.progress.set_written(end);
         if self.fsync == Fsync::Always {
             self.unsynced.push_back(Order::Append { bytes, end });
         }
-        Ok(())
     }
 
     fn sync_if_due(&mut self, now_us: u64) -> io::Result<()> {
@@ -318,6 +346,7 @@ mod tests {
         bench.writer.work(1);
         assert_eq!(bench.disk.state().lasting, b"one two three ");
         assert_eq!((bench.disk.state().syncs, bench.marks()), (1, (114, 114)));
+        assert_eq!(bench.disk.state().writes, 1);
         assert_eq!(bench.writer.idle_us(1), None);
     }
 
