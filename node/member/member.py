@@ -26,6 +26,7 @@ from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
 from pycluster.node.replication.import_link import Destination
 from pycluster.node.replication.replication import PrimaryAddress
 from pycluster.node.spec import NodeSpec
+from pycluster.runtime.client_sockets import socket_path
 
 log = logging.getLogger(__name__)
 
@@ -342,14 +343,22 @@ class Member:
     def _destinations(self) -> dict[int, Destination]:
         """Where slots of this node's shard are on their way to."""
         found = self._known.imports_from(self._me.shard_id)
-        return {each.number: Destination(node=_address(node), since=each.since) for each, node in found}
+        return {each.number: Destination(node=self._address(node), since=each.since) for each, node in found}
 
     def _follow(self, primary: NodeRecord | None) -> None:
         """Follow the run that owns the data; nobody while there is none, or it is known to have ended."""
         if primary is None or primary.node_id == self._spec.node_id or primary.run_id is None:
             self._replication.stand_by()
         else:
-            self._replication.follow(_address(primary))
+            self._replication.follow(self._address(primary))
+
+    def _address(self, node: NodeRecord) -> PrimaryAddress:
+        """Where another node is reached. At this node's own address, a port and the socket beside it lead to
+        the same process."""
+        host = reachable_host(node)
+        is_here = host == reachable_host(self._me)
+        path = socket_path(self._spec.bus_socket.parent, node.port) if is_here else None
+        return PrimaryAddress(host, node.port, is_member=True, unix_path=path)
 
     def _set_topology(self, topology: Topology) -> None:
         self._topology = topology
@@ -362,10 +371,6 @@ class Member:
             importing=topology.importing,
             open_slots=topology.open_slots,
         )
-
-
-def _address(node: NodeRecord) -> PrimaryAddress:
-    return PrimaryAddress(reachable_host(node), node.port, is_member=True)
 
 
 def _alone(spec: NodeSpec) -> ClusterView:

@@ -37,7 +37,7 @@ async def open_import_link(
         trio.TooSlowError: it was silent for ``silence_max_s``.
     """
     with trio.fail_after(silence_max_s):
-        stream = await open_link(engine, node.host, node.port, is_member=True)
+        stream = await open_link(engine, node.host, node.port, is_member=True, unix_path=node.unix_path)
         try:
             login, received = new_login(secret), b""
             words: Words | None = login.question

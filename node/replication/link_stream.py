@@ -3,9 +3,13 @@
 The engine encrypts, as it takes the connection over after the handshake.
 """
 
+from pathlib import Path
+from socket import AF_UNIX
 from typing import TYPE_CHECKING, Protocol
 
 import trio
+
+from pycluster.node.replication.unix_link import open_unix_link
 
 if TYPE_CHECKING:
     from pycluster.node._engine import TlsLink
@@ -43,6 +47,11 @@ class LinkStream(trio.abc.AsyncResource):
         """The connection's socket."""
         return self._stream.socket
 
+    @property
+    def is_over_unix(self) -> bool:
+        """Whether it goes over a Unix socket, on which the other server sees no address."""
+        return self.socket.family == AF_UNIX
+
     def hand_over(self, engine: SecuringEngine) -> None:
         """Hand the encryption over to the engine, just before it takes over the socket."""
         if self._tls is not None:
@@ -74,8 +83,10 @@ class LinkStream(trio.abc.AsyncResource):
         return b""
 
 
-async def open_link(engine: SecuringEngine, host: str, port: int, *, is_member: bool) -> LinkStream:
-    """Connect to another server, with TLS if the settings say so.
+async def open_link(
+    engine: SecuringEngine, host: str, port: int, *, is_member: bool, unix_path: Path | None = None
+) -> LinkStream:
+    """Connect to another server, with TLS if the settings say so, or at ``unix_path`` if that is possible.
 
     Within a cluster that is ``tls-cluster``, but connections that stay on this host are not encrypted. For
     all other servers it is ``tls-replication``.
@@ -84,6 +95,8 @@ async def open_link(engine: SecuringEngine, host: str, port: int, *, is_member: 
         EngineError: the settings name no certificates.
         OSError: the server cannot be reached.
     """
+    if unix_path is not None and (stream := open_unix_link(unix_path)) is not None:
+        return LinkStream(stream)
     stream = await trio.open_tcp_stream(host, port)
     setting = "tls-cluster" if is_member else "tls-replication"
     is_secured = engine.config_get(setting)[setting] == "yes"

@@ -10,6 +10,7 @@ import os
 import random
 from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
+from pathlib import Path
 from typing import Any, Protocol
 
 import attrs
@@ -50,11 +51,13 @@ here."""
 
 @attrs.frozen
 class PrimaryAddress:
-    """The address of a primary. To one of the same cluster, the node proves that it knows the secret."""
+    """The address of a primary. To one of the same cluster, the node proves that it knows the secret; one of
+    the same host may listen at ``unix_path`` too."""
 
     host: str
     port: int
     is_member: bool = attrs.field(default=False, eq=False)
+    unix_path: Path | None = attrs.field(default=None, eq=False)
 
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
@@ -366,8 +369,12 @@ async def connect(
         stream = (
             LinkStream(await trio.open_tcp_stream(primary.host, primary.port))
             if engine is None
-            else await open_link(engine, primary.host, primary.port, is_member=primary.is_member)
+            else await open_link(
+                engine, primary.host, primary.port, is_member=primary.is_member, unix_path=primary.unix_path
+            )
         )
+    if stream.is_over_unix and not introduction.announced_host:
+        introduction = attrs.evolve(introduction, announced_host=primary.host)
     try:
         login = new_login(secret) if secret else None
         handshake = Handshake(introduction, REPLICA_VERSION, login)

@@ -13,6 +13,7 @@ from support.command_line import CommandLine
 from support.waiting import wait_until
 
 from pycluster.client import Address, AsyncCluster, Cluster
+from pycluster.node.replication.unix_link import SEND_BUFFER_BYTES
 from pycluster.runtime.client_sockets import socket_folder, socket_path
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
@@ -32,6 +33,10 @@ def came_by(client: Cluster[bytes], port: int) -> bytes:
     return line.split(b" addr=")[1].split()[0]
 
 
+def by_role(node) -> str:
+    return str(node.role)
+
+
 def test_our_clients_need_no_tcp(cluster: LocalCluster) -> None:
     paths = {port: f"{socket_path(cluster.directory, port)}:0".encode() for _, port in cluster.addresses}
     with Cluster(*cluster.address, password=PASSWORD) as client:
@@ -46,6 +51,31 @@ def test_our_clients_need_no_tcp(cluster: LocalCluster) -> None:
         assert b" addr=/tmp/" in anyio.run(ask, backend=backend)
     with Cluster(*cluster.address, password=PASSWORD, unix_sockets=False) as client:
         assert came_by(client, cluster.address[1]).startswith(b"127.0.0.1:")
+
+
+def test_a_replica_follows_without_tcp_and_is_shown_by_its_address(cluster: LocalCluster) -> None:
+    is_roomy = 2 * int(Path("/proc/sys/net/core/wmem_max").read_text()) >= SEND_BUFFER_BYTES
+    primary, replica = sorted((node for node in cluster.status().nodes if not node.plain_port), key=by_role)
+    with redis.Redis(port=primary.port, password=PASSWORD, decode_responses=True) as client:
+        client.set("key", "value")
+        assert client.wait(1, 30_000) == 1
+        (link,) = client.client_list(_type="replica")
+        assert link["addr"].startswith(str(socket_folder(cluster.directory)) if is_roomy else "127.0.0.1:")
+        shown = client.info("replication")["slave0"]
+        assert (shown["ip"], shown["port"]) == ("127.0.0.1", replica.port)
+
+
+def test_a_replica_follows_by_tcp_when_a_socket_is_gone(cluster: LocalCluster) -> None:
+    primary, _ = sorted((node for node in cluster.status().nodes if not node.plain_port), key=by_role)
+    socket_path(cluster.directory, primary.port).unlink()
+    with redis.Redis(port=primary.port, password=PASSWORD, decode_responses=True) as client:
+        client.client_kill_filter(_type="replica")
+        client.set("key", "value")
+        assert client.wait(1, 30_000) == 1
+        assert [link["addr"].partition(":")[0] for link in client.client_list(_type="replica")] == [
+            "127.0.0.1"
+        ]
+    cluster.restart(primary.port)
 
 
 def test_a_client_goes_on_by_tcp_when_a_socket_is_gone(cluster: LocalCluster) -> None:

@@ -20,6 +20,9 @@ use crate::tls::{Text, Transport};
 
 /// Connections accepted before other clients are served again.
 const ACCEPTS_PER_EVENT_MAX: usize = 128;
+/// What TCP's buffer grows to by itself, and that of a Unix socket does not. A replica gets what its socket has taken, also
+/// when this process is killed.
+const UNIX_SEND_BUFFER_BYTES: usize = 4 << 20;
 
 const NO_ROOM: &str = "ERR max number of clients reached";
 const PROTECTED: &str = "DENIED protected mode is on and no password is set, so only clients on this host are served. \
@@ -110,6 +113,11 @@ impl Reactor {
                         && let Some(client) = core.server.clients.get_mut(key)
                     {
                         client.session.flags.insert(origin);
+                        if client.session.flags.contains(SessionFlags::OVER_UNIX) {
+                            // The system grants what it allows; replicas come this way only where that is enough.
+                            let _ =
+                                sockopt::set_socket_send_buffer_size(&client.socket, UNIX_SEND_BUFFER_BYTES);
+                        }
                         if let Some(db) = memcached {
                             client.speak_memcached(db);
                         }
