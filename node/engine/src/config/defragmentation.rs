@@ -20,7 +20,7 @@ pub struct DefragmentationSettings {
 impl Default for DefragmentationSettings {
     fn default() -> Self {
         Self {
-            active: false,
+            active: true,
             ignore_bytes: 10 << 20,
             threshold_lower: 10,
             threshold_upper: 100,

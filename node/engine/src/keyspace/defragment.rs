@@ -42,6 +42,8 @@ pub(super) struct Defragmentation {
     collection_place: u128,
     /// Unused bytes that the last round could not give back.
     left_bytes: u64,
+    /// Blocks that had been moved when the present round began.
+    hits_before: u64,
     pub stats: DefragmentationStats,
 }
 
@@ -80,6 +82,7 @@ impl Keyspace {
             self.store.slabs.begin_drain(choice);
             shared_slabs().begin_drain(choice);
             self.defragmentation.stage = Some(Stage::Choose);
+            self.defragmentation.hits_before = self.defragmentation.stats.hits;
             self.defragmentation.position = (0, 0, 0);
         }
     }
@@ -113,12 +116,20 @@ impl Keyspace {
                 };
             }
             if self.defragmentation.stage.is_none() {
-                self.defragmentation.left_bytes = self.store.slabs.left_bytes() + shared_slabs().left_bytes();
+                self.defragmentation.left_bytes = self.left_by_round();
             } else if !go_on() {
                 return true;
             }
         }
         false
+    }
+
+    /// Unused bytes that another round would not give back either: all of them, if this one could move nothing.
+    fn left_by_round(&self) -> u64 {
+        if self.defragmentation.stats.hits == self.defragmentation.hits_before {
+            return self.slab_use().1;
+        }
+        self.store.slabs.left_bytes() + shared_slabs().left_bytes()
     }
 
     /// Move some of what lies in the chosen slabs; true when all was looked at.

@@ -84,7 +84,7 @@ mod tests {
     #[test]
     fn memory_between_keys_goes_back_and_all_keys_stay() {
         let mut node = Node::alone();
-        node.run("CONFIG SET activedefrag yes active-defrag-ignore-bytes 1mb active-defrag-cycle-max 99");
+        node.run("CONFIG SET active-defrag-ignore-bytes 1mb active-defrag-cycle-max 99");
         fill(&mut node, 0..40_000, 300);
         thin_out(&mut node, 40_000);
         let (taken, used) = (node.core.keyspace.slab_resident_bytes(), node.core.keyspace.slab_bytes());
@@ -122,9 +122,9 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_moved_unless_it_is_switched_on_or_asked_for() {
+    fn where_it_is_switched_off_nothing_is_moved_unless_it_is_asked_for() {
         let mut node = Node::alone();
-        node.run("CONFIG SET active-defrag-ignore-bytes 1mb");
+        node.run("CONFIG SET activedefrag no active-defrag-ignore-bytes 1mb");
         fill(&mut node, 0..20_000, 300);
         thin_out(&mut node, 20_000);
         assert_eq!(node.core.tick(), Pace::Regular);
