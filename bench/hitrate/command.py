@@ -2,16 +2,16 @@
 
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
+from importlib.util import find_spec
 from pathlib import Path
-from statistics import mean
 from typing import TypeAlias
 
 import click
 from rich.console import Console
-from rich.table import Table
 
 from pycluster.bench.hitrate.recorded import read_recording
 from pycluster.bench.hitrate.replay import Served
+from pycluster.bench.hitrate.results import Replayed, draw, table
 from pycluster.bench.hitrate.simulators import LIBCACHESIM_POLICIES, Caffeine, Simulated
 from pycluster.bench.hitrate.traces import Trace, fixed_traces, mixed_traces
 from pycluster.bench.servers import BenchError
@@ -39,11 +39,24 @@ CACHES: tuple[Cache, ...] = (
     "--only", multiple=True, metavar="NAME", help="Caches by a part of their name; may be repeated."
 )
 @click.option("--quick", is_flag=True, help="A tenth of the requests and keys.")
-def main(files: tuple[Path, ...], entries: tuple[int, ...], only: tuple[str, ...], quick: bool) -> None:
+@click.option(
+    "--picture", type=click.Path(path_type=Path, dir_okay=False), help="Also draw them: an .svg or .png file."
+)
+def main(
+    files: tuple[Path, ...],
+    entries: tuple[int, ...],
+    only: tuple[str, ...],
+    quick: bool,
+    picture: Path | None,
+) -> None:
     """Replay requests through pycluster, Valkey, libcachesim and Caffeine: how many find their key?
 
     FILES have a key a line, or what MONITOR printed; without any, traces are generated, the same each time.
     """
+    if picture is not None and picture.suffix not in (".svg", ".png"):
+        raise click.UsageError("--picture is an .svg or a .png file")
+    if picture is not None and find_spec("matplotlib") is None:
+        raise click.UsageError("--picture needs pip install matplotlib")
     console = Console(highlight=False)
     if not console.is_terminal:
         console = Console(highlight=False, width=_OUTPUT_WIDTH)
@@ -53,8 +66,11 @@ def main(files: tuple[Path, ...], entries: tuple[int, ...], only: tuple[str, ...
     if not caches:
         raise click.UsageError(f"there are {', '.join(cache.name for cache in CACHES)}")
     try:
-        console.print(_table(_traces(files, quick=quick, console=console), entries, caches))
-    except BenchError as exc:
+        rows = _replay(_traces(files, quick=quick, console=console), entries, caches)
+        console.print(table(rows, [cache.name for cache in caches]))
+        if picture is not None:
+            draw(rows, picture)
+    except (BenchError, OSError) as exc:
         raise click.ClickException(str(exc)) from exc
 
 
@@ -80,30 +96,19 @@ def _traces(files: Iterable[Path], *, quick: bool, console: Console) -> list[Tra
     return traces or [*fixed_traces(scale), *mixed_traces(scale)]
 
 
-def _table(traces: list[Trace], entries: tuple[int, ...], caches: list[Cache]) -> Table:
-    """A row for each trace and size, in percent, and the means of those that all caches can replay."""
-    table = Table("trace", "entries", *(cache.name for cache in caches), box=None, header_style="bold")
-    for column in table.columns[1:]:
-        column.justify = "right"
-    means: list[list[float]] = []
+def _replay(traces: list[Trace], entries: tuple[int, ...], caches: list[Cache]) -> list[Replayed]:
     with ThreadPoolExecutor(_AT_ONCE) as threads:
-        rows = [
-            (trace, size, [threads.submit(cache.hits, trace, size) for cache in caches])
+        begun = [
+            (trace, size, {cache.name: threads.submit(cache.hits, trace, size) for cache in caches})
             for trace in traces
             for size in entries or trace.entries
         ]
-        for trace, size, results in rows:
-            hits = [result.result() for result in results]
-            rates = [None if count is None else 100 * count / len(trace.keys) for count in hits]
-            known = [rate for rate in rates if rate is not None]
-            if len(known) == len(rates):
-                means.append(known)
-            table.add_row(
-                trace.name, f"{size:,}", *("-" if rate is None else f"{rate:.1f}" for rate in rates)
-            )
-    if means:
-        table.add_row("mean", "", *(f"{mean(column):.1f}" for column in zip(*means, strict=True)))
-    return table
+        rows = []
+        for trace, size, results in begun:
+            hits = {name: result.result() for name, result in results.items()}
+            rates = {name: 100 * count / len(trace.keys) for name, count in hits.items() if count is not None}
+            rows.append(Replayed(trace.name, size, rates))
+        return rows
 
 
 if __name__ == "__main__":

@@ -1,0 +1,68 @@
+"""Hit rates as a table, and as a picture."""
+
+from collections.abc import Sequence
+from importlib import import_module
+from pathlib import Path
+from statistics import mean
+
+import attrs
+from rich.table import Table
+
+# The others would hide these, and stand in the table.
+_DRAWN = {
+    "pycluster allkeys-s3fifo": ("#0072b2", "o"),
+    "pycluster allkeys-wtinylfu": ("#56b4e9", "D"),
+    "valkey allkeys-lru": ("#d55e00", "s"),
+    "valkey allkeys-lfu": ("#e69f00", "^"),
+    "Belady": ("#777777", "|"),
+}
+_LINE_INCHES = 0.24
+
+
+@attrs.frozen
+class Replayed:
+    """One trace through caches of one size: per cent of the requests that found their key, by the cache's
+    name. A cache that cannot replay the trace is missing."""
+
+    trace: str
+    entries: int
+    rates: dict[str, float]
+
+
+def table(rows: Sequence[Replayed], caches: Sequence[str]) -> Table:
+    """A row for each trace and size, and the means of those that all caches can replay."""
+    shown = Table("trace", "entries", *caches, box=None, header_style="bold")
+    for column in shown.columns[1:]:
+        column.justify = "right"
+    for row in rows:
+        rates = (f"{row.rates[name]:.1f}" if name in row.rates else "-" for name in caches)
+        shown.add_row(row.trace, f"{row.entries:,}", *rates)
+    if whole := [row.rates for row in rows if len(row.rates) == len(caches)]:
+        shown.add_row("mean", "", *(f"{mean(rates[name] for rates in whole):.1f}" for name in caches))
+    return shown
+
+
+def draw(rows: Sequence[Replayed], path: Path) -> None:
+    """Save a line of dots for each trace and size, in the format that the file's name says.
+
+    Raises:
+        ImportError: matplotlib is missing.
+        OSError: The file cannot be written.
+    """
+    rows = sorted(rows, key=lambda row: row.entries)
+    figure = import_module("matplotlib.figure").Figure(
+        (8, 1.4 + _LINE_INCHES * len(rows)), layout="constrained"
+    )
+    axes = figure.subplots()
+    for name, (colour, marker) in _DRAWN.items():
+        if lines := [line for line, row in enumerate(rows) if name in row.rates]:
+            rates = [rows[line].rates[name] for line in lines]
+            axes.plot(rates, lines, marker, color=colour, label=name, alpha=0.85, clip_on=False)
+    axes.set_yticks(
+        range(len(rows)), [f"{row.trace}, {row.entries:,} entries" for row in rows], parse_math=False
+    )
+    axes.set(xlim=(0, 100), ylim=(len(rows) - 0.5, -0.5), xlabel="requests that find their key (%)")
+    axes.grid(color="#e5e5e5")
+    figure.legend(loc="outside upper center", ncols=3, frameon=False)
+    with import_module("matplotlib").rc_context({"svg.fonttype": "none", "svg.hashsalt": ""}):
+        figure.savefig(path, metadata={"Date": None} if path.suffix == ".svg" else None)

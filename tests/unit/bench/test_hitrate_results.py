@@ -1,0 +1,26 @@
+"""How hit rates are shown."""
+
+from click.testing import CliRunner
+from rich.console import Console
+
+from pycluster.bench.hitrate.command import main
+from pycluster.bench.hitrate.results import Replayed, table
+
+
+def test_the_mean_is_of_the_traces_that_all_caches_have_replayed() -> None:
+    rows = [
+        Replayed("one", 1_000, {"ours": 10.0, "theirs": 20.0}),
+        Replayed("two", 1_000, {"ours": 30.0, "theirs": 50.0}),
+        Replayed("sizes", 1_000, {"ours": 90.0}),
+    ]
+    console = Console(width=80)
+    with console.capture() as shown:
+        console.print(table(rows, ["ours", "theirs"]))
+    lines = [line.split() for line in shown.get().splitlines()]
+    assert lines[-2:] == [["sizes", "1,000", "90.0", "-"], ["mean", "20.0", "35.0"]]
+
+
+def test_a_picture_that_cannot_be_drawn_is_refused_before_anything_is_replayed() -> None:
+    done = CliRunner().invoke(main, ["--picture", "rates.txt"])
+    assert done.exit_code == 2
+    assert "--picture is an .svg or a .png file" in done.output
