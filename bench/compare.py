@@ -8,9 +8,7 @@ from rich.console import Console
 from rich.markup import escape
 
 from pycluster.bench import results, servers
-from pycluster.bench.runners import Cores, choose_cores, measure
-from pycluster.bench.servers import ServerKind
-from pycluster.bench.work_kinds import (
+from pycluster.bench.rows.kinds import (
     Acknowledged,
     Advice,
     AnyWork,
@@ -24,7 +22,9 @@ from pycluster.bench.work_kinds import (
     RequestLoad,
     RollingRestart,
 )
-from pycluster.bench.works import WORKS, choose
+from pycluster.bench.rows.table import WORKS, choose
+from pycluster.bench.runners.measure import Cores, choose_cores, measure
+from pycluster.bench.servers import ServerKind
 
 ROUNDS_DEFAULT = 5
 ROUNDS_QUICK = 2

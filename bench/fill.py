@@ -4,9 +4,9 @@ import contextlib
 from collections.abc import Iterator
 
 from pycluster.bench import _loadgen
+from pycluster.bench.rows.kinds import Command, Dataset
 from pycluster.bench.servers import BenchError
 from pycluster.bench.wire import Connection, encode
-from pycluster.bench.work_kinds import Command, Dataset
 
 FILL_CONNECTIONS = 4
 FILL_PIPELINE = 64

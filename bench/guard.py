@@ -12,10 +12,10 @@ import attrs
 import click
 
 from pycluster.bench.compare import UnknownRowError
-from pycluster.bench.runners import Cores, Numbers, choose_cores, measure_running, start
+from pycluster.bench.rows.kinds import ClosedLoop, RequestLoad
+from pycluster.bench.rows.table import WORKS, choose
+from pycluster.bench.runners.measure import Cores, Numbers, choose_cores, measure_running, start
 from pycluster.bench.servers import BenchError, ServerKind, ask, server_kind
-from pycluster.bench.work_kinds import ClosedLoop, RequestLoad
-from pycluster.bench.works import WORKS, choose
 from pycluster.runtime import clock
 
 LIMITS_PERCENT = {

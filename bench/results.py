@@ -9,8 +9,8 @@ from typing import Literal, TypeAlias
 import attrs
 from rich.table import Table
 
-from pycluster.bench.runners import Numbers
-from pycluster.bench.work_kinds import Figure, Work
+from pycluster.bench.rows.kinds import Figure, Work
+from pycluster.bench.runners.measure import Numbers
 from pycluster.runtime import clock
 
 Verdict: TypeAlias = Literal["target", "floor", "missed", ""]

@@ -5,8 +5,8 @@ from collections.abc import Iterable
 
 import hiredis
 
+from pycluster.bench.rows.kinds import Command
 from pycluster.bench.servers import BenchError
-from pycluster.bench.work_kinds import Command
 
 READ_BYTES = 1 << 20
 TIMEOUT_S = 120.0

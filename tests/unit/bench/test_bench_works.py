@@ -1,7 +1,7 @@
 import pytest
 
-from pycluster.bench.work_kinds import ClosedLoop
-from pycluster.bench.works import WORKS, choose
+from pycluster.bench.rows.kinds import ClosedLoop
+from pycluster.bench.rows.table import WORKS, choose
 
 
 def test_row_names_are_unique() -> None:

@@ -1,7 +1,7 @@
-from pycluster.bench.client_loads import LOADS
-from pycluster.bench.clients import WORKS
-from pycluster.bench.pattern_loads import PATTERN_LOADS
-from pycluster.bench.unix_socket_loads import UNIX_SOCKET_LOADS
+from pycluster.bench.clients.command import WORKS
+from pycluster.bench.clients.loads import LOADS
+from pycluster.bench.clients.patterns import PATTERN_LOADS
+from pycluster.bench.clients.unix_socket import UNIX_SOCKET_LOADS
 
 
 def test_every_row_about_clients_has_a_load_and_limits() -> None:

@@ -2,9 +2,9 @@ from typing import get_args
 
 import pytest
 
-from pycluster.bench.collection_runners import _batches, _member_bytes, _removals, _writes
+from pycluster.bench.rows.kinds import Structure
+from pycluster.bench.runners.structures import _batches, _member_bytes, _removals, _writes
 from pycluster.bench.wire import encode
-from pycluster.bench.work_kinds import Structure
 
 STRUCTURES: tuple[Structure, ...] = get_args(Structure)
 

@@ -3,7 +3,7 @@ import random
 import pytest
 
 from pycluster.bench.guard import COST, LAPS_MIN, LIMITS_PERCENT, THROUGHPUT, change, describe
-from pycluster.bench.works import WORKS
+from pycluster.bench.rows.table import WORKS
 
 
 def test_all_rows_of_the_guard_exist() -> None:

@@ -9,7 +9,7 @@ from typing import Any
 
 import anyio
 
-from pycluster.bench.client_loads import Load, Node
+from pycluster.bench.clients.loads import Load, Node
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.patterns import AsyncCache, Cache, NearCache, Ring
 

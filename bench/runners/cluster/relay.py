@@ -7,9 +7,9 @@ import subprocess
 from collections.abc import Iterator
 
 from pycluster.bench import redis_benchmark
-from pycluster.bench.plain_port_runners import only_plain_cluster
+from pycluster.bench.rows.kinds import PlainRelay
+from pycluster.bench.runners.cluster.plain_port import only_plain_cluster
 from pycluster.bench.servers import BenchError, ServerKind, info
-from pycluster.bench.work_kinds import PlainRelay
 from pycluster.bus.plain.relay import relay_token
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.processes.relay import PROGRAM

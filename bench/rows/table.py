@@ -1,18 +1,15 @@
 """The work that the benchmarks do: a table of rows, and what each row's figures should reach.
 
 A later row is one more entry in :data:`WORKS`, or in the table of its noun; a new kind of work is a class in
-``work_kinds.py`` and a runner beside the others.
+``kinds.py`` and a runner in ``runners/``.
 """
 
 from typing import Literal
 
 import attrs
 
-from pycluster.bench.collection_works import COLLECTION_WORKS
-from pycluster.bench.durability_works import DURABILITY_WORKS
-from pycluster.bench.memcached_works import MEMCACHED_WORKS
-from pycluster.bench.script_works import SCRIPT_WORKS
-from pycluster.bench.work_kinds import (
+from pycluster.bench.rows.durability import DURABILITY_WORKS
+from pycluster.bench.rows.kinds import (
     KEY_RANGE,
     Advice,
     AnyWork,
@@ -37,6 +34,9 @@ from pycluster.bench.work_kinds import (
     SlotMove,
     WriteStorm,
 )
+from pycluster.bench.rows.memcached import MEMCACHED_WORKS
+from pycluster.bench.rows.scripts import SCRIPT_WORKS
+from pycluster.bench.rows.structures import COLLECTION_WORKS
 
 
 def _closed(

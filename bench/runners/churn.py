@@ -4,9 +4,9 @@ import contextlib
 import random
 from collections.abc import Callable
 
+from pycluster.bench.rows.kinds import MemoryChurn
 from pycluster.bench.servers import ServerKind, info, running
 from pycluster.bench.wire import Connection, encode
-from pycluster.bench.work_kinds import MemoryChurn
 
 SIZE_MIN, SIZE_MAX = 256, 8_192
 COMMANDS_PER_BATCH = 500

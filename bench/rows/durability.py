@@ -1,6 +1,6 @@
 """The rows about saving, loading, replicas and the append-only file."""
 
-from pycluster.bench.work_kinds import (
+from pycluster.bench.rows.kinds import (
     KEY_RANGE,
     Acknowledged,
     AnyWork,

@@ -12,6 +12,12 @@ import psutil
 from pycluster.bench import _loadgen, processes, redis_benchmark
 from pycluster.bench.fill import fill, fill_dataset
 from pycluster.bench.probe import longest_wait_ms
+from pycluster.bench.rows.kinds import (
+    Acknowledged,
+    FullSync,
+    SaveAndLoad,
+    SaveUnderWrites,
+)
 from pycluster.bench.servers import (
     BenchError,
     Server,
@@ -22,12 +28,6 @@ from pycluster.bench.servers import (
     running,
 )
 from pycluster.bench.wire import Connection
-from pycluster.bench.work_kinds import (
-    Acknowledged,
-    FullSync,
-    SaveAndLoad,
-    SaveUnderWrites,
-)
 from pycluster.runtime import clock
 
 POLL_INTERVAL_S = 0.01

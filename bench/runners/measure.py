@@ -1,4 +1,4 @@
-"""Carrying out the rows of ``works.py``: one function a kind of work, one number a figure of the row."""
+"""Carrying out the rows of ``rows/``: one function a kind of work, one number a figure of the row."""
 
 import contextlib
 import os
@@ -12,40 +12,8 @@ from typing import TypeAlias
 import attrs
 
 from pycluster.bench import _loadgen, processes, redis_benchmark
-from pycluster.bench.advice_runners import advice
-from pycluster.bench.churn_runners import memory_churn
-from pycluster.bench.cluster_runners import publish_across
-from pycluster.bench.collection_runners import fill_collections, request_load, stall
-from pycluster.bench.durability_runners import (
-    AT_ONCE,
-    acknowledged,
-    follow,
-    full_sync,
-    save_and_load,
-    save_under_writes,
-)
-from pycluster.bench.eviction_runners import full_cache
-from pycluster.bench.expiry_runners import expiry_lag, expiry_storm
-from pycluster.bench.failover_runners import failover
 from pycluster.bench.fill import fill
-from pycluster.bench.idle_runners import cluster_start, idle_node, server_start
-from pycluster.bench.memcached_failover import memcached_failover
-from pycluster.bench.memcached_runners import memcached_hits, memcached_items, memcached_load
-from pycluster.bench.migration_runners import slot_move
-from pycluster.bench.plain_port_runners import plain_failover, plain_port
-from pycluster.bench.relay_runners import plain_relay
-from pycluster.bench.repair_runners import large_value, rolling_restart
-from pycluster.bench.servers import (
-    BenchError,
-    Server,
-    ServerKind,
-    pinned,
-    running,
-)
-from pycluster.bench.storm_runners import write_storm
-from pycluster.bench.tls_port import TlsPort
-from pycluster.bench.wire import Connection
-from pycluster.bench.work_kinds import (
+from pycluster.bench.rows.kinds import (
     Acknowledged,
     Advice,
     AnyWork,
@@ -80,6 +48,38 @@ from pycluster.bench.work_kinds import (
     Stall,
     WriteStorm,
 )
+from pycluster.bench.runners.advice import advice
+from pycluster.bench.runners.churn import memory_churn
+from pycluster.bench.runners.cluster.failover import failover
+from pycluster.bench.runners.cluster.memcached import memcached_failover
+from pycluster.bench.runners.cluster.migration import slot_move
+from pycluster.bench.runners.cluster.plain_port import plain_failover, plain_port
+from pycluster.bench.runners.cluster.publish import publish_across
+from pycluster.bench.runners.cluster.relay import plain_relay
+from pycluster.bench.runners.cluster.repair import large_value, rolling_restart
+from pycluster.bench.runners.durability import (
+    AT_ONCE,
+    acknowledged,
+    follow,
+    full_sync,
+    save_and_load,
+    save_under_writes,
+)
+from pycluster.bench.runners.eviction import full_cache
+from pycluster.bench.runners.expiry import expiry_lag, expiry_storm
+from pycluster.bench.runners.idle import cluster_start, idle_node, server_start
+from pycluster.bench.runners.memcached import memcached_hits, memcached_items, memcached_load
+from pycluster.bench.runners.storm import write_storm
+from pycluster.bench.runners.structures import fill_collections, request_load, stall
+from pycluster.bench.servers import (
+    BenchError,
+    Server,
+    ServerKind,
+    pinned,
+    running,
+)
+from pycluster.bench.tls_port import TlsPort
+from pycluster.bench.wire import Connection
 
 Numbers: TypeAlias = dict[str, float]
 """Figure name to value."""

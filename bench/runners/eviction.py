@@ -1,8 +1,8 @@
 """Carrying out the rows about new keys for a cache that is full."""
 
 from pycluster.bench import _loadgen, processes
+from pycluster.bench.rows.kinds import FullCache
 from pycluster.bench.servers import BenchError, Server, ServerKind, running
-from pycluster.bench.work_kinds import FullCache
 
 # Of so many, hardly one is drawn twice: keys are new.
 KEY_RANGE = 1_000_000_000

@@ -15,9 +15,9 @@ from urllib.parse import urlsplit
 import attrs
 
 from pycluster.bench import processes, redis_benchmark
-from pycluster.bench.durability_runners import wait_for
+from pycluster.bench.rows.kinds import PlainFailover, PlainPort
+from pycluster.bench.runners.durability import wait_for
 from pycluster.bench.servers import BenchError, ServerKind, info, running
-from pycluster.bench.work_kinds import PlainFailover, PlainPort
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 

@@ -8,10 +8,10 @@ from functools import partial
 
 import attrs
 
-from pycluster.bench.durability_runners import wait_for
-from pycluster.bench.plain_port_runners import CLIENTS, SERVED_S, WATCH_S
+from pycluster.bench.rows.kinds import MemcachedFailover
+from pycluster.bench.runners.cluster.plain_port import CLIENTS, SERVED_S, WATCH_S
+from pycluster.bench.runners.durability import wait_for
 from pycluster.bench.servers import BenchError, ServerKind, info
-from pycluster.bench.work_kinds import MemcachedFailover
 from pycluster.supervisor.report.report import NodeReport
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 

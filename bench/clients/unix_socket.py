@@ -3,9 +3,9 @@
 import time
 from collections.abc import Callable
 
-from pycluster.bench.client_loads import KEYS, Load, Node
-from pycluster.bench.failover_runners import owner_of
+from pycluster.bench.clients.loads import KEYS, Load, Node
 from pycluster.bench.processes import cpu_ns
+from pycluster.bench.runners.cluster.failover import owner_of
 from pycluster.bench.servers import info
 from pycluster.client import Cluster
 

@@ -8,10 +8,10 @@ import time
 from collections.abc import Iterator
 
 from pycluster.bench import processes
-from pycluster.bench.durability_runners import wait_for
+from pycluster.bench.rows.kinds import PublishAcross
+from pycluster.bench.runners.durability import wait_for
 from pycluster.bench.servers import ServerKind, ask, free_ports, pinned, running
 from pycluster.bench.wire import Connection, encode
-from pycluster.bench.work_kinds import PublishAcross
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 CHANNEL = "news"

@@ -8,10 +8,10 @@ import statistics
 import time
 from collections.abc import Iterator
 
-from pycluster.bench.durability_runners import wait_for
+from pycluster.bench.rows.kinds import Failover
+from pycluster.bench.runners.durability import wait_for
 from pycluster.bench.servers import BenchError, ServerKind, ask, free_ports, info, running
 from pycluster.bench.wire import Connection, encode
-from pycluster.bench.work_kinds import Failover
 from pycluster.client import Address, Cluster, ClusterError
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 

@@ -1,6 +1,6 @@
 """The rows about hashes, lists, sets, sorted sets, streams, transactions and pub/sub."""
 
-from pycluster.bench.work_kinds import (
+from pycluster.bench.rows.kinds import (
     KEY_RANGE,
     AnyWork,
     ClosedLoop,

@@ -11,8 +11,8 @@ import attrs
 from pycluster.bench import _loadgen, processes
 from pycluster.bench.hitrate.traces import mixed_bytes, scanned_zipf
 from pycluster.bench.memcached_wire import MemcachedConnection
+from pycluster.bench.rows.kinds import KEY_RANGE, MemcachedHits, MemcachedItems, MemcachedLoad
 from pycluster.bench.servers import BenchError, ServerKind, ask, free_ports, pinned, running, stop, wait_until
-from pycluster.bench.work_kinds import KEY_RANGE, MemcachedHits, MemcachedItems, MemcachedLoad
 
 MEMORY_MB = 1_024
 """Enough for all values of a load."""

@@ -7,9 +7,9 @@ from typing import TypeAlias
 
 from pycluster.bench import processes
 from pycluster.bench.probe import longest_wait_ms
+from pycluster.bench.rows.kinds import CollectionMemory, Command, RequestLoad, Stall, Structure
 from pycluster.bench.servers import Server
 from pycluster.bench.wire import Connection, encode
-from pycluster.bench.work_kinds import CollectionMemory, Command, RequestLoad, Stall, Structure
 
 Numbers: TypeAlias = dict[str, float]
 

@@ -6,9 +6,9 @@ import select
 import time
 
 from pycluster.bench.probe import longest_wait_ms
+from pycluster.bench.rows.kinds import ExpiryLag, ExpiryStorm
 from pycluster.bench.servers import BenchError, Server
 from pycluster.bench.wire import Connection
-from pycluster.bench.work_kinds import ExpiryLag, ExpiryStorm
 from pycluster.runtime import clock
 
 KEYS_PER_BATCH = 1_000

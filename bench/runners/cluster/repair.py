@@ -6,12 +6,12 @@ import subprocess
 import sys
 import time
 
-from pycluster.bench.durability_runners import wait_for
-from pycluster.bench.failover_runners import PRIMARIES, client_of, cluster_of, owner_of
 from pycluster.bench.fill import fill
+from pycluster.bench.rows.kinds import LargeValue, RollingRestart
+from pycluster.bench.runners.cluster.failover import PRIMARIES, client_of, cluster_of, owner_of
+from pycluster.bench.runners.durability import wait_for
 from pycluster.bench.servers import BenchError, ServerKind, info
 from pycluster.bench.wire import Connection, encode
-from pycluster.bench.work_kinds import LargeValue, RollingRestart
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 NODE_TIMEOUT_MS = 15_000

@@ -5,8 +5,8 @@ import attrs
 from pycluster.bench import processes
 from pycluster.bench.hitrate.replay import connect, limit, replay
 from pycluster.bench.hitrate.traces import Trace, scanned_zipf, zipf_keys
+from pycluster.bench.rows.kinds import Advice
 from pycluster.bench.servers import BenchError, ServerKind, info, running
-from pycluster.bench.work_kinds import Advice
 
 # Neither goes by a clock, so it does not matter how fast requests come.
 POLICIES = ("allkeys-s3fifo", "allkeys-wtinylfu")

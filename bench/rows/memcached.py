@@ -2,7 +2,7 @@
 
 from typing import Literal
 
-from pycluster.bench.work_kinds import (
+from pycluster.bench.rows.kinds import (
     AnyWork,
     Figure,
     MemcachedFailover,

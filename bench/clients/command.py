@@ -7,13 +7,13 @@ import click
 from rich.console import Console
 
 from pycluster.bench import results, servers
-from pycluster.bench.client_loads import KEYS, LOADS, PIPELINE_DEPTH, TASKS, VALUE
+from pycluster.bench.clients.loads import KEYS, LOADS, PIPELINE_DEPTH, TASKS, VALUE
+from pycluster.bench.clients.patterns import CALLERS, PATTERN_LOADS, PROCESSES, RING_NODES
+from pycluster.bench.clients.unix_socket import UNIX_SOCKET_LOADS
 from pycluster.bench.compare import UnknownRowError
-from pycluster.bench.failover_runners import cluster_of
-from pycluster.bench.pattern_loads import CALLERS, PATTERN_LOADS, PROCESSES, RING_NODES
-from pycluster.bench.runners import choose_cores
-from pycluster.bench.unix_socket_loads import UNIX_SOCKET_LOADS
-from pycluster.bench.work_kinds import Better, Figure, Limits, Work
+from pycluster.bench.rows.kinds import Better, Figure, Limits, Work
+from pycluster.bench.runners.cluster.failover import cluster_of
+from pycluster.bench.runners.measure import choose_cores
 from pycluster.client import Cluster
 
 ROUNDS_DEFAULT = 5
@@ -157,7 +157,3 @@ def _is_installed(distribution: str) -> bool:
     except importlib.metadata.PackageNotFoundError:
         return False
     return True
-
-
-if __name__ == "__main__":
-    main()

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from pycluster.bench import processes
+from pycluster.bench.rows.kinds import ClusterStart, IdleNode, ServerStart
 from pycluster.bench.servers import (
     BenchError,
     ServerKind,
@@ -22,7 +23,6 @@ from pycluster.bench.servers import (
     stop,
     wait_until,
 )
-from pycluster.bench.work_kinds import ClusterStart, IdleNode, ServerStart
 from pycluster.runtime import clock
 
 # A fresh server is left alone this long before it counts as idle.

@@ -2,7 +2,7 @@
 
 import hashlib
 
-from pycluster.bench.work_kinds import AnyWork, Command, Figure, RequestLoad
+from pycluster.bench.rows.kinds import AnyWork, Command, Figure, RequestLoad
 
 _SET_AND_GET = "redis.call('SET', KEYS[1], ARGV[1]) return redis.call('GET', KEYS[1])"
 # What locks of redis-py do: nobody gives back a lock that has become another's.

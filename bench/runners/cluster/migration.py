@@ -9,12 +9,12 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 from pycluster.bench import _loadgen
-from pycluster.bench.durability_runners import wait_for
-from pycluster.bench.failover_runners import client_of, cluster_of
 from pycluster.bench.fill import fill
+from pycluster.bench.rows.kinds import SlotMove
+from pycluster.bench.runners.cluster.failover import client_of, cluster_of
+from pycluster.bench.runners.durability import wait_for
 from pycluster.bench.servers import BenchError, ServerKind
 from pycluster.bench.wire import Connection, encode
-from pycluster.bench.work_kinds import SlotMove
 from pycluster.client import Cluster
 
 NODE_TIMEOUT_MS = 2_000

@@ -6,9 +6,9 @@ from concurrent.futures import ThreadPoolExecutor
 import hiredis
 
 from pycluster.bench.fill import fill
+from pycluster.bench.rows.kinds import WriteStorm
 from pycluster.bench.servers import ServerKind, info, running
 from pycluster.bench.wire import Connection, encode
-from pycluster.bench.work_kinds import WriteStorm
 
 SMALL_BYTES = 200
 

@@ -1,0 +1,1 @@
+"""``scripts/bench client``: the rows about the Python client, and their loads."""

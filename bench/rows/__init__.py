@@ -1,0 +1,1 @@
+"""What is measured, as data: the kinds of work, and tables of rows with their floors and targets."""

@@ -1,0 +1,1 @@
+"""Runners that start a whole cluster."""
