@@ -2,9 +2,9 @@
 
 import contextlib
 import random
-from collections.abc import Callable
 
 from pycluster.bench.rows.kinds import MemoryChurn
+from pycluster.bench.runners.memory import settled_rss_bytes
 from pycluster.bench.servers import ServerKind, info, running
 from pycluster.bench.wire import Connection, encode
 
@@ -13,14 +13,7 @@ COMMANDS_PER_BATCH = 500
 SEED = 1
 
 
-def memory_churn(
-    work: MemoryChurn,
-    kind: ServerKind,
-    *,
-    quick: bool,
-    core: int | None,
-    settled_rss_bytes: Callable[[int], int],
-) -> dict[str, float]:
+def memory_churn(work: MemoryChurn, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
     """Replace half of the data in each round by values of other sizes; then resident by used memory.
 
     What the empty server has of both does not count.

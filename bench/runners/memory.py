@@ -1,0 +1,53 @@
+"""Carrying out the rows about what a key or a member takes beyond its own bytes."""
+
+import time
+
+from pycluster.bench import processes
+from pycluster.bench.fill import fill
+from pycluster.bench.rows.kinds import (
+    CollectionMemory,
+    MemoryPerKey,
+)
+from pycluster.bench.runners.structures import fill_collections
+from pycluster.bench.servers import (
+    ServerKind,
+    running,
+)
+
+SETTLE_INTERVAL_S = 0.2
+SETTLE_CHECKS_MAX = 50
+
+
+def memory_per_key(
+    work: MemoryPerKey, kind: ServerKind, *, quick: bool, core: int | None
+) -> dict[str, float]:
+    keys = work.keys_quick if quick else work.keys
+    with running(kind, core=core) as server:
+        before_bytes = settled_rss_bytes(server.pid)
+        fill(
+            server.port, keys=keys, key_size=work.key_size, value_size=work.value_size, expire_s=work.expire_s
+        )
+        grown_bytes = settled_rss_bytes(server.pid) - before_bytes
+    return {"overhead per key": grown_bytes / keys - work.key_size - work.value_size}
+
+
+def collection_memory(
+    work: CollectionMemory, kind: ServerKind, *, quick: bool, core: int | None
+) -> dict[str, float]:
+    with running(kind, core=core) as server:
+        before_bytes = settled_rss_bytes(server.pid)
+        count, payload_bytes = fill_collections(work, server, quick=quick)
+        grown_bytes = settled_rss_bytes(server.pid) - before_bytes
+    return {"overhead": (grown_bytes - payload_bytes) / count}
+
+
+def settled_rss_bytes(pid: int) -> int:
+    """Resident bytes once they no longer change: tables may still be growing or buffers be given back."""
+    last_bytes = -1
+    for _ in range(SETTLE_CHECKS_MAX):
+        rss_bytes = processes.memory_use(pid).rss_bytes
+        if rss_bytes == last_bytes:
+            break
+        last_bytes = rss_bytes
+        time.sleep(SETTLE_INTERVAL_S)
+    return last_bytes
