@@ -89,7 +89,7 @@ def _stall(structure: Structure) -> Stall:
         name=f"stall-{structure}",
         title=f"longest wait of another client beside a {structure} of 10,000,000",
         figures=tuple(
-            Figure(name=phase, unit="ms", limits="value", floor=5.0, target=1.0)
+            Figure(name=phase, unit="ms", limits="value", floor=3.0, target=1.0)
             for phase in ("grow", "shrink", "delete")
         ),
         structure=structure,

@@ -293,7 +293,7 @@ WORKS: tuple[AnyWork, ...] = (
     _failover("kill", "primary killed with SIGKILL", "kill", 50, worst=(500, 100), median=(100, 40)),
     _failover("kill-4-gb", "the same with 4 GB in the node", "kill", 6, worst=(500, 100), gigabytes=12),
     _failover("stop", "primary stopped, node timeout 1 s", "stop", 10, worst=(2_000, 1_100)),
-    _failover("handover", "CLUSTER FAILOVER", "handover", 20, worst=(100, 20)),
+    _failover("handover", "CLUSTER FAILOVER", "handover", 20, worst=(30, 15)),
     MemoryChurn(
         name="memory-churn",
         title="resident by used memory, half of the keys replaced by others of other sizes 24 times",
