@@ -1,6 +1,8 @@
 """Filling a server before it is measured."""
 
 import contextlib
+import itertools
+import re
 from collections.abc import Iterator
 
 from pycluster.bench import _loadgen
@@ -12,6 +14,7 @@ FILL_CONNECTIONS = 4
 FILL_PIPELINE = 64
 COMMANDS_PER_BATCH = 500
 FIELD_BYTES, FIELD_VALUE_BYTES = 7, 16
+INDEX_DIGITS = 11
 FIELDS, MEMBERS = 10, 100
 MEMBER_BYTES, SCORE_BYTES = 16, 8
 
@@ -61,15 +64,13 @@ def fill_dataset(port: int, dataset: Dataset, *, quick: bool) -> int:
     fill(port, keys=large, key_size=24, value_size=1_024)
     hashes, sorted_sets = dataset.hashes // by, dataset.sorted_sets // by
     with contextlib.closing(Connection(port)) as connection:
-        batch: list[bytes] = []
-        for command in _collections(hashes, sorted_sets):
-            batch.append(encode(command))
-            if len(batch) == COMMANDS_PER_BATCH:
-                connection.send(b"".join(batch))
-                connection.receive(len(batch))
-                batch.clear()
-        connection.send(b"".join(batch))
-        connection.receive(len(batch))
+        commands, unanswered = _collections(hashes, sorted_sets), 0
+        # One batch ahead, so that the next one is made while the server works.
+        while batch := list(itertools.islice(commands, COMMANDS_PER_BATCH)):
+            connection.send(b"".join(batch))
+            connection.receive(unanswered)
+            unanswered = len(batch)
+        connection.receive(unanswered)
     return (
         small * (16 + 100)
         + large * (24 + 1_024)
@@ -79,21 +80,31 @@ def fill_dataset(port: int, dataset: Dataset, *, quick: bool) -> int:
 
 
 def _name(kind: str, index: int) -> str:
-    return f"{kind}:{index:011}"
+    return f"{kind}:{index:0{INDEX_DIGITS}}"
 
 
-def _collections(hashes: int, sorted_sets: int) -> Iterator[Command]:
+def _collections(hashes: int, sorted_sets: int) -> Iterator[bytes]:
+    """The commands as they are sent. Numbers go into a ready request: word by word takes many seconds."""
+    fields = (
+        word for field in range(FIELDS) for word in (f"field:{field}", f"{_gap(FIELD_VALUE_BYTES - 1)}v")
+    )
+    request = _with_gaps(("HSET", f"hash:{_gap(INDEX_DIGITS)}", *fields))
     for index in range(hashes):
-        fields = (
-            word
-            for field in range(FIELDS)
-            for word in (f"field:{field}", f"{index * FIELDS + field:0{FIELD_VALUE_BYTES - 1}}v")
-        )
-        yield ("HSET", _name("hash", index), *fields)
+        yield request % (index, *range(index * FIELDS, (index + 1) * FIELDS))
+    scored = (
+        word
+        for member in range(MEMBERS)
+        for word in (str(member * 7_919 % 104_729), f"m{_gap(MEMBER_BYTES - 1)}")
+    )
+    request = _with_gaps(("ZADD", f"zset:{_gap(INDEX_DIGITS)}", *scored))
     for index in range(sorted_sets):
-        scored = (
-            word
-            for member in range(MEMBERS)
-            for word in (str(member * 7_919 % 104_729), f"m{index * MEMBERS + member:0{MEMBER_BYTES - 1}}")
-        )
-        yield ("ZADD", _name("zset", index), *scored)
+        yield request % (index, *range(index * MEMBERS, (index + 1) * MEMBERS))
+
+
+def _gap(digits: int) -> str:
+    return "#" * digits
+
+
+def _with_gaps(command: Command) -> bytes:
+    """A request as a format, which takes a number for each gap and keeps its length."""
+    return re.sub(rb"#+", lambda gap: b"%%0%dd" % len(gap[0]), encode(command))
