@@ -28,8 +28,6 @@ from pycluster.bench.servers import ServerKind
 
 ROUNDS_DEFAULT = 5
 ROUNDS_QUICK = 2
-# Fresh servers repeat each other closely and take long to fill.
-FRESH_ROUNDS_MAX = 3
 # Columns of output that goes to a file or a pipe.
 OUTPUT_WIDTH = 160
 WITHOUT_PEER = (
@@ -141,7 +139,7 @@ def _row(
         if kinds[0].name != "pycluster":
             raise servers.BenchError("only pycluster has this row")
     if not isinstance(work, ClosedLoop | OpenLoop | RequestLoad):
-        rounds = min(rounds, FRESH_ROUNDS_MAX)
+        rounds = min(rounds, work.fresh_rounds_max)
     by_server = measure(work, kinds, rounds=rounds, quick=quick, cores=cores)
     return results.row_result(work, by_server[0], by_server[1] if len(kinds) > 1 else [])
 

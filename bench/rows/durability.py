@@ -4,6 +4,7 @@ from pycluster.bench.rows.kinds import (
     KEY_RANGE,
     Acknowledged,
     AnyWork,
+    Backup,
     ClosedLoop,
     Figure,
     FullSync,
@@ -58,6 +59,16 @@ DURABILITY_WORKS: tuple[AnyWork, ...] = (
             Figure(name="extra memory", unit="MB", floor=0.5, target=0.2),
             Figure(name="save time", unit="s"),
         ),
+    ),
+    Backup(
+        name="backup",
+        title="pycluster backup of 2 GB, beside the peer's BGSAVE",
+        figures=(
+            Figure(name="speed", unit="MB/s", better="higher", floor=1.0, target=1.5),
+            Figure(name="longest GET", unit="ms", limits="value", floor=5.0, target=2.0),
+            Figure(name="size", unit="MB"),
+        ),
+        fresh_rounds_max=1,
     ),
     FullSync(
         name="full-sync",

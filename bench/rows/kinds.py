@@ -31,12 +31,17 @@ class Figure:
 
 @attrs.frozen(kw_only=True)
 class Work:
-    """What all rows have. ``extra`` rows run only when they are named, or with ``--all``."""
+    """What all rows have. ``extra`` rows run only when they are named, or with ``--all``.
+
+    A row with fresh servers for every round has no more than ``fresh_rounds_max``: they repeat each other
+    closely and take long to fill.
+    """
 
     name: str
     title: str
     figures: tuple[Figure, ...]
     extra: bool = False
+    fresh_rounds_max: int = 3
 
 
 @attrs.frozen(kw_only=True)
@@ -381,6 +386,13 @@ class WriteStorm(Work):
     values_quick: int = 2
 
 
+@attrs.frozen(kw_only=True)
+class Backup(Work):
+    """``pycluster backup`` of a filled server while one client asks for a string; of a peer, BGSAVE."""
+
+    dataset: Dataset = Dataset()
+
+
 FreshWork: TypeAlias = (
     MemoryPerKey
     | MemoryChurn
@@ -410,6 +422,7 @@ FreshWork: TypeAlias = (
     | MemcachedFailover
     | PlainRelay
     | PlainFailover
+    | Backup
 )
 """What needs a fresh server for every round."""
 

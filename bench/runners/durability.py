@@ -49,7 +49,7 @@ def save_and_load(work: SaveAndLoad, kind: ServerKind, *, quick: bool, core: int
         with running(kind, core=core, directory=directory) as server:
             payload_bytes = fill_dataset(server.port, work.dataset, quick=quick)
             taken: list[float] = []
-            stall_ms = longest_wait_ms(server.port, lambda: taken.append(_save(server)))
+            stall_ms = longest_wait_ms(server.port, lambda: taken.append(save(server)))
         file_bytes = (directory / "dump.rdb").stat().st_size
         start_ms = clock.monotonic_ms()
         with running(kind, core=core, directory=directory) as server:
@@ -82,7 +82,7 @@ def save_under_writes(
             time.sleep(1.0)
             before_bytes = _family_bytes(server.pid)
             with _peak(server.pid) as peak_bytes:
-                save_s = _save(server)
+                save_s = save(server)
         return {"extra memory": (peak_bytes[0] - before_bytes) / MEGABYTE, "save time": save_s}
 
 
@@ -166,7 +166,7 @@ def wait_for(ready: Callable[[], bool], *, what: str) -> None:
         time.sleep(POLL_INTERVAL_S)
 
 
-def _save(server: Server) -> float:
+def save(server: Server) -> float:
     """Seconds that a BGSAVE takes."""
     start_ms = clock.monotonic_ms()
     with contextlib.closing(Connection(server.port)) as connection:

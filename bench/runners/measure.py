@@ -13,6 +13,7 @@ from pycluster.bench.rows.kinds import (
     Acknowledged,
     Advice,
     AnyWork,
+    Backup,
     ClosedLoop,
     ClusterStart,
     CollectionMemory,
@@ -45,6 +46,7 @@ from pycluster.bench.rows.kinds import (
     WriteStorm,
 )
 from pycluster.bench.runners.advice import advice
+from pycluster.bench.runners.backup import backup
 from pycluster.bench.runners.churn import memory_churn
 from pycluster.bench.runners.cluster.failover import failover
 from pycluster.bench.runners.cluster.memcached import memcached_failover
@@ -223,6 +225,9 @@ def _measure_fresh(
             return plain_relay(work, kind, quick=quick)
         case PlainFailover():
             return plain_failover(work, kind, quick=quick)
+        case Backup():
+            with pinned(cores.load):
+                return backup(work, kind, quick=quick, core=cores.server)
         case PublishAcross():
             return publish_across(work, kind, quick=quick, core=cores.server, load_core=cores.load)
 
