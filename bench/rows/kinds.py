@@ -393,6 +393,14 @@ class Backup(Work):
     dataset: Dataset = Dataset()
 
 
+@attrs.frozen(kw_only=True)
+class LargeGet(Work):
+    """The longest wait of another client while one GETs a large value, and reads it as fast as it can."""
+
+    size_bytes: int = 500_000_000
+    size_bytes_quick: int = 50_000_000
+
+
 FreshWork: TypeAlias = (
     MemoryPerKey
     | MemoryChurn
@@ -423,6 +431,7 @@ FreshWork: TypeAlias = (
     | PlainRelay
     | PlainFailover
     | Backup
+    | LargeGet
 )
 """What needs a fresh server for every round."""
 

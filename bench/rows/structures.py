@@ -7,6 +7,7 @@ from pycluster.bench.rows.kinds import (
     CollectionMemory,
     Command,
     Figure,
+    LargeGet,
     RequestLoad,
     Stall,
     Structure,
@@ -136,4 +137,12 @@ COLLECTION_WORKS: tuple[AnyWork, ...] = (
     _memory("set", "a set of 1,000,000 members, each", (1, 1_000_000), (40, 20)),
     _memory("list", "a list of 1,000,000 items, each", (1, 1_000_000), (4, 3)),
     *(_stall(structure) for structure in ("hash", "set", "sorted-set", "list")),
+    LargeGet(
+        name="stall-large-get",
+        title="longest wait of another client beside a GET of 500 MB",
+        figures=(
+            Figure(name="longest wait", unit="ms", limits="value", floor=3.0, target=1.0),
+            Figure(name="read", unit="MB/s", better="higher"),
+        ),
+    ),
 )

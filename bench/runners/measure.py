@@ -24,6 +24,7 @@ from pycluster.bench.rows.kinds import (
     FullCache,
     FullSync,
     IdleNode,
+    LargeGet,
     LargeValue,
     MemcachedFailover,
     MemcachedHits,
@@ -66,6 +67,7 @@ from pycluster.bench.runners.durability import (
 from pycluster.bench.runners.eviction import full_cache
 from pycluster.bench.runners.expiry import expiry_lag, expiry_storm
 from pycluster.bench.runners.idle import cluster_start, idle_node, server_start
+from pycluster.bench.runners.large_get import large_get
 from pycluster.bench.runners.loads import fill_for, load
 from pycluster.bench.runners.memcached import memcached_hits, memcached_items, memcached_load
 from pycluster.bench.runners.memory import collection_memory, memory_per_key
@@ -228,6 +230,9 @@ def _measure_fresh(
         case Backup():
             with pinned(cores.load):
                 return backup(work, kind, quick=quick, core=cores.server)
+        case LargeGet():
+            with running(kind, core=cores.server) as server, pinned(cores.load):
+                return large_get(work, server, quick=quick)
         case PublishAcross():
             return publish_across(work, kind, quick=quick, core=cores.server, load_core=cores.load)
 
