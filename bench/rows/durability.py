@@ -8,6 +8,7 @@ from pycluster.bench.rows.kinds import (
     ClosedLoop,
     Figure,
     FullSync,
+    ReplicaCost,
     SaveAndLoad,
     SaveUnderWrites,
 )
@@ -76,6 +77,15 @@ DURABILITY_WORKS: tuple[AnyWork, ...] = (
         figures=(Figure(name="wall time", unit="s", floor=1.0, target=0.7),),
     ),
     _set("set-replica-p16", "one replica", 1.2, pipeline=16, replicas=1),
+    ReplicaCost(
+        name="replica-cost",
+        title="the primary's time for SET 100 B, pipeline 16, 50 clients, with one replica",
+        figures=(
+            Figure(name="cpu per op", unit="us", floor=0.8, target=0.6),
+            Figure(name="by that without", unit="x", limits="value", floor=1.5, target=1.2),
+            Figure(name="cpu per op without", unit="us"),
+        ),
+    ),
     _set("set-everysec-p16", "append-only file, everysec", 1.2, pipeline=16, options=_EVERYSEC),
     _set("set-always", "append-only file, always", 1.5, pipeline=1, options=_ALWAYS),
     Acknowledged(

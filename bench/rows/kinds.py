@@ -401,6 +401,14 @@ class LargeGet(Work):
     size_bytes_quick: int = 50_000_000
 
 
+@attrs.frozen(kw_only=True)
+class ReplicaCost(Work):
+    """SET of 100 B by 50 clients, pipeline 16, at a primary with a replica and at one without, by turns."""
+
+    requests: int = 300_000
+    requests_quick: int = 50_000
+
+
 FreshWork: TypeAlias = (
     MemoryPerKey
     | MemoryChurn
@@ -432,6 +440,7 @@ FreshWork: TypeAlias = (
     | PlainFailover
     | Backup
     | LargeGet
+    | ReplicaCost
 )
 """What needs a fresh server for every round."""
 

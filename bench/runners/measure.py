@@ -37,6 +37,7 @@ from pycluster.bench.rows.kinds import (
     PlainPort,
     PlainRelay,
     PublishAcross,
+    ReplicaCost,
     RequestLoad,
     RollingRestart,
     SaveAndLoad,
@@ -71,6 +72,7 @@ from pycluster.bench.runners.large_get import large_get
 from pycluster.bench.runners.loads import fill_for, load
 from pycluster.bench.runners.memcached import memcached_hits, memcached_items, memcached_load
 from pycluster.bench.runners.memory import collection_memory, memory_per_key
+from pycluster.bench.runners.replica import replica_cost
 from pycluster.bench.runners.storm import write_storm
 from pycluster.bench.runners.structures import stall
 from pycluster.bench.servers import (
@@ -233,6 +235,9 @@ def _measure_fresh(
         case LargeGet():
             with running(kind, core=cores.server) as server, pinned(cores.load):
                 return large_get(work, server, quick=quick)
+        case ReplicaCost():
+            with pinned(cores.load):
+                return replica_cost(work, kind, quick=quick, core=cores.server, replica_core=cores.load)
         case PublishAcross():
             return publish_across(work, kind, quick=quick, core=cores.server, load_core=cores.load)
 
