@@ -316,8 +316,8 @@ class MemcachedFailover(Work):
 class PlainRelay(Work):
     """redis-benchmark at a plain port, through the relay of a host without its owner, and directly."""
 
-    requests: int = 1_000_000
-    requests_quick: int = 100_000
+    requests: int = 240_000
+    requests_quick: int = 48_000
 
 
 @attrs.frozen(kw_only=True)

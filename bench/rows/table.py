@@ -359,6 +359,11 @@ WORKS: tuple[AnyWork, ...] = (
             Figure(name="throughput, pipelined", unit="x", better="higher"),
             Figure(name="throughput", unit="x", better="higher"),
             Figure(name="added to a request", unit="us"),
+            *(
+                Figure(name=f"{who}'s cpu per op{suffix}", unit="us")
+                for suffix in (", pipelined", "")
+                for who in ("relay", "node", "load")
+            ),
         ),
         extra=True,
     ),

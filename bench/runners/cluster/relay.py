@@ -1,12 +1,14 @@
 """Carrying out the row about the relay: what it costs to reach a plain port by way of another host."""
 
 import contextlib
+import resource
 import socket
 import statistics
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
 
-from pycluster.bench import redis_benchmark
+from pycluster.bench import processes, redis_benchmark
 from pycluster.bench.rows.kinds import PlainRelay
 from pycluster.bench.runners.cluster.plain_port import only_plain_cluster
 from pycluster.bench.servers import BenchError, ServerKind, info
@@ -14,7 +16,7 @@ from pycluster.bus.plain.relay import relay_token
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.processes.relay import PROGRAM
 
-TURNS = 5
+TURNS = 3
 """How often the two take turns in one round."""
 CONNECTIONS = 50
 PIPELINE = 16
@@ -28,22 +30,38 @@ def plain_relay(work: PlainRelay, kind: ServerKind, *, quick: bool) -> dict[str,
     if kind.name != "pycluster":
         raise BenchError(f"{kind.name} has no plain port")
     requests = work.requests_quick if quick else work.requests
-    pipelined: list[float] = []
-    single: list[float] = []
-    added_us: list[float] = []
-    with only_plain_cluster() as (direct, directory), _relay(direct, directory) as relayed:
-        for _ in range(TURNS):
-            one, other = (_run(port, requests, CONNECTIONS, PIPELINE) for port in (relayed, direct))
-            pipelined.append(one.throughput_per_s / other.throughput_per_s)
-            one, other = (_run(port, requests // 4, CONNECTIONS, 1) for port in (relayed, direct))
-            single.append(one.throughput_per_s / other.throughput_per_s)
-            one, other = (_run(port, requests // 20, 1, 1) for port in (relayed, direct))
-            added_us.append(1e6 / one.throughput_per_s - 1e6 / other.throughput_per_s)
-    return {
-        "throughput, pipelined": statistics.median(pipelined),
-        "throughput": statistics.median(single),
-        "added to a request": statistics.median(added_us),
-    }
+    with only_plain_cluster() as (direct, directory), _relay(direct, directory) as (relayed, relay_pid):
+        node_pid = int(info(direct, "server")["process_id"])
+        clocks = {
+            "relay": partial(processes.cpu_ns, relay_pid),
+            "node": partial(processes.cpu_ns, node_pid),
+            "load": _children_cpu_ns,
+        }
+        turns = [_turn(relayed, direct, requests, clocks) for _ in range(TURNS)]
+    return {name: statistics.median(turn[name] for turn in turns) for name in turns[0]}
+
+
+def _turn(
+    relayed: int, direct: int, requests: int, clocks: Mapping[str, Callable[[], int]]
+) -> dict[str, float]:
+    """Each load at both ports; ``clocks`` have the processor time of who takes part in the relayed one."""
+    numbers = {}
+    for suffix, count, pipeline in ((", pipelined", requests, PIPELINE), ("", requests // 4, 1)):
+        before_ns = {who: read() for who, read in clocks.items()}
+        one = _run(relayed, count, CONNECTIONS, pipeline)
+        for who, read in clocks.items():
+            numbers[f"{who}'s cpu per op{suffix}"] = (read() - before_ns[who]) / count / 1_000
+        other = _run(direct, count, CONNECTIONS, pipeline)
+        numbers[f"throughput{suffix}"] = one.throughput_per_s / other.throughput_per_s
+    one, other = (_run(port, requests // 20, 1, 1) for port in (relayed, direct))
+    numbers["added to a request"] = 1e6 / one.throughput_per_s - 1e6 / other.throughput_per_s
+    return numbers
+
+
+def _children_cpu_ns() -> int:
+    """Of the processes that this one has started and seen end, as each redis-benchmark."""
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return round((usage.ru_utime + usage.ru_stime) * 1e9)
 
 
 def _run(port: int, requests: int, clients: int, pipeline: int) -> redis_benchmark.ClosedLoopResult:
@@ -59,8 +77,8 @@ def _run(port: int, requests: int, clients: int, pipeline: int) -> redis_benchma
 
 
 @contextlib.contextmanager
-def _relay(port: int, directory: ClusterDirectory) -> Iterator[int]:
-    """A relay that brings clients to the owner of a plain port as if that was far away; its own port."""
+def _relay(port: int, directory: ClusterDirectory) -> Iterator[tuple[int, int]]:
+    """A relay that brings clients to the owner of a plain port as if that was far away; its port and pid."""
     config, owner = directory.load(), info(port, "server")
     assert config is not None, "a cluster that runs has a configuration"
     token = relay_token(config.secret, owner["run_id"])
@@ -72,6 +90,6 @@ def _relay(port: int, directory: ClusterDirectory) -> Iterator[int]:
         with subprocess.Popen([PROGRAM, *map(str, descriptors)], pass_fds=descriptors) as process:
             try:
                 ours.send(f"{relayed} away 127.0.0.1 {owner['tcp_port']} {token}\n".encode())
-                yield relayed
+                yield relayed, process.pid
             finally:
                 process.terminate()
