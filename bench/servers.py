@@ -25,6 +25,7 @@ PERSISTENCE_OFF = ("--save", "", "--appendonly", "no")
 START_TIMEOUT_MS = 60_000
 STOP_TIMEOUT_S = 10.0
 POLL_INTERVAL_S = 0.005
+PORT_MIN, PORT_SPREAD = 24_000, 4_000
 # The first that a server's INFO has is its own; Valkey and pycluster name a Redis version for old clients.
 VERSION_FIELDS = ("pycluster_version", "valkey_version", "redis_version")
 REPOSITORY = Path(__file__).resolve().parent.parent
@@ -122,9 +123,10 @@ def running(
         options: Redis's options, behind those that turn persistence off.
         directory: Where its files go; None: a new one, removed at the end.
     Raises:
-        BenchError: It ended, or did not answer within ``START_TIMEOUT_MS``.
+        BenchError: It ended, did not answer within ``START_TIMEOUT_MS``, or another server took its port.
     """
-    port = free_ports(1)
+    # A port is free until its server has started; runs side by side would all choose the first.
+    port = free_ports(1, start=PORT_MIN + os.getpid() % PORT_SPREAD)
     with contextlib.ExitStack() as stack:
         if directory is None:
             directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="pycluster-bench-")))
@@ -137,6 +139,11 @@ def running(
             wait_until(
                 lambda: ask(port, b"PING") == b"+PONG", what=f"{kind.name} to serve", process=process, log=log
             )
+            answering = info(port, "server").get("process_id", str(process.pid))
+            if answering != str(process.pid):
+                raise BenchError(
+                    f"port {port} is served by process {answering}, not by the {kind.name} started"
+                )
             yield Server(kind=kind, port=port, pid=process.pid)
         finally:
             stop(process)
@@ -200,7 +207,7 @@ def describe(kind: ServerKind) -> str:
     return f"{kind.name} {version}".strip()
 
 
-def free_ports(count: int, *, start: int = 24_000, end: int = 32_000) -> int:
+def free_ports(count: int, *, start: int = PORT_MIN, end: int = 32_000) -> int:
     """The first of ``count`` neighbouring ports of the loopback interface that are free now.
 
     Raises:

@@ -3,7 +3,7 @@ import socket
 
 import pytest
 
-from pycluster.bench.servers import BenchError, free_ports, info, pinned, running, server_kind
+from pycluster.bench.servers import BenchError, ServerKind, free_ports, info, pinned, running, server_kind
 
 
 def test_pinning_ends_with_its_block() -> None:
@@ -41,3 +41,11 @@ def test_a_server_that_ends_at_once_is_an_error_with_what_it_said() -> None:
         running(server_kind("false"), core=None),
     ):
         pass
+
+
+def test_another_server_at_the_port_is_not_taken_for_ours(monkeypatch: pytest.MonkeyPatch) -> None:
+    slow = ServerKind(name="slow", argv=("sh", "-c", "exec sleep 60"))
+    with running(server_kind("valkey"), core=None) as other:
+        monkeypatch.setattr("pycluster.bench.servers.free_ports", lambda *_, **__: other.port)
+        with pytest.raises(BenchError, match=f"served by process {other.pid}"), running(slow, core=None):
+            pass
