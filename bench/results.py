@@ -172,8 +172,8 @@ def to_markdown(comparison: Comparison) -> str:
         "|---|---|---|" + "---:|" * 5 + "---|",
     ]
     for row in comparison.rows:
-        judged = [result for result in row.figures if result.verdict] or row.figures
-        for index, result in enumerate(judged):
+        shown = [result for result in row.figures if result.verdict or result.figure.is_documented]
+        for index, result in enumerate(shown or row.figures):
             name, title = (f"`{row.work.name}`", row.work.title) if index == 0 else ("", "")
             lines.append("| " + " | ".join((name, title, *_cells(result))) + " |")
     return "\n".join(lines) + "\n"

@@ -18,7 +18,8 @@ class Figure:
     """One number of a row.
 
     ``floor`` and ``target`` bound the subject's median itself (``limits="value"``) or its ratio to the peer's
-    median (``limits="ratio"``); None: the number is only shown.
+    median (``limits="ratio"``); None: the number is only shown, and in the Markdown table of a row that
+    has limits only if it ``is_documented``.
     """
 
     name: str
@@ -27,6 +28,7 @@ class Figure:
     limits: Limits = "ratio"
     floor: float | None = None
     target: float | None = None
+    is_documented: bool = False
 
 
 @attrs.frozen(kw_only=True)
@@ -409,6 +411,20 @@ class ReplicaCost(Work):
     requests_quick: int = 50_000
 
 
+@attrs.frozen(kw_only=True)
+class MetricsCost(Work):
+    """A node that has had the load of ``get-100-p16``, scraped each second and shown in a console. No peer.
+
+    In ``watched_s`` the console asks for its lists once, as it does every six seconds.
+    """
+
+    requests: int = 500_000
+    requests_quick: int = 50_000
+    watched_s: int = 6
+    watched_quick_s: int = 2
+    rest_s: float = 2.0
+
+
 FreshWork: TypeAlias = (
     MemoryPerKey
     | MemoryChurn
@@ -441,6 +457,7 @@ FreshWork: TypeAlias = (
     | Backup
     | LargeGet
     | ReplicaCost
+    | MetricsCost
 )
 """What needs a fresh server for every round."""
 

@@ -35,6 +35,7 @@ from pycluster.bench.rows.kinds import (
     WriteStorm,
 )
 from pycluster.bench.rows.memcached import MEMCACHED_WORKS
+from pycluster.bench.rows.monitoring import MONITORING_WORKS
 from pycluster.bench.rows.scripts import SCRIPT_WORKS
 from pycluster.bench.rows.structures import COLLECTION_WORKS
 
@@ -384,6 +385,7 @@ WORKS: tuple[AnyWork, ...] = (
     *COLLECTION_WORKS,
     *SCRIPT_WORKS,
     *DURABILITY_WORKS,
+    *MONITORING_WORKS,
     *MEMCACHED_WORKS,
 )
 

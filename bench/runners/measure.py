@@ -32,6 +32,7 @@ from pycluster.bench.rows.kinds import (
     MemcachedLoad,
     MemoryChurn,
     MemoryPerKey,
+    MetricsCost,
     OpenLoop,
     PlainFailover,
     PlainPort,
@@ -52,6 +53,7 @@ from pycluster.bench.runners.backup import backup
 from pycluster.bench.runners.churn import memory_churn
 from pycluster.bench.runners.cluster.failover import failover
 from pycluster.bench.runners.cluster.memcached import memcached_failover
+from pycluster.bench.runners.cluster.metrics import metrics_cost
 from pycluster.bench.runners.cluster.migration import slot_move
 from pycluster.bench.runners.cluster.plain_port import plain_failover, plain_port
 from pycluster.bench.runners.cluster.publish import publish_across
@@ -238,6 +240,8 @@ def _measure_fresh(
         case ReplicaCost():
             with pinned(cores.load):
                 return replica_cost(work, kind, quick=quick, core=cores.server, replica_core=cores.load)
+        case MetricsCost():
+            return metrics_cost(work, quick=quick)
         case PublishAcross():
             return publish_across(work, kind, quick=quick, core=cores.server, load_core=cores.load)
 

@@ -1,6 +1,7 @@
 import json
 from typing import Any
 
+import attrs
 import pytest
 
 from pycluster.bench import results
@@ -68,3 +69,12 @@ def test_json_keeps_every_round() -> None:
     data = json.loads(json.dumps(results.to_json(comparison())))
     figure = data["rows"][0]["figures"][0]
     assert (figure["name"], figure["subject"], figure["peer"]) == ("RSS", [20.0], [10.0])
+
+
+def test_markdown_has_a_figure_without_limits_if_that_is_documented() -> None:
+    figures = (
+        Figure(name="RSS", unit="MB", limits="value", floor=40.0),
+        Figure(name="CPU", unit="%", is_documented=True),
+    )
+    row = row_result(IdleNode(name="idle", title="", figures=figures), [{"RSS": 20.0, "CPU": 1.0}], [])
+    assert "| CPU (%) | 1.00 |" in results.to_markdown(attrs.evolve(comparison(), rows=(row,)))

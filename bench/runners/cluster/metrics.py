@@ -1,0 +1,76 @@
+"""Carrying out the row about what it costs a node to be watched by Prometheus and in the console."""
+
+import os
+import signal
+import time
+
+from pycluster.bench import processes, redis_benchmark
+from pycluster.bench.fill import fill
+from pycluster.bench.rows.kinds import KEY_RANGE, MetricsCost
+from pycluster.bench.runners.cluster.watched import Watched, get, reader, watched_cluster
+from pycluster.bench.servers import info
+
+CONSOLE_EVERY_S = 2
+"""How often the console's page asks for its data."""
+VALUE_BYTES = 100
+
+
+def metrics_cost(work: MetricsCost, *, quick: bool) -> dict[str, float]:
+    """The node's processor time while it does nothing but answer, less that of a node whom nobody asks.
+
+    Under load, that time is far less than what two runs differ by. So the load comes first, and leaves the
+    keys, counters and histograms that the answers are made of.
+
+    Raises:
+        BenchError: The load failed, or a page did not come.
+    """
+    with watched_cluster(nodes=1, replicas=0) as cluster:
+        node_pid = int(info(cluster.node_port, "server")["process_id"])
+        fill(cluster.node_port, keys=KEY_RANGE, value_size=VALUE_BYTES)
+        redis_benchmark.run(
+            cluster.node_port,
+            command=("-t", "get"),
+            requests=work.requests_quick if quick else work.requests,
+            clients=50,
+            pipeline=16,
+            value_size=VALUE_BYTES,
+            key_range=KEY_RANGE,
+        )
+        node, metrics = _watched_percent(cluster, node_pid, work.watched_quick_s if quick else work.watched_s)
+        at_rest = _unasked_percent(cluster, node_pid, work.rest_s)
+    return {"node's cpu": node - at_rest, "metrics process's cpu": metrics, "node's cpu at rest": at_rest}
+
+
+def _watched_percent(cluster: Watched, node_pid: int, seconds: int) -> tuple[float, float]:
+    """The shares of a core that the node and the metrics process take while both pages are read."""
+    pids = (node_pid, cluster.metrics_pid)
+    with reader(cluster.metrics_port) as scraper, reader(cluster.console_port) as browser:
+        # The first time, connections are made and logins judged.
+        get(scraper, "/metrics")
+        get(browser, "/data")
+        before_ns, start_s = [processes.cpu_ns(pid) for pid in pids], time.monotonic()
+        for second in range(1, seconds + 1):
+            time.sleep(max(start_s + second - time.monotonic(), 0))
+            get(scraper, "/metrics")
+            if second % CONSOLE_EVERY_S == 0:
+                get(browser, "/data")
+        node, metrics = (
+            _percent(processes.cpu_ns(pid) - before, seconds)
+            for pid, before in zip(pids, before_ns, strict=True)
+        )
+    return node, metrics
+
+
+def _unasked_percent(cluster: Watched, node_pid: int, seconds: float) -> float:
+    """The node's share with the metrics process stopped, which would go on looking for its charts."""
+    os.kill(cluster.metrics_pid, signal.SIGSTOP)
+    try:
+        before_ns, start_s = processes.cpu_ns(node_pid), time.monotonic()
+        time.sleep(seconds)
+        return _percent(processes.cpu_ns(node_pid) - before_ns, time.monotonic() - start_s)
+    finally:
+        os.kill(cluster.metrics_pid, signal.SIGCONT)
+
+
+def _percent(used_ns: int, seconds: float) -> float:
+    return 100 * used_ns / 1e9 / seconds
