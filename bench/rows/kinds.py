@@ -425,6 +425,15 @@ class MetricsCost(Work):
     rest_s: float = 2.0
 
 
+@attrs.frozen(kw_only=True)
+class ConsolePage(Work):
+    """The console of a cluster, opened in so many new tabs of a headless chromium. No peer."""
+
+    nodes: int = 6
+    loads: int = 5
+    loads_quick: int = 1
+
+
 FreshWork: TypeAlias = (
     MemoryPerKey
     | MemoryChurn
@@ -458,6 +467,7 @@ FreshWork: TypeAlias = (
     | LargeGet
     | ReplicaCost
     | MetricsCost
+    | ConsolePage
 )
 """What needs a fresh server for every round."""
 

@@ -1,6 +1,6 @@
 """The rows about ``/metrics`` and the console."""
 
-from pycluster.bench.rows.kinds import AnyWork, Figure, MetricsCost
+from pycluster.bench.rows.kinds import AnyWork, ConsolePage, Figure, MetricsCost
 
 MONITORING_WORKS: tuple[AnyWork, ...] = (
     MetricsCost(
@@ -11,5 +11,16 @@ MONITORING_WORKS: tuple[AnyWork, ...] = (
             Figure(name="metrics process's cpu", unit="%", is_documented=True),
             Figure(name="node's cpu at rest", unit="%"),
         ),
+    ),
+    ConsolePage(
+        name="console",
+        title="the console of six nodes in a headless chromium, on loopback",
+        figures=(
+            Figure(name="page", unit="kB", limits="value", floor=150, target=60),
+            Figure(name="first contentful paint", unit="ms", limits="value", floor=500, target=150),
+            Figure(name="in a browser just started", unit="ms"),
+            Figure(name="data", unit="kB"),
+        ),
+        extra=True,
     ),
 )

@@ -17,6 +17,7 @@ from pycluster.bench.rows.kinds import (
     ClosedLoop,
     ClusterStart,
     CollectionMemory,
+    ConsolePage,
     ExpiryLag,
     ExpiryStorm,
     Failover,
@@ -51,6 +52,7 @@ from pycluster.bench.rows.kinds import (
 from pycluster.bench.runners.advice import advice
 from pycluster.bench.runners.backup import backup
 from pycluster.bench.runners.churn import memory_churn
+from pycluster.bench.runners.cluster.console import console_page
 from pycluster.bench.runners.cluster.failover import failover
 from pycluster.bench.runners.cluster.memcached import memcached_failover
 from pycluster.bench.runners.cluster.metrics import metrics_cost
@@ -242,6 +244,8 @@ def _measure_fresh(
                 return replica_cost(work, kind, quick=quick, core=cores.server, replica_core=cores.load)
         case MetricsCost():
             return metrics_cost(work, quick=quick)
+        case ConsolePage():
+            return console_page(work, quick=quick)
         case PublishAcross():
             return publish_across(work, kind, quick=quick, core=cores.server, load_core=cores.load)
 

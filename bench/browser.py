@@ -1,0 +1,114 @@
+"""A headless chromium, driven by the DevTools protocol over a pair of sockets."""
+
+import contextlib
+import json
+import os
+import shutil
+import socket
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from pycluster.bench.servers import STOP_TIMEOUT_S, BenchError, stop
+
+FLAGS = (
+    "--headless",
+    "--disable-gpu",
+    "--disable-quic",
+    "--no-first-run",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+    # Whatever it would still ask for by itself stays on this machine.
+    "--no-proxy-server",
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+    "--remote-debugging-pipe",
+)
+TIMEOUT_S = 60.0
+# It reads commands from descriptor 3 and answers on 4, which Popen cannot number.
+_WITH_PIPES = ("sh", "-c", 'exec "$@" 3<&0 4>&0 </dev/null', "sh")
+_FIRST_PAINT = """new Promise(resolve => new PerformanceObserver(list => {
+    for (const entry of list.getEntriesByName("first-contentful-paint")) resolve(entry.startTime);
+}).observe({type: "paint", buffered: true}))"""
+
+
+class Browser:
+    """One that runs.
+
+    Raises:
+        BenchError: It has ended, refused a command, or did not answer within ``TIMEOUT_S``.
+    """
+
+    def __init__(self, link: socket.socket, log: Path) -> None:
+        self._link = link
+        self._log = log
+        self._received = b""
+        self._calls = 0
+
+    def first_paint_ms(self, url: str) -> float:
+        """From the start of navigation in a new tab to the first contentful paint, by the page's clock."""
+        tab = self.call("Target.createTarget", url="about:blank")["targetId"]
+        session = self.call("Target.attachToTarget", targetId=tab, flatten=True)["sessionId"]
+        if problem := self.call("Page.navigate", session, url=url).get("errorText"):
+            raise BenchError(f"chromium cannot open {url}: {problem}")
+        painted = self.call("Runtime.evaluate", session, expression=_FIRST_PAINT, awaitPromise=True)
+        self.call("Target.closeTarget", targetId=tab)
+        return float(painted["result"]["value"])
+
+    def call(self, method: str, session: str | None = None, **parameters: object) -> dict[str, Any]:
+        """The result of a command to the browser, or to the tab of a session; events are passed over."""
+        self._calls += 1
+        request = {"id": self._calls, "method": method, "params": parameters}
+        if session is not None:
+            request["sessionId"] = session
+        try:
+            self._link.sendall(json.dumps(request).encode() + b"\0")
+            while (reply := self._next_message()).get("id") != self._calls:
+                pass
+        except OSError as exc:
+            said = self._log.read_text(errors="replace").strip().rpartition("\n")[2]
+            raise BenchError(f"chromium did not answer {method}: {exc}: {said}") from exc
+        if "error" in reply:
+            raise BenchError(f"chromium refused {method}: {reply['error']}")
+        return dict(reply["result"])
+
+    def _next_message(self) -> dict[str, Any]:
+        while b"\0" not in self._received:
+            if not (data := self._link.recv(65_536)):
+                raise ConnectionError("it has ended")
+            self._received += data
+        message, _, self._received = self._received.partition(b"\0")
+        return dict(json.loads(message))
+
+
+def find_chromium() -> str:
+    """The program's path; raises BenchError if there is none."""
+    program = shutil.which("chromium")
+    if program is None:
+        raise BenchError("chromium is not installed (Debian: apt-get install chromium)")
+    return program
+
+
+@contextlib.contextmanager
+def browsing(program: str) -> Iterator[Browser]:
+    """Start it with a new profile, and end it afterwards."""
+    ours, theirs = socket.socketpair()
+    # Its helpers may write to the profile for a moment after it has ended.
+    with ours, tempfile.TemporaryDirectory(prefix="pycluster-bench-", ignore_cleanup_errors=True) as parent:
+        # As root it does not start with a sandbox.
+        as_root = ("--no-sandbox",) if os.geteuid() == 0 else ()
+        argv = [*_WITH_PIPES, program, *FLAGS, *as_root, f"--user-data-dir={parent}/profile", "about:blank"]
+        log = Path(parent, "output")
+        with theirs, log.open("wb") as output:
+            process = subprocess.Popen(argv, stdin=theirs.fileno(), stdout=output, stderr=output)
+        ours.settimeout(TIMEOUT_S)
+        try:
+            yield Browser(ours, log)
+        finally:
+            # It ends by itself, with all its helpers, when nobody drives it.
+            ours.close()
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                process.wait(STOP_TIMEOUT_S)
+            stop(process)

@@ -1,0 +1,29 @@
+"""Carrying out the row about the console's page: how large it is, and how soon a browser shows something."""
+
+import statistics
+
+from pycluster.bench.browser import browsing, find_chromium
+from pycluster.bench.rows.kinds import ConsolePage
+from pycluster.bench.runners.cluster.watched import get, reader, watched_cluster
+
+
+def console_page(work: ConsolePage, *, quick: bool) -> dict[str, float]:
+    """One round with a fresh cluster and a fresh browser. The page has its style and script in it.
+
+    Raises:
+        BenchError: There is no chromium, or it or the console failed.
+    """
+    program = find_chromium()
+    with watched_cluster(nodes=work.nodes, replicas=1) as cluster, browsing(program) as browser:
+        with reader(cluster.console_port) as connection:
+            page, data = get(connection, "/"), get(connection, "/data")
+        url = f"http://127.0.0.1:{cluster.console_port}/"
+        # The first load waits for the browser's own start.
+        first_ms = browser.first_paint_ms(url)
+        paints_ms = [browser.first_paint_ms(url) for _ in range(work.loads_quick if quick else work.loads)]
+    return {
+        "page": len(page) / 1_000,
+        "first contentful paint": statistics.median(paints_ms),
+        "in a browser just started": first_ms,
+        "data": len(data) / 1_000,
+    }

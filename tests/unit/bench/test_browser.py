@@ -1,0 +1,22 @@
+from pathlib import Path
+
+import pytest
+
+from pycluster.bench.browser import browsing, find_chromium
+from pycluster.bench.servers import BenchError
+
+
+def test_without_chromium_the_error_says_how_to_get_it(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(BenchError, match="apt-get install chromium"):
+        find_chromium()
+
+
+def test_a_browser_that_ends_is_an_error_with_its_last_words(tmp_path: Path) -> None:
+    program = tmp_path / "chromium"
+    program.write_text("#!/bin/sh\necho a library is missing >&2\n")
+    program.chmod(0o755)
+    with browsing(str(program)) as browser, pytest.raises(BenchError, match="a library is missing"):
+        browser.first_paint_ms("about:blank")
