@@ -61,7 +61,14 @@ class UnknownRowError(click.ClickException):
 @click.option("--rounds", type=click.IntRange(1, 100), help=f"Rounds of every row [{ROUNDS_DEFAULT}].")
 @click.option("--quick", is_flag=True, help=f"Short rounds, {ROUNDS_QUICK} of them: to see that it works.")
 @click.option("--subject", default="pycluster", show_default=True, help="pycluster, valkey, or a program.")
-@click.option("--peer", default="valkey", show_default=True, help="What it is compared with, likewise.")
+@click.option(
+    "--peer",
+    "peers",
+    multiple=True,
+    default=["valkey"],
+    show_default=True,
+    help="What it is compared with, likewise; may be repeated, and limits are judged by the first.",
+)
 @click.option("--server-core", type=int, help="Core of the servers [the first].")
 @click.option("--load-core", type=int, help="Core of the load [the second].")
 @click.option(
@@ -78,7 +85,7 @@ def main(
     rounds: int | None,
     quick: bool,
     subject: str,
-    peer: str,
+    peers: tuple[str, ...],
     server_core: int | None,
     load_core: int | None,
     json_path: Path | None,
@@ -103,7 +110,7 @@ def main(
         return
     try:
         cores = choose_cores(server_core, load_core)
-        kinds = (servers.server_kind(subject), servers.server_kind(peer))
+        kinds = tuple(servers.server_kind(name) for name in (subject, *peers))
         names = [servers.describe(kind) for kind in kinds]
     except servers.BenchError as exc:
         raise click.ClickException(str(exc)) from exc
@@ -121,6 +128,7 @@ def main(
     comparison = results.Comparison(
         subject=names[0],
         peer=names[1],
+        further_peers=tuple(names[2:]),
         rounds=rounds,
         quick=quick,
         rows=tuple(rows),
@@ -145,7 +153,7 @@ def _row(
     if not isinstance(work, ClosedLoop | OpenLoop | RequestLoad):
         rounds = min(rounds, work.fresh_rounds_max)
     by_server = measure(work, kinds, rounds=rounds, quick=quick, cores=cores)
-    return results.row_result(work, by_server[0], by_server[1] if len(kinds) > 1 else [])
+    return results.row_result(work, *by_server)
 
 
 def _console(*, stderr: bool = False) -> Console:

@@ -3,8 +3,9 @@
 import datetime
 import platform
 import statistics
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Literal, TypeAlias
+from typing import Literal, Self, TypeAlias
 
 import attrs
 from rich.table import Table
@@ -14,17 +15,22 @@ from pycluster.bench.runners.measure import Numbers
 from pycluster.runtime import clock
 
 Verdict: TypeAlias = Literal["target", "floor", "missed", ""]
-HEADINGS = ("figure", "subject", "peer", "ratio", "floor", "target", "verdict")
 _VERDICT_STYLES: dict[Verdict, str] = {"target": "green", "floor": "yellow", "missed": "bold red", "": ""}
 
 
 @attrs.frozen(kw_only=True)
 class FigureResult:
-    """One figure over all rounds; ``peer`` is empty where the row has none."""
+    """One figure over all rounds; ``peer`` is empty where the row has none, and alone is judged by."""
 
     figure: Figure
     subject: tuple[float, ...]
     peer: tuple[float, ...]
+    further_peers: tuple[tuple[float, ...], ...] = ()
+
+    def against(self, index: int) -> Self:
+        """The same with one of the further peers as the peer."""
+        peer = self.further_peers[index] if self.further_peers else ()
+        return attrs.evolve(self, peer=peer, further_peers=())
 
     @property
     def subject_median(self) -> float:
@@ -65,6 +71,7 @@ class Comparison:
 
     subject: str
     peer: str
+    further_peers: tuple[str, ...] = ()
     date: str = attrs.field(factory=lambda: _today())
     machine: str = attrs.field(factory=lambda: machine())
     rounds: int
@@ -72,13 +79,16 @@ class Comparison:
     rows: tuple[RowResult, ...]
 
 
-def row_result(work: Work, subject: list[Numbers], peer: list[Numbers]) -> RowResult:
+def row_result(
+    work: Work, subject: list[Numbers], peer: Sequence[Numbers] = (), *further: list[Numbers]
+) -> RowResult:
     """Gather the rounds of a row by figure."""
     figures = tuple(
         FigureResult(
             figure=figure,
             subject=tuple(numbers[figure.name] for numbers in subject),
             peer=tuple(numbers[figure.name] for numbers in peer),
+            further_peers=tuple(tuple(numbers[figure.name] for numbers in each) for each in further),
         )
         for figure in work.figures
     )
@@ -120,13 +130,24 @@ def _limit(figure: Figure, limit: float | None) -> str:
     return f"{limit:g}x" if figure.limits == "ratio" else f"{limit:g} {figure.unit}"
 
 
-def _cells(result: FigureResult) -> tuple[str, ...]:
+def _against_further(result: FigureResult, comparison: Comparison) -> list[FigureResult]:
+    return [result.against(index) for index in range(len(comparison.further_peers))]
+
+
+def _further_headings(comparison: Comparison) -> list[str]:
+    return [heading for name in comparison.further_peers for heading in (name, "ratio")]
+
+
+def _peer_cells(result: FigureResult) -> tuple[str, str]:
+    return number(result.peer_median), f"{result.ratio:.2f}x" if result.ratio is not None else "-"
+
+
+def _cells(result: FigureResult, comparison: Comparison) -> tuple[str, ...]:
     figure = result.figure
     return (
         f"{figure.name} ({figure.unit})",
         number(result.subject_median),
-        number(result.peer_median),
-        f"{result.ratio:.2f}x" if result.ratio is not None else "-",
+        *(cell for each in (result, *_against_further(result, comparison)) for cell in _peer_cells(each)),
         _limit(figure, figure.floor),
         _limit(figure, figure.target),
         result.verdict,
@@ -139,11 +160,12 @@ def to_table(comparison: Comparison) -> Table:
     title = f"{comparison.subject} against {comparison.peer}"
     table = Table(title=title, caption=caption + (" (quick)" if comparison.quick else ""))
     table.add_column("row", overflow="fold")
-    for heading in HEADINGS:
+    peers = ("peer", "ratio", *_further_headings(comparison))
+    for heading in ("figure", "subject", *peers, "floor", "target", "verdict"):
         table.add_column(heading, justify="left" if heading in ("figure", "verdict") else "right")
     for row in comparison.rows:
         for index, result in enumerate(row.figures):
-            cells = _cells(result)
+            cells = _cells(result, comparison)
             last = index == len(row.figures) - 1
             style = _VERDICT_STYLES[result.verdict]
             verdict = f"[{style}]{cells[-1]}[/]" if style else ""
@@ -160,6 +182,7 @@ def to_markdown(comparison: Comparison) -> str:
         comparison.subject,
         comparison.peer,
         "ratio",
+        *_further_headings(comparison),
         "floor",
         "target",
         "reached",
@@ -169,13 +192,13 @@ def to_markdown(comparison: Comparison) -> str:
         + (" (quick)." if comparison.quick else "."),
         "",
         "| " + " | ".join(headings) + " |",
-        "|---|---|---|" + "---:|" * 5 + "---|",
+        "|---|---|---|" + "---:|" * (len(headings) - 4) + "---|",
     ]
     for row in comparison.rows:
         shown = [result for result in row.figures if result.verdict or result.figure.is_documented]
         for index, result in enumerate(shown or row.figures):
             name, title = (f"`{row.work.name}`", row.work.title) if index == 0 else ("", "")
-            lines.append("| " + " | ".join((name, title, *_cells(result))) + " |")
+            lines.append("| " + " | ".join((name, title, *_cells(result, comparison))) + " |")
     return "\n".join(lines) + "\n"
 
 
@@ -192,6 +215,10 @@ def to_json(comparison: Comparison) -> dict[str, object]:
                     "subject": result.subject,
                     "peer": result.peer,
                     "ratio": result.ratio,
+                    "further_peers": [
+                        {"peer": each.peer, "ratio": each.ratio}
+                        for each in _against_further(result, comparison)
+                    ],
                     "verdict": result.verdict,
                 }
                 for result in row.figures

@@ -78,3 +78,24 @@ def test_markdown_has_a_figure_without_limits_if_that_is_documented() -> None:
     )
     row = row_result(IdleNode(name="idle", title="", figures=figures), [{"RSS": 20.0, "CPU": 1.0}], [])
     assert "| CPU (%) | 1.00 |" in results.to_markdown(attrs.evolve(comparison(), rows=(row,)))
+
+
+def with_two_peers() -> Comparison:
+    work = IdleNode(name="idle", title="t", figures=(Figure(name="RSS", unit="MB", floor=1.0),))
+    both = row_result(work, [{"RSS": 20.0}], [{"RSS": 40.0}], [{"RSS": 10.0}])
+    return attrs.evolve(comparison(), further_peers=("c 3",), rows=(both, row_result(work, [{"RSS": 20.0}])))
+
+
+def test_each_peer_has_its_ratio_and_the_first_is_judged_by() -> None:
+    assert results.to_markdown(with_two_peers()).splitlines()[2:] == [
+        "| row | work | figure | a 1 | b 2 | ratio | c 3 | ratio | floor | target | reached |",
+        "|---|---|---|---:|---:|---:|---:|---:|---:|---:|---|",
+        "| `idle` | t | RSS (MB) | 20.0 | 40.0 | 0.50x | 10.0 | 2.00x | 1x |  | floor |",
+        "| `idle` | t | RSS (MB) | 20.0 | - | - | - | - | 1x |  |  |",
+    ]
+
+
+def test_json_keeps_the_rounds_of_further_peers() -> None:
+    data = json.loads(json.dumps(results.to_json(with_two_peers())))
+    assert data["further_peers"] == ["c 3"]
+    assert data["rows"][0]["figures"][0]["further_peers"] == [{"peer": [10.0], "ratio": 2.0}]
