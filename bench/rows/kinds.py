@@ -422,7 +422,7 @@ class MetricsCost(Work):
     requests_quick: int = 50_000
     watched_s: int = 6
     watched_quick_s: int = 2
-    rest_s: float = 2.0
+    rest_s: float = 1.5
 
 
 @attrs.frozen(kw_only=True)

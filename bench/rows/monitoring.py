@@ -11,6 +11,7 @@ MONITORING_WORKS: tuple[AnyWork, ...] = (
             Figure(name="metrics process's cpu", unit="%", is_documented=True),
             Figure(name="node's cpu at rest", unit="%"),
         ),
+        fresh_rounds_max=2,
     ),
     ConsolePage(
         name="console",

@@ -13,6 +13,8 @@ from pycluster.bench.servers import info
 CONSOLE_EVERY_S = 2
 """How often the console's page asks for its data."""
 VALUE_BYTES = 100
+SETTLE_S = 5.0
+"""A node walks over new keys to find the big ones, asked or not, which takes more than the questions do."""
 
 
 def metrics_cost(work: MetricsCost, *, quick: bool) -> dict[str, float]:
@@ -36,8 +38,11 @@ def metrics_cost(work: MetricsCost, *, quick: bool) -> dict[str, float]:
             value_size=VALUE_BYTES,
             key_range=KEY_RANGE,
         )
+        time.sleep(SETTLE_S)
+        before = _unasked_percent(cluster, node_pid, work.rest_s)
         node, metrics = _watched_percent(cluster, node_pid, work.watched_quick_s if quick else work.watched_s)
-        at_rest = _unasked_percent(cluster, node_pid, work.rest_s)
+        # The lower one, so that other work of the node is never taken off the figure.
+        at_rest = min(before, _unasked_percent(cluster, node_pid, work.rest_s))
     return {"node's cpu": node - at_rest, "metrics process's cpu": metrics, "node's cpu at rest": at_rest}
 
 
