@@ -32,7 +32,7 @@ def plain_relay(work: PlainRelay, kind: ServerKind, *, quick: bool) -> dict[str,
     requests = work.requests_quick if quick else work.requests
     with only_plain_cluster() as (direct, directory), _relay(direct, directory) as (relayed, relay_pid):
         node_pid = int(info(direct, "server")["process_id"])
-        clocks = {
+        clocks: dict[str, Callable[[], int]] = {
             "relay": partial(processes.cpu_ns, relay_pid),
             "node": partial(processes.cpu_ns, node_pid),
             "load": _children_cpu_ns,
