@@ -1,0 +1,79 @@
+"""What a child of the nursery does to become a node, the bus or another process of its host."""
+
+import contextlib
+import os
+import resource
+import socket
+import sys
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any, NoReturn
+
+from pycluster.runtime.private_socket import bind_privately
+from pycluster.runtime.processes import ProcessIdentity
+from pycluster.supervisor.directory.records import FileLock
+from pycluster.supervisor.processes.placement import settle
+
+# The exit status of a child whose record a living process has locked (EX_TEMPFAIL of sysexits.h).
+STATUS_RECORD_LOCKED = 75
+
+Entries = Mapping[str, Callable[[dict[str, Any], Path, int | None], None]]
+"""What runs each kind of process, given its spec, its log file and its core."""
+
+
+def become(request: dict[str, Any], sockets: list[int], entries: Entries) -> int:
+    """Run the process that ``request`` describes, with these sockets of plain ports; returns its status."""
+    from pycluster.supervisor.directory.formats import release_record
+
+    os.setsid()
+    _redirect_output(Path(request["log"]))
+    # A living process of this kind has the lock already: two processes never share a directory or a port.
+    lock = FileLock(Path(request["record"]))
+    if not lock.acquire():
+        print(f"{lock.path} belongs to a living process", file=sys.stderr)
+        return STATUS_RECORD_LOCKED
+    identity = ProcessIdentity.of(os.getpid())
+    assert identity is not None, "a process that runs has a start time"
+    lock.write({**request["fields"], **release_record(), **identity.to_record()})
+    _set_name(request["name"])
+    _forgo_core_dumps()
+    if request["kind"] == "relay":
+        _become_relay(request["spec"], [lock.descriptor, *sockets])
+    claim = settle(request["cores"])
+    spec = {**request["spec"], "plain_sockets": tuple(sockets)}
+    entries[request["kind"]](spec, Path(request["log"]), claim.core if claim else None)
+    return 0
+
+
+def _redirect_output(log: Path) -> None:
+    descriptor = os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
+    os.dup2(descriptor, 1)
+    os.dup2(descriptor, 2)
+    os.close(descriptor)
+
+
+def _forgo_core_dumps() -> None:
+    """Disable core dumps: until a dump is written, a process counts as alive, and gigabytes would delay its
+    successor.
+
+    The limit is one byte: 0 only prevents dumps to files, not to a program that the system passes them to.
+    """
+    _, hard = resource.getrlimit(resource.RLIMIT_CORE)
+    resource.setrlimit(resource.RLIMIT_CORE, (0 if hard == 0 else 1, hard))
+
+
+def _set_name(name: str) -> None:
+    # The 15 characters that ps and top show for a process.
+    with contextlib.suppress(OSError):
+        Path("/proc/self/comm").write_text(name[:15])
+
+
+def _become_relay(spec: dict[str, Any], descriptors: list[int]) -> NoReturn:
+    """Replace this process by the relay, which gets the lock on its record and the sockets of plain ports."""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as control:
+        control.setblocking(False)
+        bind_privately(control, Path(spec["control"]))
+        for descriptor in (control.fileno(), *descriptors):
+            os.set_inheritable(descriptor, True)
+        numbers = [str(descriptor) for descriptor in (control.fileno(), *descriptors[1:])]
+        os.execv(spec["program"], ["pycluster-relay", *numbers])
