@@ -5,7 +5,6 @@ The shares are of a cost that every slot has: one for each slot, its number of k
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from fractions import Fraction
 
 import attrs
 from attrs.validators import ge
@@ -206,6 +205,9 @@ def _held(shards: Iterable[WeightedShard], costs: Sequence[int]) -> dict[ShardId
 def _shares(shards: Collection[WeightedShard], held: Mapping[ShardId, int], total: int) -> dict[ShardId, int]:
     """Divide a total into whole parts by weight. A shard that has more than its rounded-down quota gets the
     rounded-up one."""
+    # Imported late: it brings decimal along, and nodes load this module for its records only.
+    from fractions import Fraction
+
     weights = sum(Fraction(shard.weight) for shard in shards)
     if not weights:
         raise NoTakerError("no shard is left that could have the slots")

@@ -13,6 +13,7 @@ from pycluster.runtime.bind import main_host, parse_bind
 from pycluster.runtime.logs import LogFormat
 from pycluster.runtime.own_tls_files import FOLDER_NAME, files_in
 from pycluster.runtime.user_lines import COMMON_USER, USERS, with_rules
+from pycluster.supervisor.directory.config_format import FORMAT
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 from pycluster.supervisor.settings.settings import (
@@ -27,7 +28,6 @@ from pycluster.supervisor.wording import few
 if TYPE_CHECKING:
     from pycluster.cluster.charter.common_settings import CommonSettings
 
-FORMAT = 1
 TLS_AUTH_CLIENTS = "tls-auth-clients"
 
 

@@ -5,7 +5,7 @@ from typing import Any
 from pycluster.files.state_format import FORMAT_VERSION
 from pycluster.node.file_names import RESTART_NAME
 from pycluster.runtime.release import VERSION
-from pycluster.supervisor.directory.cluster_config import FORMAT
+from pycluster.supervisor.directory.config_format import FORMAT
 
 DUMP_VERSION = 80
 """The highest version of dump files that nodes write; the same as in the engine's ``rdb/opcode.rs``."""

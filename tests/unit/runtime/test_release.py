@@ -1,0 +1,38 @@
+"""The version that a process says it runs."""
+
+import importlib.metadata
+import runpy
+import sys
+from pathlib import Path
+
+import pytest
+
+from pycluster.runtime import release
+
+
+def _install(folder: Path, file: str, name: str, version: str) -> None:
+    (folder / file).parent.mkdir(parents=True)
+    (folder / file).write_text(f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n")
+
+
+def _version_now() -> str:
+    return str(runpy.run_path(release.__file__)["VERSION"])
+
+
+def test_the_version_is_the_one_that_python_finds() -> None:
+    assert importlib.metadata.version("pycluster") == release.VERSION
+
+
+def test_the_first_on_the_path_counts_and_the_client_alone_does_not(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _install(tmp_path / "a", "pycluster_client-7.0.dist-info/METADATA", "pycluster-client", "7.0")
+    _install(tmp_path / "b", "pycluster-8.0.dist-info/METADATA", "pycluster", "8.0")
+    monkeypatch.setattr(sys, "path", [*(str(tmp_path / name) for name in ("missing", "a", "b")), *sys.path])
+    assert _version_now() == "8.0"
+
+
+def test_an_installation_by_no_wheel_is_found_too(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    _install(tmp_path, "pycluster.egg-info/PKG-INFO", "pycluster", "9.0")
+    monkeypatch.setattr(sys, "path", [str(tmp_path)])
+    assert _version_now() == "9.0"
