@@ -1,5 +1,8 @@
 """Reads Redis's ``tls-*`` settings for links between hosts, and checks the files that they name."""
 
+# Annotations are not evaluated, so that the nursery need not load ssl.
+from __future__ import annotations
+
 import codecs
 import ipaddress
 import os

@@ -18,10 +18,10 @@ import traceback
 from pathlib import Path
 from typing import Any, NoReturn
 
-from pycluster.runtime.frames import encode_frame
-from pycluster.supervisor.processes.forking import Nursery
+from pycluster.supervisor.processes.lean_imports import lean_imports
 
 PRELOADED = (
+    "pycluster.supervisor.processes.forking",
     "pycluster.bus.process",
     "pycluster.node.member.process",
     "pycluster.supervisor.directory.formats",
@@ -37,12 +37,17 @@ def main() -> NoReturn:
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     try:
         # Imported here, so that a failure (no engine was built) can be reported to the supervisor.
-        for module in PRELOADED:
-            importlib.import_module(module)
+        with lean_imports():
+            for module in PRELOADED:
+                importlib.import_module(module)
     except Exception as exc:
         traceback.print_exc()
+        from pycluster.runtime.frames import encode_frame
+
         channel.sendall(encode_frame({"v": 1, "t": "Failed", "reason": f"{type(exc).__name__}: {exc}"}))
         os._exit(1)
+    from pycluster.supervisor.processes.forking import Nursery
+
     # Frozen objects are never visited by a child's garbage collector, so their pages stay shared.
     gc.collect()
     gc.disable()

@@ -4,6 +4,9 @@ The protocol runs in memory, so that an end that refuses a certificate can still
 connection.
 """
 
+# Annotations are not evaluated, so that the nursery need not load ssl.
+from __future__ import annotations
+
 import socket
 import ssl
 from collections.abc import Mapping
@@ -43,7 +46,7 @@ class HostTls:
         self._stamps: object = None
         self._contexts: dict[bool, ssl.SSLContext] = {}
 
-    async def secure_call(self, stream: trio.SocketStream) -> "TlsStream":
+    async def secure_call(self, stream: trio.SocketStream) -> TlsStream:
         """Begin TLS on a connection that this host has made; raises PeerError if one end does not accept the
         other."""
         try:
@@ -51,7 +54,7 @@ class HostTls:
         except trio.BrokenResourceError as exc:
             raise PeerError(NO_TLS) from exc
 
-    async def secure_answer(self, stream: trio.SocketStream) -> "TlsStream | trio.SocketStream":
+    async def secure_answer(self, stream: trio.SocketStream) -> TlsStream | trio.SocketStream:
         """Begin TLS with a caller, if the caller does."""
         try:
             begin = await stream.socket.recv(1, socket.MSG_PEEK)
@@ -63,7 +66,7 @@ class HostTls:
             raise PeerError(UNEXPECTED_TLS)
         return await self._secure(stream, server_side=True)
 
-    async def _secure(self, stream: trio.SocketStream, *, server_side: bool) -> "TlsStream":
+    async def _secure(self, stream: trio.SocketStream, *, server_side: bool) -> TlsStream:
         secured = TlsStream(stream, self._context(server_side=server_side), server_side=server_side)
         await secured.shake_hands()
         return secured
