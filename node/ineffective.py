@@ -3,7 +3,7 @@
 import logging
 from collections.abc import Mapping
 
-from pycluster.node._engine import settings
+from pycluster.node.setting_facts import facts_by_name
 
 log = logging.getLogger(__name__)
 
@@ -12,7 +12,8 @@ class Ineffective:
     """Logs such settings, each once for every value that is not the default."""
 
     def __init__(self) -> None:
-        self._seen = {facts["name"]: facts["default"] for facts in settings() if not facts["has_effect"]}
+        settings = facts_by_name().values()
+        self._seen = {facts["name"]: facts["default"] for facts in settings if not facts["has_effect"]}
 
     def name(self, present: Mapping[str, str]) -> None:
         """Check the present settings."""

@@ -24,6 +24,7 @@ PRELOADED = (
     "pycluster.supervisor.processes.forking",
     "pycluster.bus.process",
     "pycluster.node.member.process",
+    "pycluster.node.member.preparation",
     "pycluster.supervisor.directory.formats",
     # What Python loads to look up the address of another node.
     "encodings.idna",
@@ -46,8 +47,10 @@ def main() -> NoReturn:
 
         channel.sendall(encode_frame({"v": 1, "t": "Failed", "reason": f"{type(exc).__name__}: {exc}"}))
         os._exit(1)
+    from pycluster.node.member.preparation import prepare_members
     from pycluster.supervisor.processes.forking import Nursery
 
+    prepare_members()
     # Frozen objects are never visited by a child's garbage collector, so their pages stay shared.
     gc.collect()
     gc.disable()

@@ -1,0 +1,14 @@
+"""What is the same for every node, and so is worked out before the fork."""
+
+from pycluster.cluster.messages import local, pubsub, runs
+from pycluster.cluster.wire import codec_of
+from pycluster.node.setting_facts import facts_by_name
+
+
+def prepare_members() -> None:
+    """Fill the caches that each node would fill for itself while it starts."""
+    facts_by_name()
+    for module in (local, pubsub, runs):
+        for kind in vars(module).values():
+            if isinstance(kind, type) and local.is_message_class(kind):
+                codec_of(kind)
