@@ -8,7 +8,6 @@ It serves one peer, the supervisor, over a socket pair (frames). It ends when th
 leaves its children running: the next supervisor adopts them.
 """
 
-import gc
 import importlib
 import os
 import signal
@@ -19,12 +18,12 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from pycluster.supervisor.processes.lean_imports import lean_imports
+from pycluster.supervisor.processes.shared_pages import keep_pages_shared
 
 PRELOADED = (
     "pycluster.supervisor.processes.forking",
     "pycluster.bus.process",
     "pycluster.node.member.process",
-    "pycluster.node.member.preparation",
     "pycluster.supervisor.directory.formats",
     # What Python loads to look up the address of another node.
     "encodings.idna",
@@ -38,25 +37,27 @@ def main() -> NoReturn:
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     try:
         # Imported here, so that a failure (no engine was built) can be reported to the supervisor.
-        with lean_imports():
-            for module in PRELOADED:
-                importlib.import_module(module)
+        load()
     except Exception as exc:
         traceback.print_exc()
         from pycluster.runtime.frames import encode_frame
 
         channel.sendall(encode_frame({"v": 1, "t": "Failed", "reason": f"{type(exc).__name__}: {exc}"}))
         os._exit(1)
-    from pycluster.node.member.preparation import prepare_members
     from pycluster.supervisor.processes.forking import Nursery
 
-    prepare_members()
-    # Frozen objects are never visited by a child's garbage collector, so their pages stay shared.
-    gc.collect()
-    gc.disable()
-    gc.freeze()
+    keep_pages_shared()
     Nursery(channel, {"bus": _run_bus, "node": _run_node, "metrics": _run_metrics}).serve()
     os._exit(0)
+
+
+def load() -> None:
+    """Import and work out all that the children share."""
+    with lean_imports():
+        for module in PRELOADED:
+            importlib.import_module(module)
+        from pycluster.node.member.preparation import prepare_members
+    prepare_members()
 
 
 def _run_bus(spec: dict[str, Any], log_file: Path, _core: int | None) -> None:

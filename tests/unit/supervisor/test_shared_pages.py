@@ -1,0 +1,34 @@
+"""The holes that imports have left are plugged before children are forked."""
+
+import itertools
+import subprocess
+import sys
+
+from pycluster.supervisor.processes.shared_pages import OPEN_ROOM_BYTES, PLUGS_MAX, plug_holes
+
+
+def test_plugs_end_a_page_into_open_room() -> None:
+    holes, room = range(10_000, 5_000_000, 10_000), 9_000_000
+    addresses = itertools.chain(holes, itertools.count(room, 64))
+    plug_holes(lambda _size: next(addresses), 64)
+    assert room + OPEN_ROOM_BYTES <= next(addresses) < room + 2 * OPEN_ROOM_BYTES
+
+
+def test_plugs_end_with_an_allocator_that_hands_out_no_neighbours() -> None:
+    pages = itertools.count(1)
+    plug_holes(lambda _size: 4_096 * next(pages), 64)
+    assert next(pages) == PLUGS_MAX + 1
+
+
+def test_new_objects_lie_together_and_not_among_the_old_ones() -> None:
+    code = """
+from pycluster.supervisor.processes.shared_pages import keep_pages_shared
+old = [bytes(100) for _ in range(20_000)]
+del old[::30]
+keep_pages_shared()
+new = [bytes(100) for _ in range(500)]
+print(len({id(each) // 4_096 for each in new}))
+"""
+    pages_count = int(subprocess.run([sys.executable, "-c", code], capture_output=True, check=True).stdout)
+    # They fill 18 pages, and would be on some 500.
+    assert pages_count < 50
