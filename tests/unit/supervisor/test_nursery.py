@@ -1,0 +1,52 @@
+"""What the nursery loads, which every node carries."""
+
+import subprocess
+import sys
+
+import pytest
+
+NOT_FOR_NODES = {
+    *("_ssl", "cryptography", "spake2", "idna.core", "asyncio", "anyio", "click", "rich", "psutil"),
+    *("importlib.metadata", "email", "zipfile", "decimal", "bz2", "lzma"),
+    *("pycluster.client", "pycluster.supervisor.cli", "pycluster.supervisor.directory.cluster_config"),
+}
+
+PROGRAM = """
+import linecache, sys
+at_first = {*sys.modules}
+from pycluster.supervisor import nursery
+nursery.load()
+print(*{*sys.modules} - at_first)
+print(len(linecache.cache))
+
+import idna, ssl, trio
+from tempfile import gettempdir
+from trio.testing import memory_stream_pair
+context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+trio.SSLStream(memory_stream_pair()[0], context, server_hostname="host")
+is_same = ssl.SSLError is sys.modules["ssl"].SSLError
+print(idna.encode("b\\xfccher.example").decode(), bool(gettempdir()), is_same)
+"""
+
+
+@pytest.fixture(scope="module")
+def said() -> list[str]:
+    """The lines of a new process that has loaded what the nursery does."""
+    done = subprocess.run([sys.executable, "-c", PROGRAM], stdout=subprocess.PIPE, text=True, check=True)
+    return done.stdout.splitlines()
+
+
+def test_nodes_carry_no_module_that_few_processes_need(said: list[str]) -> None:
+    assert NOT_FOR_NODES & {*said[0].split()} == set()
+
+
+def test_bus_and_nodes_are_loaded_before_an_upgrade_can_replace_their_files(said: list[str]) -> None:
+    assert {"pycluster.bus.process", "pycluster.node.member.process"} <= {*said[0].split()}
+
+
+def test_source_texts_of_generated_methods_are_not_kept(said: list[str]) -> None:
+    assert int(said[1]) < 20
+
+
+def test_a_module_that_was_left_out_works_when_it_is_used(said: list[str]) -> None:
+    assert said[2] == "xn--bcher-kva.example True True"
