@@ -240,14 +240,8 @@ WORKS: tuple[AnyWork, ...] = (
         title="pycluster up --nodes 6 --replicas 1",
         figures=(
             Figure(name="until all serve", unit="s", limits="value", floor=3.0, target=1.0),
-            Figure(
-                name="idle node PSS",
-                unit="MB",
-                limits="value",
-                floor=_MEMORY_MB_LIMITS[0],
-                target=_MEMORY_MB_LIMITS[1],
-            ),
-            Figure(name="idle node RSS", unit="MB"),
+            Figure(name="idle node PSS", unit="MB", limits="value", floor=10.0, target=6.0),
+            Figure(name="idle node RSS", unit="MB", limits="value", floor=24.0, target=14.0),
             Figure(
                 name="idle node CPU",
                 unit="%",
