@@ -119,8 +119,10 @@ class AsyncShell:
         return result
 
     async def _renew(self, renewal: Renewal, hurry: Hurry | None) -> None:
+        pause_ms = renewal.first_ms or renewal.interval_ms
         while True:
-            await anyio.sleep(renewal.interval_ms / 1_000)
+            await anyio.sleep(pause_ms / 1_000)
+            pause_ms = renewal.interval_ms
             try:
                 await self.run(renewal.steps(), hurry=hurry)
             except ClusterError as exc:

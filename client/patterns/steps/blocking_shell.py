@@ -69,7 +69,9 @@ class BlockingShell:
             renewal = step.renewal
             if renewal is None:
                 return loader()
-            with RENEWER.during(lambda: self.run(renewal.steps(), hurry=hurry), renewal.interval_ms):
+            with RENEWER.during(
+                lambda: self.run(renewal.steps(), hurry=hurry), renewal.interval_ms, renewal.first_ms
+            ):
                 return loader()
         if isinstance(step, WaitFor):
             return step.event.wait(step.timeout_ms / 1_000)

@@ -47,10 +47,13 @@ class Renewer:
         self._thread: threading.Thread | None = None
 
     @contextmanager
-    def during(self, renew: Callable[[], object], interval_ms: int) -> Iterator[None]:
-        """Call ``renew`` every ``interval_ms`` until the block ends; its errors are logged."""
+    def during(
+        self, renew: Callable[[], object], interval_ms: int, first_ms: int | None = None
+    ) -> Iterator[None]:
+        """Call ``renew`` every ``interval_ms`` until the block ends, at first after ``first_ms`` if that
+        is given; its errors are logged."""
         me = object()
-        self._turns[me] = _Turn(renew, interval_ms, clock.monotonic_ms() + interval_ms)
+        self._turns[me] = _Turn(renew, interval_ms, clock.monotonic_ms() + (first_ms or interval_ms))
         try:
             if self._thread is None:
                 self._start()

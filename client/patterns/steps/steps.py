@@ -60,10 +60,12 @@ class Renewal:
     Attributes:
         steps: Makes the steps of one turn. Their errors do not matter: there will be another turn.
         interval_ms: The time between two turns.
+        first_ms: The time before the first; None: the same.
     """
 
     steps: Callable[[], Generator[Any, Any, Any]]
     interval_ms: int
+    first_ms: int | None = None
 
 
 @attrs.define(eq=False)
