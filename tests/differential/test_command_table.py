@@ -63,6 +63,7 @@ NOT_GENERATED = {
     **dict.fromkeys(["DELEX", "DIGEST", "INCREX", "XACKDEL", "XCFGSET", "XDELEX"], "test_newer_commands.py"),
     **dict.fromkeys(["XIDMPRECORD", "XNACK"], "test_redis_88_streams.py"),
     "CLUSTERSCAN": "test_standalone_cluster.py",
+    "GETORLOCK": "tests/replication/test_getorlock.py",
     "HOTKEYS": "test_hotkeys.py",
     "LATENCY": "the generators know its subcommands; the reports are prose about the machine",
     "MEMORY": "the generators know MEMORY USAGE; the reports are prose about the machine",

@@ -208,6 +208,8 @@ fn slot_of_exec(spec: &CommandSpec, session: &Session) -> Option<SlotIndex> {
 
 /// Check that the command may run now and here, and run it. Without `SPECIAL` the client has none of the flags of that
 /// name, and what they ask for is left out.
+///
+/// What refuses a write here, or keeps it waiting, has to keep GETORLOCK from storing its lock as well.
 #[inline]
 fn checked<const SPECIAL: bool>(
     core: &mut Core,

@@ -62,6 +62,8 @@ fn times_are_replicated_as_they_are_on_the_clock() {
         ("SET k v", "SET k v"),
         ("GETDEL k", "DEL k"),
         ("DELIFEQ k2 v", "DEL k2"),
+        ("GETORLOCK g mine 100", "SET g mine PXAT @100"),
+        ("GETORLOCK g other 100", ""),
         ("SET c v IFNE w", "SET c v"),
         ("SET c w IFDNE 0000000000000000 KEEPTTL", "SET c w KEEPTTL"),
         ("SET c x IFEQ w", "SET c x"),

@@ -17,6 +17,7 @@ const TEMPLATES: &[&str] = &[
     "GETEX str PXAT DEADLINE",
     "GETEX str PERSIST",
     "GETDEL str",
+    "GETORLOCK str V MS",
     "DELIFEQ str 1",
     "DELEX str IFNE 1",
     "INCREX str PX MS",

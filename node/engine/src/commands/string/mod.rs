@@ -7,6 +7,7 @@ mod counter;
 mod delex;
 mod delifeq;
 mod get;
+mod getorlock;
 mod hyperloglog;
 mod hyperloglog_debug;
 mod increx;
@@ -31,6 +32,7 @@ pub(super) const TABLES: &[&[Command]] = &[
     delex::TABLE,
     delifeq::TABLE,
     get::TABLE,
+    getorlock::TABLE,
     hyperloglog::TABLE,
     hyperloglog_debug::TABLE,
     increx::TABLE,

@@ -82,7 +82,7 @@ pub(super) fn store(call: &mut Call<'_>, key: usize, value: usize, expiry: NewEx
 
 /// Tell that an argument was stored under the first key: as it would be stored at any time, and without an answer.
 /// `word` introduces a deadline.
-fn replicate_set(call: &mut Call<'_>, value: usize, expiry: NewExpiry, word: &[u8]) {
+pub(super) fn replicate_set(call: &mut Call<'_>, value: usize, expiry: NewExpiry, word: &[u8]) {
     if !call.is_replicated {
         return;
     }

@@ -114,6 +114,11 @@ impl Server {
         Durability { replicas, on_disk: self.aof.defers_replies() }
     }
 
+    /// Whether the replies to a client's writes wait for replicas or for the disk.
+    pub fn defers_writes(&self, session: &Session) -> bool {
+        !self.durability_of(session).is_none()
+    }
+
     /// Defer what a client is sent, from its first `from_bytes` waiting bytes on, until the stream is durable up to its
     /// end, if the client or the settings ask for that.
     #[inline]

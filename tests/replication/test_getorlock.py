@@ -1,0 +1,142 @@
+"""GETORLOCK is a read, and stores its lock only where the client's SET would be run and answered at once."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+import redis
+from differential.wire import Wire
+from replication.servers import Peer, StartPeer, run, wait_in_sync
+from support.waiting import wait_until
+
+LONG_MS = 600_000
+
+
+def _only_reads(client: redis.Redis) -> None:
+    assert run(client, "GETORLOCK", "there", "lock", LONG_MS) == "value"
+    assert run(client, "GETORLOCK", "missing", "lock", LONG_MS) is None
+    assert not client.exists("missing")
+
+
+@pytest.fixture
+def node(start: StartPeer) -> Peer:
+    """A node with one key."""
+    node = start()
+    node.client.set("there", "value")
+    return node
+
+
+@pytest.mark.parametrize("replica_kind", ["ours", "valkey"])
+def test_the_first_to_miss_is_told_to_load_and_replicas_get_a_set(
+    node: Peer, start: StartPeer, replica_kind: str
+) -> None:
+    replica = start(replica_kind)
+    replica.follow(node.port)
+    assert node.command("GETORLOCK", "k", "first", LONG_MS) == 1
+    assert node.command("GETORLOCK", "k", "second", 1) == "first"
+    assert 0 < node.client.pttl("k") <= LONG_MS
+    wait_in_sync(node, replica)
+    assert replica.command("PEXPIRETIME", "k") == node.command("PEXPIRETIME", "k")
+    assert "cmdstat_getorlock" not in replica.client.info("commandstats")
+
+
+def test_a_key_whose_time_is_over_is_missing(node: Peer) -> None:
+    node.command("DEBUG", "SET-ACTIVE-EXPIRE", 0)
+    assert node.command("GETORLOCK", "k", "first", 1) == 1
+    wait_until(lambda: node.command("GETORLOCK", "k", "second", LONG_MS) == 1, "the end of the first lock")
+    assert node.client.get("k") == "second"
+
+
+def test_a_hit_is_counted_and_tracked_as_a_read_and_changes_nothing(node: Peer) -> None:
+    def counts() -> list[Any]:
+        info = node.client.info()
+        return [info[name] for name in ("keyspace_hits", "keyspace_misses", "rdb_changes_since_last_save")]
+
+    hits, misses, changes = counts()
+    with Wire(node.port, resp=3) as wire:
+        wire.call(b"CLIENT", b"TRACKING", b"ON")
+        assert wire.call(b"GETORLOCK", b"there", b"lock", b"5").text == b"value"
+        assert counts() == [hits + 1, misses, changes]
+        assert node.command("GETORLOCK", "k", "lock", LONG_MS) == 1
+        assert counts() == [hits + 1, misses + 1, changes + 1]
+        node.client.set("there", "other")
+        assert wire.frames(1)[0].items[1].items[0].text == b"there"
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "CLIENT PAUSE 600000 WRITE",
+        "CONFIG SET maxmemory-policy noeviction maxmemory 1",
+        "CONFIG SET min-replicas-to-write 1",
+        "CONFIG SET consistency acknowledged",
+        "CONFIG SET appendfsync always appendonly yes",
+        "REPLICAOF 127.0.0.1 {other}",
+    ],
+)
+def test_where_a_write_would_wait_or_fail_a_miss_is_plain(node: Peer, start: StartPeer, command: str) -> None:
+    if "{other}" in command:
+        other = start()
+        other.client.set("there", "value")
+        node.follow(other.port)
+    else:
+        node.command(*command.split())
+    errors = node.client.info("errorstats")
+    _only_reads(node.client)
+    assert node.client.info("errorstats") == errors
+    node.command("CLIENT", "UNPAUSE")
+
+
+def test_after_a_save_has_failed_a_miss_is_plain(node: Peer) -> None:
+    folder = str(node.client.config_get("dir")["dir"])
+    node.command("CONFIG", "SET", "save", "3600 1")
+    (Path(folder) / "dump.rdb").mkdir()  # no file can take its place
+    node.command("BGSAVE")
+    wait_until(lambda: node.client.info()["rdb_last_bgsave_status"] == "err", "the failure")
+    _only_reads(node.client)
+    node.command("CONFIG", "SET", "save", "")
+
+
+@pytest.mark.parametrize("rules", ["~* +@read", "%R~* +@all", "~* +@all -set", "~* +@read (~other +set)"])
+def test_a_user_who_may_not_set_the_key_only_reads_and_is_refused_nothing(node: Peer, rules: str) -> None:
+    node.command("ACL", "SETUSER", "ada", "on", ">secret", *rules.split())
+    with redis.Redis(port=node.port, username="ada", password="secret", decode_responses=True) as client:
+        client.exists("there")
+        node.command("ACL", "LOG", "RESET")
+        _only_reads(client)
+    assert not node.client.acl_log()
+
+
+def test_a_user_who_may_set_the_key_by_another_selector_gets_the_lock(node: Peer) -> None:
+    node.command("ACL", "SETUSER", "ada", "on", ">secret", "%R~*", "+@read", "(%W~k +set)")
+    with redis.Redis(port=node.port, username="ada", password="secret") as client:
+        assert run(client, "GETORLOCK", "k", "lock", LONG_MS) == 1
+
+
+@pytest.mark.parametrize(
+    ("words", "error"),
+    [
+        (("GETORLOCK", "k", "lock"), "wrong number of arguments"),
+        (("GETORLOCK", "k", "lock", "soon"), "not an integer"),
+        (("GETORLOCK", "k", "lock", 0), "invalid expire time"),
+        (("GETORLOCK", "k", "lock", 2**63 - 1), "invalid expire time"),
+        (("GETORLOCK", "list", "lock", 5), "WRONGTYPE"),
+        (("EVAL", "return redis.call('GETORLOCK', 'k', 'lock', 5000)", 0), "not allowed from script"),
+    ],
+)
+def test_what_is_refused_stores_nothing(node: Peer, words: tuple[str | int, ...], error: str) -> None:
+    node.client.rpush("list", "a")
+    with pytest.raises(redis.ResponseError, match=error):
+        node.command(*words)
+    assert not node.client.exists("k")
+
+
+def test_it_is_in_the_categories_of_get(node: Peer) -> None:
+    categories = {name: node.client.acl_cat(str(name)) for name in node.client.acl_cat()}
+    assert {name for name, has in categories.items() if "getorlock" in has} == {"read", "string", "fast"}
+
+
+def test_it_is_no_part_of_a_transaction(node: Peer) -> None:
+    with Wire(node.port) as wire:
+        wire.call(b"MULTI")
+        assert b"not allowed inside a transaction" in wire.call(b"GETORLOCK", b"k", b"lock", b"5000").raw
