@@ -6,7 +6,8 @@ clocks: they ask the server how much time the lock has left. An owner who is mer
 value, as long as nobody has deleted or replaced it. Whoever takes over appends a token to the previous
 owner's: the first to finish may store.
 
-Only this module knows how that is agreed on, so a server could do it one day.
+Where the server can, it stores the lock with the read that misses
+(:mod:`~pycluster.client.patterns.cache.grants`).
 """
 
 from __future__ import annotations
@@ -32,6 +33,8 @@ from pycluster.client.protocol.request import Request
 from pycluster.runtime import clock
 
 RENEW_MS: Final = 1_000
+CONFIRM_MS: Final = 100
+"""When a granted lock is renewed for the first time."""
 DEAD_MS: Final = 3_000
 """An owner who has not renewed the lock for this long is taken for dead."""
 LOCK_MS: Final = 60_000
@@ -40,7 +43,7 @@ WAKE_TTL_MS: Final = 2_000
 """How long the sign stays that a load is over. Waiting callers look again before it disappears."""
 PAUSE_MS: Final = 50
 
-_RENEWED: Final = b"r"
+RENEWED: Final = b"r"
 """The beginning of a token whose lock is renewed. Those of earlier versions lack it, and expire by
 themselves."""
 _TOKEN_BYTES: Final = 17
@@ -67,11 +70,13 @@ class Claim:
         key: The value's.
         raw: The stored bytes, as far as we know.
         token: Ours; empty for an old value.
+        is_granted: A read has stored the lock, with less time than others have.
     """
 
     key: str
     raw: bytes
     token: bytes = b""
+    is_granted: bool = False
 
     def is_ours(self, there: bytes) -> bool:
         """Whether we may replace it: it is what we stored, perhaps renewed, or with another caller's token
@@ -82,7 +87,7 @@ class Claim:
 
     def signs(self, said: bytes = NOTHING) -> list[Request[Any]]:
         """The commands that tell those who wait for us that the load is over."""
-        return waking(self.key, LoadLock(self.raw[len(LoadLock(b"").raw) :]), said) if self.token else []
+        return waking(self.key, LoadLock.of(self.raw), said) if self.token else []
 
 
 class LoadLocks:
@@ -113,7 +118,7 @@ class LoadLocks:
 
     def new(self, key: str) -> Claim:
         """Make a load lock that is not stored yet."""
-        token = _RENEWED + clock.new_token().encode()
+        token = RENEWED + clock.new_token().encode()
         return Claim(key, LoadLock(token).raw, token)
 
     def claim(self, claim: Claim, there: bytes | None, *, join: bool = False) -> Steps[bool]:
@@ -147,7 +152,11 @@ class LoadLocks:
     def renewal(self, claim: Claim, fresh_ms: int) -> Renewal:
         """Keeps others waiting, or content with the old value, while we are at work."""
         if claim.token:
-            return Renewal(lambda: self.comparing.replace(claim.key, claim.raw, claim.raw, LOCK_MS), RENEW_MS)
+            return Renewal(
+                lambda: self.comparing.replace(claim.key, claim.raw, claim.raw, LOCK_MS),
+                RENEW_MS,
+                CONFIRM_MS if claim.is_granted else None,
+            )
 
         def renew() -> Steps[None]:
             fresh = fresh_for_longer(claim.raw, self._now_ms() + fresh_ms)
@@ -156,21 +165,29 @@ class LoadLocks:
 
         return Renewal(renew, max(1, fresh_ms // 2))
 
-    def is_dead(self, key: str, load_lock: LoadLock) -> Steps[bool]:
-        """Whether the owner of a load lock has not renewed it in time."""
-        return key in (yield from self.dead_among({key: load_lock}))
+    def life_ms(self, key: str, load_lock: LoadLock) -> Steps[int]:
+        """How long the owner of a load lock has to renew it; 0: it has not done so in time."""
+        return (yield from self._lives_ms({key: load_lock})).get(key, DEAD_MS)
 
     def dead_among(self, load_locks: Mapping[str, LoadLock]) -> Steps[set[str]]:
         """The keys of the load locks whose owners have not renewed them in time."""
-        keys = [key for key, one in load_locks.items() if one.token.startswith(_RENEWED)]
+        return {key for key, life_ms in (yield from self._lives_ms(load_locks)).items() if not life_ms}
+
+    def _lives_ms(self, load_locks: Mapping[str, LoadLock]) -> Steps[dict[str, int]]:
+        """:meth:`life_ms` of those locks that are still there, and are of a kind that is renewed."""
+        keys = [key for key, one in load_locks.items() if one.token.startswith(RENEWED)]
         replies = (yield AskAll([read("PTTL", key) for key in keys])) if keys else []
         for reply in replies:
             if isinstance(reply, Exception):
                 raise reply
-        return {key for key, left_ms in zip(keys, replies, strict=True) if 0 <= left_ms < LOCK_MS - DEAD_MS}
+        return {
+            key: max(0, left_ms + 1 - (LOCK_MS - DEAD_MS))
+            for key, left_ms in zip(keys, replies, strict=True)
+            if left_ms >= 0
+        }
 
-    def wait(self, key: str, load_lock: LoadLock) -> Steps[Entry | Exception | None]:
-        """Wait until a load is over, or for a while.
+    def wait(self, key: str, load_lock: LoadLock, life_ms: int) -> Steps[Entry | Exception | None]:
+        """Wait until a load is over, or for a while: not much longer than its owner's ``life_ms``.
 
         Returns:
             What the owner's loader raised, or returned if that is not stored; None: look under the key.
@@ -183,11 +200,10 @@ class LoadLocks:
             self._blocked.append(load_lock)
             try:
                 # A caller who is woken leaves the sign where it was, for the next one.
-                slice_ms = round(self._wait_slice_s * 1_000)
+                slice_s = min(self._wait_slice_s, max(life_ms, PAUSE_MS) / 1_000)
+                slice_ms = round(slice_s * 1_000)
                 said = yield Ask(
-                    block(
-                        "BLMOVE", wake, wake, "LEFT", "RIGHT", self._wait_slice_s, key=wake, for_ms=slice_ms
-                    )
+                    block("BLMOVE", wake, wake, "LEFT", "RIGHT", slice_s, key=wake, for_ms=slice_ms)
                 )
             finally:
                 self._blocked.pop()

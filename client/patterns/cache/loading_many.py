@@ -215,6 +215,8 @@ class LoadingMany:
             dead = set(held) if is_late else (yield from locks.dead_among(held))
             for name, one in there.items():
                 key = self.wanted[name].key
+                if one.load_lock is not None and self.reading.grants.withdraw(one.load_lock.raw):
+                    dead.add(key)  # granted to a caller of this process, who waits for us
                 if one.load_lock is None or key in dead:
                     claims[name] = locks.new(key)
                 if one.load_lock is not None and key in dead and one.raw is not None:

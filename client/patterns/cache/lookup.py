@@ -17,6 +17,7 @@ from pycluster.client.errors import (
     WrongTypeError,
 )
 from pycluster.client.patterns.cache.failures import LEFT_OUT, remembered
+from pycluster.client.patterns.cache.grants import GRANT_MS, Grants, is_refusal
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.errors import PatternError, UnreadableValueError
@@ -62,11 +63,13 @@ class Seen:
         raw: The bytes.
         entry: The value.
         load_lock: The lock of a caller who is loading it.
+        is_granted: This very read has stored that lock, which has to be withdrawn from the grants.
     """
 
     raw: bytes | None = None
     entry: Entry | None = None
     load_lock: LoadLock | None = None
+    is_granted: bool = False
 
 
 @attrs.define(eq=False)
@@ -102,6 +105,7 @@ class Lookup:
     ) -> None:
         self.values, self._breaker = values, breaker
         self._now_ms, self.monotonic_ms = now_ms, monotonic_ms
+        self.grants = Grants(monotonic_ms)
 
     def copying(self, wanted: Wanted) -> Decode:
         """How a near cache decodes the value from those of its key and its tags."""
@@ -121,12 +125,13 @@ class Lookup:
 
         return decode
 
-    def _seen(self, wanted: Wanted) -> Steps[Seen | None]:
-        """What is stored under the key; None if the cluster does not answer."""
+    def _seen(self, wanted: Wanted, locking: bool = False) -> Steps[Seen | None]:
+        """What is stored under the key; None if the cluster does not answer. With ``locking``, a server that
+        can stores a load lock where there is nothing."""
         if self._breaker.is_open and not (yield from self.is_there(wanted.key)):
             return None
         try:
-            return (yield from self._look(wanted))
+            return (yield from self._look(wanted, locking and self.grants.are_given))
         except ClusterError as exc:
             self.survive(exc, wanted.key)
             return None
@@ -135,16 +140,32 @@ class Lookup:
         """Whether it is worth asking the cluster for a key."""
         return not self._breaker.is_open or (yield from is_there(self._breaker, key))
 
-    def _look(self, wanted: Wanted) -> Steps[Seen | None]:
+    def _look(self, wanted: Wanted, locking: bool) -> Steps[Seen | None]:
         """What is stored under the key; None if nothing of ours may be."""
         valid: bytes | None = b""
-        if wanted.tags.names:
-            raw, *versions = yield AskAll([read("GET", wanted.key), *wanted.tags.reading()], any_order=True)
-            if isinstance(raw, Exception):
-                raise raw
-            valid = wanted.tags.listed(versions)
-        else:
-            raw = yield Ask(read("GET", wanted.key))
+        lock = self.grants.offer() if locking else None
+        reading = read("GET", wanted.key) if lock is None else read("GETORLOCK", wanted.key, lock, GRANT_MS)
+        try:
+            if wanted.tags.names:
+                raw, *versions = yield AskAll([reading, *wanted.tags.reading()], any_order=True)
+                if isinstance(raw, Exception):
+                    raise raw
+                valid = wanted.tags.listed(versions)
+            else:
+                raw = yield Ask(reading)
+        except BaseException as exc:
+            if lock is None:
+                raise
+            self.grants.withdraw(lock)
+            if not is_refusal(exc):
+                raise
+            seen = yield from self._look(wanted, locking=False)
+            self.grants.are_given = False  # only now: an error that GET gets too is not about the command
+            return seen
+        if lock is not None:
+            if type(raw) is int or raw == lock:  # the latter if the command was repeated for a lost reply
+                return Seen(lock, load_lock=LoadLock.of(lock), is_granted=True)
+            self.grants.withdraw(lock)
         return (yield from self._meaning(wanted, raw, valid))
 
     def look_many(self, wanted: Sequence[Wanted]) -> Steps[list[Seen | None]]:

@@ -19,7 +19,7 @@ from pycluster.client.errors import ClusterError
 from pycluster.client.options import ClientOptions
 from pycluster.client.patterns.cache.counts import Counts
 from pycluster.client.patterns.cache.failures import NOTHING, describe, kept
-from pycluster.client.patterns.cache.load_locks import Claim, LoadLocks
+from pycluster.client.patterns.cache.load_locks import DEAD_MS, Claim, LoadLocks
 from pycluster.client.patterns.cache.lookup import Lookup, Result, Seen, Wanted
 from pycluster.client.patterns.cache.shared_reads import SharedReads
 from pycluster.client.patterns.cache.single_flight import Event, Flight, Flights, Landed
@@ -89,6 +89,7 @@ class ReadThrough(Lookup):
         """In a forked child: forget the loads of the parent's threads."""
         self.flights.forget()
         self._shared_reads.forget()
+        self.grants.forget()
         self.load_locks.reset_after_fork()
 
     def fetch(self, wanted: Wanted) -> Steps[Any]:
@@ -100,7 +101,10 @@ class ReadThrough(Lookup):
             Exception: what the loader raised.
         """
         name = f"{wanted.key} {wanted.tags.names}" if wanted.tags.names else wanted.key
-        seen = yield from self._shared_reads.look(name, lambda: self._seen(wanted))
+        # A caller who would join a load has no use for a lock.
+        seen = yield from self._shared_reads.look(
+            name, lambda: self._seen(wanted, wanted.key not in self.flights)
+        )
         counts = self.counts
         if seen is not None and seen.entry is not None:
             result = self.result(seen.entry, wanted)
@@ -114,7 +118,11 @@ class ReadThrough(Lookup):
             counts.without += 1
         else:
             counts.misses += 1
-        return (yield from self._load(wanted, seen))
+        try:
+            return (yield from self._load(wanted, seen))
+        finally:
+            if seen is not None and seen.is_granted and seen.raw is not None:
+                self.grants.withdraw(seen.raw)
 
     # Loading a missing value.
 
@@ -157,7 +165,7 @@ class ReadThrough(Lookup):
     def _lead(self, wanted: Wanted, seen: Seen | None, flight: Flight) -> Steps[tuple[Result, Landed]]:
         """The value for all callers of this process: from another process that is loading it, or loaded
         here."""
-        claim = self.load_locks.new(wanted.key)
+        new = self.load_locks.new(wanted.key)
         until_ms = self.monotonic_ms() + 2 * wanted.policy.load_timeout_ms
         while seen is not None:
             if seen.entry is not None:
@@ -165,7 +173,10 @@ class ReadThrough(Lookup):
                 if result is not None:
                     return result, Landed(seen.entry)
                 seen = Seen(seen.raw)
-            if (yield from self._may_load(claim, seen, until_ms)):
+            granted = None if seen.load_lock is None else self.grants.take(seen.raw, new)
+            claim = granted or new
+            wait_ms = 0 if granted else (yield from self._wait_ms(claim, seen, until_ms))
+            if not wait_ms:
                 try:
                     if (yield from self._claim(claim, seen)):
                         return (yield from self._load_and_store(wanted, claim, flight))
@@ -175,7 +186,7 @@ class ReadThrough(Lookup):
                     yield from self._give_up(claim, describe(exc))
                     raise
             elif seen.load_lock is not None:
-                heard = yield from self._wait_for(wanted.key, seen.load_lock)
+                heard = yield from self._wait_for(wanted.key, seen.load_lock, wait_ms)
                 if isinstance(heard, LoadFailedError):
                     break  # one after the other, all would fail too late
                 if isinstance(heard, Exception):
@@ -188,21 +199,22 @@ class ReadThrough(Lookup):
             seen = yield from self._seen(wanted)
         return (yield from self._load_and_store(wanted, None, flight))
 
-    def _may_load(self, claim: Claim, seen: Seen, until_ms: int) -> Steps[bool]:
-        """Whether to load: nobody else does, or that process has died, or we have waited for long enough."""
+    def _wait_ms(self, claim: Claim, seen: Seen, until_ms: int) -> Steps[int]:
+        """How long to wait at most before looking again. 0: load, as nobody else does, or that process has
+        died, or we have waited for long enough."""
         if seen.load_lock is None or seen.raw is None or claim.is_ours(seen.raw):
-            return True
+            return 0
         if self.monotonic_ms() >= until_ms:
-            return True
+            return 0
         try:
-            return (yield from self.load_locks.is_dead(claim.key, seen.load_lock))
+            return (yield from self.load_locks.life_ms(claim.key, seen.load_lock))
         except ClusterError as exc:
             self.survive(exc, claim.key)
-            return False
+            return DEAD_MS
 
     def _claim(self, claim: Claim, seen: Seen) -> Steps[bool]:
         """Store our load lock where we have looked; False if something else is there by now."""
-        if seen.raw is not None and claim.is_ours(seen.raw):  # only the reply was lost
+        if seen.raw is not None and claim.is_ours(seen.raw):  # granted, or only the reply was lost
             claim.raw = seen.raw
             return True
         try:
@@ -211,10 +223,10 @@ class ReadThrough(Lookup):
             self.survive(exc, claim.key)
             return True  # the cluster is away, so nobody else can object
 
-    def _wait_for(self, key: str, load_lock: LoadLock) -> Steps[Entry | Exception | None]:
+    def _wait_for(self, key: str, load_lock: LoadLock, wait_ms: int) -> Steps[Entry | Exception | None]:
         """Wait until another process has loaded the value, or for a while; see :meth:`LoadLocks.wait`."""
         try:
-            return (yield from self.load_locks.wait(key, load_lock))
+            return (yield from self.load_locks.wait(key, load_lock, wait_ms))
         except ClusterError as exc:
             self.survive(exc, key)
             return None

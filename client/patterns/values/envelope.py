@@ -100,6 +100,11 @@ class LoadLock:
 
     token: bytes
 
+    @classmethod
+    def of(cls, raw: bytes) -> LoadLock:
+        """The lock that is stored as these bytes."""
+        return cls(raw[len(_LOAD_LOCK) :])
+
     @property
     def raw(self) -> bytes:
         """The bytes as stored."""

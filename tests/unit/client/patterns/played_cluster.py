@@ -7,12 +7,13 @@ at one moment and answered at a later one, so everything that may happen in betw
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Sequence
 from contextvars import Context
 from typing import Any
 
 import attrs
 
+from pycluster.client.errors import ResponseError
 from pycluster.client.options import ClientOptions
 from pycluster.client.patterns.cache.loading_many import LoadingMany
 from pycluster.client.patterns.cache.lookup import Wanted
@@ -21,7 +22,7 @@ from pycluster.client.patterns.cache.read_through import ReadThrough
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.steps.compare import Comparing
-from pycluster.client.patterns.steps.steps import Ask, AskAll, InBackground, Load, Pause, WaitFor
+from pycluster.client.patterns.steps.steps import Ask, AskAll, InBackground, Load, Pause, Renewal, WaitFor
 from pycluster.client.patterns.values.envelope import Entry, open_envelope
 from pycluster.client.patterns.values.serializers import JSON, Codec
 from pycluster.client.patterns.values.values import Values
@@ -31,6 +32,8 @@ from pycluster.client.routing.router import Router
 
 NOT_YET = object()
 KEYS = ("key", "other", "third")
+SERVERS = ("valkey", "pycluster", "busy")
+"""What becomes of a lock that a read offers: the command is unknown, it is granted, or only now and then."""
 
 
 class Cancelled(BaseException):
@@ -40,8 +43,9 @@ class Cancelled(BaseException):
 class Keys:
     """The cluster's data."""
 
-    def __init__(self, now_ms: Callable[[], int]) -> None:
-        self._now_ms = now_ms
+    def __init__(self, now_ms: Callable[[], int], grants: Callable[[], bool] | None) -> None:
+        self._now_ms, self._grants = now_ms, grants
+        self.asked: list[str] = []
         self.data: dict[str, tuple[Any, int]] = {}
 
     def get(self, key: str) -> Any:
@@ -52,7 +56,15 @@ class Keys:
         """The reply to a command; NOT_YET if it blocks."""
         name, key, *rest = args
         held = self.get(key)
+        self.asked.append(name)
         match name:
+            case "GETORLOCK":
+                if self._grants is None:
+                    return ResponseError("ERR unknown command 'GETORLOCK'")
+                if held is not None or not self._grants():
+                    return held
+                self.data[key] = rest[0], self._now_ms() + int(rest[1])
+                return 1
             case "GET":
                 return held
             case "SET":
@@ -114,6 +126,7 @@ class Task:
     since_ms: int = 0
     executed: Any = NOT_YET
     cancelled: bool = False
+    has_renewed: bool = False
     loading: int | None = None
     saving: int | None = None
     many: LoadingMany | None = None
@@ -128,6 +141,8 @@ class World:
         processes: how many share the cache.
         rng: decides everything.
         cancelling: how often a task is cancelled rather than continued.
+        server: one of :data:`SERVERS`.
+        loads_end_ms: no loader returns before that time.
     """
 
     rng: random.Random
@@ -135,6 +150,8 @@ class World:
     cancelling: float = 0.0
     policy: Policy = attrs.field(factory=lambda: Policy.of(10, stale=10, load_timeout=1_000))
     tagged: bool = False
+    server: str = "pycluster"
+    loads_end_ms: int = 0
     now_ms: int = 1_000_000
     version: int = 0
     floor: int = 0
@@ -145,7 +162,8 @@ class World:
     results: list[Any] = attrs.field(factory=list)
 
     def __attrs_post_init__(self) -> None:
-        self.keys = Keys(lambda: self.now_ms)
+        grants = {"valkey": None, "pycluster": lambda: True, "busy": lambda: self.rng.random() < 0.5}
+        self.keys = Keys(lambda: self.now_ms, grants[self.server])
         values = Values(Codec(JSON))
         self.readers = [
             ReadThrough(
@@ -161,16 +179,19 @@ class World:
         self.stores = [Store("", values, reader.flights) for reader in self.readers]
         self.tags = Tags("", ("tag",) if self.tagged else ())
 
-    def call(self) -> None:
+    def call(self, process: int | None = None) -> Task:
         """Somebody wants the value."""
-        steps = self.rng.choice(self.readers).fetch(Wanted("key", self.tags, self.policy))
-        self._begin(Task(steps, self.floor))
+        steps = self._reader(process).fetch(Wanted("key", self.tags, self.policy))
+        return self._begin(Task(steps, self.floor))
 
-    def call_many(self) -> None:
+    def _reader(self, process: int | None) -> ReadThrough:
+        return self.rng.choice(self.readers) if process is None else self.readers[process]
+
+    def call_many(self, process: int | None = None, names: Sequence[str] = ()) -> Task:
         """Somebody wants some values, which are the same here: the version at which they were loaded."""
         wanted = {key: Wanted(key, self.tags, self.policy) for key in KEYS}
-        names = self.rng.sample(KEYS, self.rng.randrange(1, len(KEYS) + 1))
-        many = LoadingMany(self.rng.choice(self.readers), {name: wanted[name] for name in names})
+        names = list(names) or self.rng.sample(KEYS, self.rng.randrange(1, len(KEYS) + 1))
+        many = LoadingMany(self._reader(process), {name: wanted[name] for name in names})
 
         def oldest() -> Generator[Any, Any, int]:
             found = yield from many.fetch()
@@ -178,7 +199,7 @@ class World:
             version: int = min(found.values())
             return version
 
-        self._begin(Task(oldest(), self.floor, many=many))
+        return self._begin(Task(oldest(), self.floor, many=many))
 
     def change(self) -> None:
         """The database changes, and then the cache is told; calls that begin after that see the change."""
@@ -208,9 +229,10 @@ class World:
             return None
         return self.stores[0].values.decoded(found)
 
-    def _begin(self, task: Task) -> None:
+    def _begin(self, task: Task) -> Task:
         self.tasks.append(task)
         self._go_on(task, lambda: next(task.steps))
+        return task
 
     def _go_on(self, task: Task, advance: Callable[[], Any]) -> None:
         task.executed, task.since_ms = NOT_YET, self.now_ms
@@ -232,15 +254,25 @@ class World:
         self.now_ms += self.rng.choice((0, 0, 1, 5))
         task = self.rng.choice(self.tasks)
         if self._may_be_cancelled(task) and self.rng.random() < self.cancelling:
-            task.cancelled = True
-            self._end_load(task)
-            self._go_on(task, lambda: task.steps.throw(Cancelled()))
-            return
-        if task.executed is NOT_YET:
-            task.executed = self._execute(task)
+            self.cancel(task)
         else:
-            answer = task.executed
+            self.advance(task)
+
+    def advance(self, task: Task) -> None:
+        """Its step is executed, or if it has been, answered."""
+        answer = task.executed
+        if answer is NOT_YET:
+            task.executed = self._execute(task)
+        elif isinstance(answer, Exception):
+            self._go_on(task, lambda: task.steps.throw(answer))
+        else:
             self._go_on(task, lambda: task.steps.send(answer))
+
+    def cancel(self, task: Task) -> None:
+        """It is cancelled, whether or not its step has been executed."""
+        task.cancelled = True
+        self._end_load(task)
+        self._go_on(task, lambda: task.steps.throw(Cancelled()))
 
     def _may_be_cancelled(self, task: Task) -> bool:
         """Once, and not while it clears up."""
@@ -252,7 +284,7 @@ class World:
         match step:
             case Ask():
                 reply = self.keys.execute(step.request.args)
-                return None if reply is NOT_YET and waited_ms > 1_000 else reply
+                return None if reply is NOT_YET and waited_ms > step.request.block_ms else reply
             case AskAll():
                 return [self.keys.execute(request.args) for request in step.requests]
             case Load():
@@ -262,9 +294,7 @@ class World:
                     self.loading += 1
                     self.loading_most = max(self.loading_most, self.loading)
                     return NOT_YET
-                if step.renewal is not None and waited_ms > step.renewal.interval_ms:
-                    task.since_ms = self.now_ms
-                    self._begin(Task(step.renewal.steps(), -1))
+                if self._renews(task, step.renewal) or self.now_ms < self.loads_end_ms:
                     return NOT_YET
                 value = task.loading
                 if task.saving is not None:
@@ -282,6 +312,17 @@ class World:
                 return True
         raise AssertionError(f"{step} is not played")
 
+    def _renews(self, task: Task, renewal: Renewal | None) -> bool:
+        """Begin a renewal, if one is due."""
+        if renewal is None:
+            return False
+        due_ms = renewal.interval_ms if task.has_renewed else renewal.first_ms or renewal.interval_ms
+        if self.now_ms - task.since_ms <= due_ms:
+            return False
+        task.since_ms, task.has_renewed = self.now_ms, True
+        self._begin(Task(renewal.steps(), -1))
+        return True
+
     def _end_load(self, task: Task) -> None:
         if task.loading is not None:
             task.loading = None
@@ -296,4 +337,4 @@ class World:
                 break
             self.turn()
         assert not self.tasks, [task.step for task in self.tasks]
-        assert all(not len(reader.flights) for reader in self.readers)
+        assert all(not len(reader.flights) and not len(reader.grants) for reader in self.readers)

@@ -3,16 +3,24 @@
 import random
 
 import pytest
-from unit.client.patterns.played_cluster import KEYS, Event, World
+from unit.client.patterns.played_cluster import KEYS, SERVERS, Event, World
 
 from pycluster.client.patterns.cache import shared_reads
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.steps.steps import Pause, Steps, WaitFor
 
 
-@pytest.mark.parametrize("seed", range(30))
-def test_many_misses_at_once_are_one_load(seed: int) -> None:
-    world = World(random.Random(seed), processes=4)
+def seeds(count: int) -> pytest.MarkDecorator:
+    """So many runs without grants, and a quarter as many with each server that gives them."""
+    runs = [
+        (seed, server) for server in SERVERS for seed in range(count if server == "valkey" else count // 4)
+    ]
+    return pytest.mark.parametrize(("seed", "server"), runs)
+
+
+@seeds(30)
+def test_many_misses_at_once_are_one_load(seed: int, server: str) -> None:
+    world = World(random.Random(seed), server=server, processes=4)
     for _ in range(50):
         world.call()
     world.finish()
@@ -36,14 +44,14 @@ def test_a_thousand_callers_of_a_process_ask_for_a_few() -> None:
 
 
 @pytest.mark.parametrize("tagged", [False, True], ids=["deleted", "invalidated"])
-@pytest.mark.parametrize("seed", range(100))
+@seeds(100)
 def test_who_asks_after_a_change_gets_the_change(
-    seed: int, tagged: bool, monkeypatch: pytest.MonkeyPatch
+    seed: int, server: str, tagged: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     rng = random.Random(seed)
     monkeypatch.setattr(shared_reads, "ALONE_MAX", rng.choice((0, 1, 16)))  # the others share their looks
     policy = Policy.of(0.1, stale=0.2, early=rng.choice((0, 1, 50)), load_timeout=1_000)
-    world = World(rng, policy=policy, tagged=tagged, cancelling=rng.choice((0, 0.02)))
+    world = World(rng, server=server, policy=policy, tagged=tagged, cancelling=rng.choice((0, 0.02)))
     for _ in range(400):
         if len(world.tasks) < 12 and rng.random() < 0.4:
             (world.change if rng.random() < 0.2 else world.call)()
@@ -54,12 +62,14 @@ def test_who_asks_after_a_change_gets_the_change(
     assert world.loads > 1
 
 
-@pytest.mark.parametrize("seed", range(100))
-def test_callers_of_many_values_wait_for_each_other_and_see_changes(seed: int) -> None:
+@seeds(100)
+def test_callers_of_many_values_wait_for_each_other_and_see_changes(seed: int, server: str) -> None:
     """Beside callers of one, and some that are cancelled; nobody waits in a circle."""
     rng = random.Random(seed)
     policy = Policy.of(0.1, stale=0.2, early=rng.choice((0, 1, 50)), load_timeout=1_000)
-    world = World(rng, policy=policy, tagged=rng.random() < 0.5, cancelling=rng.choice((0, 0.02)))
+    world = World(
+        rng, server=server, policy=policy, tagged=rng.random() < 0.5, cancelling=rng.choice((0, 0.02))
+    )
     for _ in range(400):
         if len(world.tasks) < 12 and rng.random() < 0.4:
             rng.choice((world.change, world.call, world.call_many, world.call_many, world.call_many))()
@@ -71,18 +81,18 @@ def test_callers_of_many_values_wait_for_each_other_and_see_changes(seed: int) -
     assert world.now_ms - began_ms < 100_000  # somebody who is waited for in a circle would take 2,000 s
 
 
-@pytest.mark.parametrize("seed", range(30))
-def test_callers_of_the_same_values_load_each_once(seed: int) -> None:
-    world = World(random.Random(seed), policy=Policy.of(1_000), processes=2)
+@seeds(30)
+def test_callers_of_the_same_values_load_each_once(seed: int, server: str) -> None:
+    world = World(random.Random(seed), server=server, policy=Policy.of(1_000), processes=2)
     for _ in range(30):
         world.call_many()
     world.finish()
     assert world.loads <= len(KEYS)
 
 
-@pytest.mark.parametrize("seed", range(30))
-def test_callers_that_are_cancelled_hold_nobody_up(seed: int) -> None:
-    world = World(random.Random(seed), cancelling=0.05)
+@seeds(30)
+def test_callers_that_are_cancelled_hold_nobody_up(seed: int, server: str) -> None:
+    world = World(random.Random(seed), server=server, cancelling=0.05)
     for _ in range(30):
         world.call()
     while len(world.tasks) > 5:
@@ -94,11 +104,13 @@ def test_callers_that_are_cancelled_hold_nobody_up(seed: int) -> None:
 
 
 @pytest.mark.parametrize("tagged", [False, True], ids=["plain", "tagged"])
-@pytest.mark.parametrize("seed", range(100))
-def test_whoever_writes_last_the_cache_has_the_databases_value_or_none(seed: int, tagged: bool) -> None:
+@seeds(100)
+def test_whoever_writes_last_the_cache_has_the_databases_value_or_none(
+    seed: int, server: str, tagged: bool
+) -> None:
     rng = random.Random(seed)
     policy = Policy.of(0.1, stale=0.2, early=rng.choice((0, 50)), load_timeout=1_000)
-    world = World(rng, policy=policy, tagged=tagged, cancelling=rng.choice((0, 0.02)))
+    world = World(rng, server=server, policy=policy, tagged=tagged, cancelling=rng.choice((0, 0.02)))
     kept = 0
     for round_ in range(1, 30):
         for number in range(rng.randrange(1, 4)):

@@ -1,0 +1,120 @@
+"""On pycluster the read that misses stores the load lock; elsewhere a cache does without, in silence."""
+
+import logging
+import time
+from collections import Counter
+from collections.abc import Callable
+
+import anyio
+import pytest
+from client_servers.valkey import ValkeyCluster, ask
+from support.waiting import wait_until
+
+from pycluster.client import AsyncCluster, Cluster
+from pycluster.client.patterns import AsyncCache, Cache
+from pycluster.client.patterns.cache.grants import GRANT_MS, Grants
+from pycluster.client.patterns.cache.load_locks import DEAD_MS, LOCK_MS
+from pycluster.runtime import clock
+from pycluster.supervisor.testing.local_cluster import LocalCluster
+
+CACHE = "pycluster.client.patterns.cache"
+COUNTED = ("get", "getorlock", "set", "delifeq")
+
+
+def _commands(node: tuple[str, int], act: Callable[[], object]) -> Counter[str]:
+    """The commands on values that a node runs meanwhile, and its errors."""
+
+    def so_far() -> Counter[str]:
+        counts = Counter[str]()
+        for line in ask(node, "INFO", "commandstats", "errorstats").decode().splitlines():
+            name, _, fields = line.partition(":")
+            if name.removeprefix("cmdstat_") in COUNTED or name in ("errorstat_ERR", "errorstat_NOPERM"):
+                counts[name.partition("_")[2]] = int(fields.partition(",")[0].partition("=")[2])
+        return counts
+
+    before = so_far()
+    act()
+    return so_far() - before
+
+
+def test_a_miss_is_a_read_and_the_store_and_a_hit_is_the_read(
+    pycluster_cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for module in ("grants", "load_locks"):  # however busy the machine is
+        monkeypatch.setattr(f"{CACHE}.{module}.CONFIRM_MS", 60_000)
+    with Cluster(*pycluster_cluster.address) as cluster:
+        cache, node = Cache(cluster), cluster.primary_of("counted")
+
+        def get() -> None:
+            assert cache.get_or_load("counted", lambda: 7, 60, early=0) == 7
+
+        assert _commands(node, get) == {"getorlock": 1, "set": 1}
+        assert _commands(node, get) == {"getorlock": 1}
+
+
+@pytest.mark.parametrize("tags", [[], ["{unknown}"]], ids=["plain", "tagged"])
+def test_valkey_is_asked_for_the_command_once(
+    valkey_cluster: ValkeyCluster, caplog: pytest.LogCaptureFixture, tags: list[str]
+) -> None:
+    with Cluster(*valkey_cluster.address) as cluster, caplog.at_level(logging.INFO, "pycluster"):
+        cache, node = Cache(cluster), cluster.primary_of("unknown")
+
+        def miss() -> None:
+            cache.delete("unknown")
+            assert [cache.get_or_load("unknown", lambda: 7, 60, tags=tags), cache.get("unknown")] == [7, 7]
+
+        assert _commands(node, miss)["ERR"] > 0
+        assert _commands(node, miss).keys() == {"get", "set"}
+    assert not caplog.records
+
+
+def test_a_user_without_the_right_is_refused_once(
+    pycluster_cluster: LocalCluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    with Cluster(*pycluster_cluster.address) as owner:
+        node = owner.primary_of("refused")
+    assert ask(node, "ACL", "SETUSER", "earlier", "on", ">secret", "~*", "+@all", "-getorlock") == b"OK"
+    with Cluster(*node, username="earlier", password="secret") as cluster:
+        cache = Cache(cluster)
+
+        def get() -> None:
+            assert cache.get_or_load("refused", lambda: 7, 60, early=0) == 7
+
+        assert _commands(node, get) == {"NOPERM": 1, "get": 1, "set": 2}
+        assert _commands(node, get) == {"get": 1}
+    ask(node, "ACL", "DELUSER", "earlier")
+    assert not caplog.records
+
+
+def test_a_lock_that_nobody_knows_of_is_not_waited_for_as_long_as_a_dead_loaders(
+    pycluster_cluster: LocalCluster,
+) -> None:
+    with Cluster(*pycluster_cluster.address) as cluster:
+        assert cluster.execute("GETORLOCK", "unheard", Grants(clock.monotonic_ms).offer(), GRANT_MS) == 1
+        began_s = time.monotonic()
+        assert Cache(cluster).get_or_load("unheard", lambda: 7, 60) == 7
+        assert time.monotonic() - began_s < DEAD_MS / 1_000
+
+
+def _is_renewed(node: tuple[str, int], key: str) -> bool:
+    return bool(ask(node, "PTTL", key) > int(GRANT_MS))
+
+
+def test_threads_and_tasks_renew_a_granted_lock_early(
+    pycluster_cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(f"{CACHE}.load_locks.RENEW_MS", 10 * LOCK_MS)
+    with Cluster(*pycluster_cluster.address) as cluster:
+        node = cluster.primary_of("early")
+
+        def load(key: str) -> None:
+            wait_until(lambda: _is_renewed(node, key), "the first renewal")
+
+        Cache(cluster).get_or_load("{early}:thread", lambda: load("{early}:thread"), 60)
+
+    async def play() -> None:
+        async with AsyncCluster(*node) as cluster:
+            key = "{early}:task"
+            await AsyncCache(cluster).get_or_load(key, lambda: anyio.to_thread.run_sync(load, key), 60)
+
+    anyio.run(play)

@@ -1,0 +1,180 @@
+"""A read that misses is granted the load lock, and a grant that is not used holds nobody up for long."""
+
+import random
+
+import pytest
+from unit.client.patterns.played_cluster import Task, World
+
+from pycluster.client.errors import DeadlineExceededError, NoPermissionError
+from pycluster.client.patterns.cache import shared_reads
+from pycluster.client.patterns.cache.grants import UNCONFIRMED_MS
+from pycluster.client.patterns.cache.load_locks import CONFIRM_MS, DEAD_MS
+from pycluster.client.patterns.cache.policy import Policy
+from pycluster.client.patterns.steps.steps import Load
+
+seeds = pytest.mark.parametrize("seed", range(10))
+AT_ONCE_MS = 200
+"""More than some dozens of turns take."""
+
+
+def _play(world: World) -> int:
+    """Until all have their answers; how many milliseconds that took."""
+    began_ms = world.now_ms
+    while world.tasks:
+        world.turn()
+        assert world.now_ms - began_ms < 60_000
+    assert not any(len(reader.grants) for reader in world.readers)
+    return world.now_ms - began_ms
+
+
+def _granted(world: World, process: int = 0) -> Task:
+    """A caller whose read has stored its lock, and who has not heard of that yet."""
+    task = world.call(process)
+    world.advance(task)
+    assert world.keys.get("key") is not None
+    return task
+
+
+def _until_loading(world: World, task: Task) -> list[str]:
+    """Let only this task go on, until it calls its loader; the commands up to there."""
+    world.keys.asked.clear()
+    for _ in range(20):
+        if isinstance(task.step, Load):
+            return world.keys.asked
+        world.advance(task)
+    raise AssertionError(f"it waits: {task.step}")
+
+
+def test_a_miss_is_one_command_before_the_load_and_so_is_a_hit() -> None:
+    world = World(random.Random(0), policy=Policy.of(1_000, early=0))
+    assert _until_loading(world, world.call()) == ["GETORLOCK"]
+    _play(world)
+    world.keys.asked.clear()
+    world.call()
+    _play(world)
+    assert (world.keys.asked, world.loads) == (["GETORLOCK"], 1)
+
+
+@pytest.mark.parametrize("tagged", [False, True], ids=["plain", "tagged"])
+def test_a_server_without_the_command_is_asked_once(tagged: bool) -> None:
+    world = World(random.Random(0), server="valkey", processes=1, tagged=tagged)
+    for _ in range(3):
+        world.call()
+        _play(world)
+    assert (world.keys.asked.count("GETORLOCK"), world.results) == (1, [0] * 3)
+
+
+def test_a_key_that_the_user_may_not_read_says_nothing_of_the_command() -> None:
+    world = World(random.Random(0), processes=1)
+    task = world.call()
+    task.steps.throw(NoPermissionError("NOPERM No permissions to access a key"))
+    with pytest.raises(NoPermissionError):
+        task.steps.throw(NoPermissionError("NOPERM No permissions to access a key"))
+    assert _until_loading(world, world.call()) == ["GETORLOCK"]
+
+
+@seeds
+@pytest.mark.parametrize("many", [False, True], ids=["one", "many"])
+@pytest.mark.parametrize("is_cancelled", [False, True], ids=["no reply", "cancelled"])
+def test_a_grant_that_its_reader_never_hears_of_is_taken_over_within_a_second(
+    seed: int, is_cancelled: bool, many: bool
+) -> None:
+    world = World(random.Random(seed))
+    task = _granted(world)
+    if is_cancelled:
+        world.cancel(task)
+    else:
+        task.executed = DeadlineExceededError("GETORLOCK", None, maybe_executed=True)
+    _play(world)
+    assert world.keys.asked == ["GETORLOCK"]  # it might have been a hit, which must not write or wait
+    loads = world.loads
+    for process in (1, 2):
+        world.call_many(process, ["key"]) if many else world.call(process)
+    assert _play(world) < UNCONFIRMED_MS + (3 if many else 1) * AT_ONCE_MS  # those of many look less often
+    assert (world.loads - loads, world.cached()) == (1, 0)
+
+
+def test_a_read_that_is_repeated_for_a_lost_reply_knows_its_own_lock() -> None:
+    world = World(random.Random(0))
+    task = _granted(world)
+    task.executed = world.keys.execute(task.step.request.args)
+    assert _until_loading(world, task) == []
+    _play(world)
+    assert world.cached() == 0
+
+
+@seeds
+@pytest.mark.parametrize("many", [False, True], ids=["one", "many"])
+def test_a_grant_goes_to_the_caller_whose_flight_its_reader_joins(seed: int, many: bool) -> None:
+    world = World(random.Random(seed))
+    reader = _granted(world)
+    leader = world.call_many(0, ["key"]) if many else world.call(0)
+    world.advance(leader)
+    world.advance(leader)
+    world.advance(reader)
+    assert _play(world) < AT_ONCE_MS
+    assert (world.loads, world.cached()) == (1, 0)
+
+
+@seeds
+def test_a_grant_is_used_by_one_of_those_who_share_the_read(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(shared_reads, "ALONE_MAX", 0)
+    world = World(random.Random(seed), processes=1)
+    for _ in range(5):
+        world.call()
+    assert _play(world) < AT_ONCE_MS
+    assert (world.loads, world.results) == (1, [0] * 5)
+
+
+def test_a_caller_who_will_join_a_load_offers_no_lock() -> None:
+    world = World(random.Random(0))
+    _until_loading(world, world.call(0))
+    del world.keys.data["key"]
+    world.advance(world.call(0))
+    assert _until_loading(world, world.call(1)) == ["GETORLOCK"]
+
+
+@seeds
+def test_a_grant_whose_reader_waits_for_an_older_load_holds_others_up_for_less_than_a_second(
+    seed: int,
+) -> None:
+    world = World(random.Random(seed))
+    reader, older = world.call(0), world.call(0)
+    _until_loading(world, older)
+    world.tasks.remove(older)  # it takes for ever
+    del world.keys.data["key"]
+    world.advance(reader)
+    world.advance(reader)
+    began_ms, other = world.now_ms, world.call(1)
+    while other in world.tasks:
+        world.turn()
+    assert world.now_ms - began_ms < UNCONFIRMED_MS + AT_ONCE_MS
+
+
+def test_a_grant_that_comes_late_is_made_sure_of_before_the_load() -> None:
+    world = World(random.Random(0))
+    task = _granted(world)
+    world.now_ms += CONFIRM_MS + 1
+    assert _until_loading(world, task) == ["SET"]
+
+
+@seeds
+def test_a_grant_that_another_process_has_taken_over_is_not_used(seed: int) -> None:
+    world = World(random.Random(seed))
+    _granted(world)
+    world.now_ms += UNCONFIRMED_MS + 1
+    _until_loading(world, world.call(1))
+    _play(world)
+    assert (world.loads, world.results) == (1, [0, 0])
+
+
+@seeds
+def test_a_slow_load_keeps_its_grant(seed: int) -> None:
+    world = World(random.Random(seed))
+    world.loads_end_ms = world.now_ms + 2 * DEAD_MS
+    for process in range(3):
+        world.call(process)
+    _play(world)
+    assert (world.loads, world.results) == (1, [0] * 3)
