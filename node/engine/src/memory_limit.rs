@@ -8,7 +8,7 @@
 //! but for a small part of the limit: one large value that comes alone costs others no more than a slice.
 
 use crate::clock::{Now, monotonic_us};
-use crate::evict::{Evictor, NoCandidate, Policy, time_budget_us};
+use crate::evict::{Evictor, NoCandidate, Policy, lasting_bytes, time_budget_us};
 use crate::keyspace::Keyspace;
 use crate::observe::LatencyEvent;
 use crate::server::Server;
@@ -50,6 +50,8 @@ pub struct Pressure {
     spent_us: u64,
     /// Bytes that were in use when something was last done about the limit, or there was no need to.
     reached_bytes: u64,
+    /// Bytes of keys that may not be evicted, as far as the last look at some has shown.
+    lasting_bytes: u64,
     /// The last attempt has found nothing to evict.
     pub has_no_candidate: bool,
 }
@@ -94,16 +96,35 @@ pub fn is_exceeded(keyspace: &Keyspace, server: &Server) -> bool {
         && !server.scripts.are_busy()
 }
 
-/// How many bytes one client may have evicted for it: half of the limit. Where nothing is evicted, all of it.
-fn displaced_bytes_max(server: &Server) -> u64 {
-    let limit_bytes = server.config.maxmemory;
-    let evicts = server.config.maxmemory_policy != Policy::NoEviction;
-    if evicts { limit_bytes >> DISPLACED_SHIFT } else { limit_bytes }
+/// Look anew how much the keys take that may not be evicted. Below half of the limit, that decides nothing.
+pub fn measure_lasting(keyspace: &Keyspace, server: &mut Server) {
+    let (limit_bytes, policy) = (server.config.maxmemory, server.config.maxmemory_policy);
+    let matters = limit_bytes > 0 && keyspace.used_bytes() > limit_bytes >> DISPLACED_SHIFT;
+    server.pressure.lasting_bytes =
+        if matters { lasting_bytes(keyspace, policy, &mut server.rng) } else { 0 };
 }
 
-/// How many bytes may be added at once: what is free, or as much as others may be evicted for.
+/// How many bytes one client may have evicted for it: half of the limit, and no more than evicting all would make room for.
+/// Where nothing is evicted, all of the limit.
+fn displaced_bytes_max(server: &Server) -> u64 {
+    let limit_bytes = server.config.maxmemory;
+    if server.config.maxmemory_policy == Policy::NoEviction {
+        return limit_bytes;
+    }
+    let backlog_bytes = server.stream.log.len().min(backlog_bytes_max(server));
+    let staying_bytes = server.startup_bytes + backlog_bytes + server.pressure.lasting_bytes;
+    limit_bytes.saturating_sub(staying_bytes).min(limit_bytes >> DISPLACED_SHIFT)
+}
+
+fn backlog_bytes_max(server: &Server) -> u64 {
+    if server.replication.backlog { server.config.replication.backlog_bytes } else { 0 }
+}
+
+/// How many bytes may be added at once: what is free, or as much as others may be evicted for. Nothing is evicted within a
+/// transaction or script, so what its commands have added before counts too.
 pub fn added_bytes_max(keyspace: &Keyspace, server: &Server) -> u64 {
-    request_bytes_max(keyspace, server, 0, 0)
+    let before_bytes = server.config.maxmemory.max(server.pressure.reached_bytes);
+    request_bytes_max(keyspace, server, 0, keyspace.used_bytes().saturating_sub(before_bytes))
 }
 
 /// How long a request may be of which `received_bytes` have come, and are in use already. The client has queued
@@ -145,11 +166,10 @@ pub fn may_queue(keyspace: &Keyspace, server: &Server, queued_bytes: u64) -> boo
 
 /// Bytes in use that don't count: evicting would not make them leave sooner, and what is evicted adds to them.
 pub fn uncounted_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
-    let backlog_bytes = if server.replication.backlog { server.config.replication.backlog_bytes } else { 0 };
     keyspace.image_only_bytes()
         + server.images.pending_bytes()
         + server.exported_bytes_waiting()
-        + server.stream.log.len().saturating_sub(backlog_bytes)
+        + server.stream.log.len().saturating_sub(backlog_bytes_max(server))
         + server.aof.sizes().waiting_bytes
 }
 

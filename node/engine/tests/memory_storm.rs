@@ -302,6 +302,32 @@ fn a_transaction_has_no_more_evicted_than_a_command_may() {
 }
 
 #[test]
+fn what_a_transaction_makes_from_little_is_summed_up() {
+    let mut server = Server::new("allkeys-lru");
+    let mut client = Client::new(&server);
+    let length = server.engine.core_mut().server.config.maxmemory * 3 / 10;
+    let last = (length - 1).to_string();
+    let [one, two] = ["a", "b"].map(|key| [Text("SETRANGE"), Text(key), Text(&last), Text("x")]);
+    let replies = client.ask(&mut server, &[&[Text("MULTI")], &one, &two, &[Text("EXEC")]]);
+    assert!(replies.ends_with(&format!("*2\r\n:{length}\r\n{OUT_OF_MEMORY}")), "{replies}");
+}
+
+#[test]
+fn what_would_not_fit_beside_protected_keys_evicts_nothing() {
+    let mut server = Server::new("allkeys-lru");
+    let mut client = Client::new(&server);
+    // All but those of one of the twenty clients that have filled it.
+    server.set("eviction-protect", "2000:[1-9]*");
+    let limit = server.used_bytes() / 100 * 101;
+    server.limit(limit);
+    server.engine.core_mut().tick();
+    let before = server.evicted();
+    let large = [Text("SET"), Text("large"), Bytes(limit as usize * 4 / 10)];
+    assert_eq!(client.ask(&mut server, &[&large]), OUT_OF_MEMORY);
+    assert_eq!(server.evicted(), before);
+}
+
+#[test]
 fn what_is_free_may_be_filled_at_once_and_no_value_grows_beyond_it() {
     let mut server = Server::new("allkeys-lru");
     let mut client = Client::new(&server);

@@ -198,6 +198,7 @@ impl Core {
     /// Go on with the evicting that commands had no time for; true when there is more.
     fn evict_slice(&mut self) -> bool {
         let Self { keyspace, server, evictor } = self;
+        memory_limit::measure_lasting(keyspace, server);
         if !memory_limit::is_exceeded(keyspace, server) {
             server.stats.eviction.note(false, server.now);
             server.pressure.accept(keyspace.used_bytes());

@@ -1,0 +1,60 @@
+//! How much memory the keys take that a policy may not evict.
+
+use super::policy::Policy;
+use crate::clock::Rng;
+use crate::keyspace::Keyspace;
+
+/// Keys of each database that are looked at.
+const SAMPLES: usize = 64;
+
+/// Bytes of the keys that are protected, or lack the expiry that the policy asks for; by a few of them.
+///
+/// All are taken to be as large as the middle one: a long queue among the few must not count for thousands.
+pub fn lasting_bytes(keyspace: &Keyspace, policy: Policy, rng: &mut Rng) -> u64 {
+    let volatile_only = policy.is_volatile_only();
+    if !volatile_only && !keyspace.has_protected() {
+        return 0;
+    }
+    let mut total_bytes = 0;
+    for database in keyspace.database_numbers().map(|number| keyspace.database(number)) {
+        if database.is_empty() {
+            continue;
+        }
+        let (mut seen, mut sizes) = (0, Vec::new());
+        database.visit_from(rng.below(database.len()), SAMPLES, false, |entry| {
+            seen += 1;
+            if keyspace.is_protected(entry.key()) || (volatile_only && entry.expiry_ms().is_none()) {
+                sizes.push(entry.memory_bytes() as u64);
+            }
+        });
+        sizes.sort_unstable();
+        if let Some(middle_bytes) = sizes.get(sizes.len().saturating_sub(1) / 2) {
+            total_bytes += database.len() * sizes.len() as u64 / seen * middle_bytes;
+        }
+    }
+    total_bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Node;
+
+    #[test]
+    fn keys_that_may_not_go_are_counted_and_one_large_one_does_not_stand_for_many() {
+        let mut node = Node::alone();
+        let value = "v".repeat(1_000);
+        for index in 0..20 {
+            node.run(&format!("SET job:{index} {value}"));
+            node.run(&format!("SET page:{index} {value} EX 100"));
+        }
+        node.run("SETRANGE job:long 5000000 x");
+        let mut rng = Rng::from_seed(1);
+        let mut kilobytes =
+            |node: &Node, policy| lasting_bytes(&node.core.keyspace, policy, &mut rng) / 1_000;
+        assert_eq!(kilobytes(&node, Policy::AllKeysLru), 0);
+        assert!((21..24).contains(&kilobytes(&node, Policy::VolatileLru)));
+        node.core.keyspace.protect(&crate::evict::Protected::parse("page:*").unwrap());
+        assert!((20..23).contains(&kilobytes(&node, Policy::AllKeysLru)));
+    }
+}
