@@ -35,7 +35,10 @@ impl QueueEvictor {
             if round > 0 || self.sweep.is_due() {
                 self.look(keyspace, scope);
             }
-            while let Some(candidate) = self.next(&keyspace.access_clock.queues, round >= ROUNDS_PATIENT) {
+            // Keys of the main queue that have all gone on are no sign that it has no others.
+            let is_last = round + 1 == ROUNDS_MAX;
+            let any = is_last || (round >= ROUNDS_PATIENT && self.main.best().is_none());
+            while let Some(candidate) = self.next(&keyspace.access_clock.queues, any) {
                 let key = keyspace.hash_key(&candidate.key);
                 keyspace.access_clock.prefetch(key.hash);
                 let Some(entry) = keyspace.database(candidate.db).find(&key) else { continue };
@@ -47,6 +50,7 @@ impl QueueEvictor {
                     continue;
                 }
                 if spared < SPARED_MAX
+                    && !is_last
                     && let Some(bits) = queues.go_on(bits)
                 {
                     spared += 1;
@@ -83,4 +87,28 @@ impl QueueEvictor {
 
 fn joined(candidate: &Candidate) -> u64 {
     u64::MAX - candidate.score
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::Node;
+
+    #[test]
+    fn new_keys_stay_for_their_time_although_all_others_are_used() {
+        let mut node = Node::alone();
+        node.run("CONFIG SET maxmemory-policy allkeys-s3fifo");
+        for index in 0..5_000 {
+            node.run(&format!("SET old:{index} v"));
+            (0..3).for_each(|_| drop(node.run(&format!("GET old:{index}"))));
+        }
+        let core = &mut node.core;
+        core.evictor.configure(core.server.config.maxmemory_policy, 5);
+        for index in 0..100 {
+            let core = &mut node.core;
+            core.evictor.evict_one(&mut core.keyspace, &mut core.server.rng).unwrap();
+            node.run(&format!("SET new:{index} v"));
+        }
+        let kept = (0..100).filter(|index| node.run(&format!("EXISTS new:{index}")) == ":1\r\n").count();
+        assert_eq!(kept, 100);
+    }
 }
