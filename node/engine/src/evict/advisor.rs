@@ -91,6 +91,11 @@ impl Advisor {
         }
     }
 
+    /// Whether what is known is about this policy: after a change, it is about the one before until keys are used.
+    pub fn is_about(&self, policy: Policy) -> bool {
+        self.policy == policy
+    }
+
     /// Forget everything.
     pub fn stop(&mut self) {
         if !self.shadows.is_empty() {
@@ -213,6 +218,7 @@ mod tests {
         let (_, stats) = run(Policy::AllKeysLru, 10_000, Some(&mut advisor));
         let estimates = advisor.estimates(stats.hits, stats.misses);
         assert_eq!(estimates.len(), 5);
+        assert!(advisor.is_about(Policy::AllKeysLru) && !advisor.is_about(Policy::AllKeysS3Fifo));
         let other = estimates.iter().find(|estimate| estimate.policy == Policy::AllKeysS3Fifo).unwrap();
         let (measured, _) = run(other.policy, 10_000, None);
         // Of so small a cache, the shadows have some eighty keys.

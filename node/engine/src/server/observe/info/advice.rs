@@ -6,6 +6,9 @@ use super::fields::Fields;
 pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
     let (keys, server) = (&subject.keyspace.stats, subject.server);
     let advisor = &server.advisor;
+    if !advisor.is_about(server.config.maxmemory_policy) {
+        return;
+    }
     let Some(present) = advisor.hit_percent(keys.hits, keys.misses) else { return };
     fields.add("advice_policy", server.config.maxmemory_policy);
     fields.add("advice_hit_rate", format_args!("{present:.1}"));
