@@ -397,7 +397,7 @@ impl DatabaseMut<'_> {
 pub(super) fn copy_of(entry: EntryRef<'_>, store: &mut Store, hasher: &KeyHasher, key: &[u8]) -> EntryBox {
     let object = entry.object().map(|object| Box::new(object.duplicate(&mut store.slabs, hasher)));
     let draft = EntryDraft::of(entry, object, key, entry.expiry_ms());
-    EntryBox::build(store, draft.with_item(entry.item().of_next_value()))
+    EntryBox::build(store, draft.with_item(entry.item().unnumbered()))
 }
 
 /// Room for a string of so many bytes: a long one will probably go on growing.

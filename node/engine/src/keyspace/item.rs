@@ -93,6 +93,12 @@ impl Item {
         Self { cas, state: self.state | ItemState::CHOSEN, ..self }
     }
 
+    /// The same for a value that goes to another key or server, where nobody knows it by its number.
+    #[inline]
+    pub fn unnumbered(self) -> Self {
+        self.with_number(0)
+    }
+
     /// The same beside another value.
     #[inline]
     pub fn of_next_value(self) -> Self {

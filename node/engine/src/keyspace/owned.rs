@@ -75,8 +75,11 @@ impl EntryBox {
 
     /// The value becomes another database's, where nobody knows it by its number.
     pub fn renumber(&mut self) {
-        // SAFETY: as in `release`.
-        unsafe { EntryMut::from_pointer(self.0) }.renumber();
+        if self.get().header().has_item() {
+            let item = self.get().item().unnumbered();
+            // SAFETY: as in `release`.
+            unsafe { EntryMut::from_pointer(self.0) }.set_item(item);
+        }
     }
 
     #[inline]
@@ -156,7 +159,7 @@ impl EntryBox {
         let entry = self.get();
         let object = self.take_object();
         // A client that knows the value by its number knows it under the old key.
-        let item = entry.item().of_next_value();
+        let item = entry.item().unnumbered();
         let draft = EntryDraft::of(entry, object, key, entry.expiry_ms()).with_item(item);
         let new = EntryBox::build(store, draft);
         self.dispose_without_object(store);

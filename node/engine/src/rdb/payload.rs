@@ -26,7 +26,7 @@ pub fn payload(entry: EntryRef<'_>, compress: bool) -> Vec<u8> {
     let mut writer = ValueWriter::new(content, format);
     encoder.byte(writer.type_code());
     writer.step(content, &mut encoder, usize::MAX);
-    write_item(entry.item().of_next_value(), &mut encoder);
+    write_item(entry.item().unnumbered(), &mut encoder);
     seal(encoder, format, compress)
 }
 

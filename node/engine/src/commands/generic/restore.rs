@@ -93,7 +93,7 @@ fn restore(call: &mut Call<'_>) -> CommandResult {
         // Not only the value is replaced, but also how the key was used.
         database.remove(&key);
         // Nobody knows the value by its number.
-        database.set_with_item(&key, value, expiry, item.of_next_value());
+        database.set_with_item(&key, value, expiry, item.unnumbered());
         Ok(true)
     });
     let stored = stored.map_err(|error| match error {

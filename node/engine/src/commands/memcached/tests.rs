@@ -38,6 +38,16 @@ fn values_are_stored_under_conditions_and_got_with_their_flags() {
 }
 
 #[test]
+fn a_value_that_is_out_of_date_stays_so_under_another_key() {
+    let mut host = Host::alone();
+    let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
+    expect(&mut host, &mut wire, &[("ms a 3 F4\nold", "HD\n"), ("md a I", "HD\n")]);
+    let restore = "EVAL \"redis.call('RESTORE', 'd', 0, redis.call('DUMP', 'c'))\" 0";
+    host.run(&mut redis, &format!("RENAME a b\nCOPY b c\n{restore}\nMOVE d 1\nSELECT 1\nMOVE d 0"));
+    expect(&mut host, &mut wire, &[("mg d v f", "VA 3 f4 X W\nold\n")]);
+}
+
+#[test]
 fn a_value_that_was_changed_by_anybody_has_another_number() {
     let mut host = Host::alone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
