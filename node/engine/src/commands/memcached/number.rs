@@ -6,8 +6,10 @@
 use crate::command_table::CommandError;
 use crate::commands::call::Call;
 use crate::keyspace::{HashedKey, Item};
+use crate::memory_limit::is_exceeded;
 
-/// The number of a key's value, which is there.
+/// The number of a key's value, which is there. Where memory is full and nothing can be evicted, a value gets none, as that
+/// takes room: 0 is one that no value has.
 ///
 /// # Errors
 /// It has none, and this node may not give it one.
@@ -21,6 +23,12 @@ pub(super) fn number(call: &mut Call<'_>, key: &HashedKey<'_>) -> Result<u64, Co
     }
     if call.server.lease.is_over() {
         return Err(call.server.lease.error());
+    }
+    if item.is_usual()
+        && call.server.pressure.has_no_candidate
+        && is_exceeded(call.keys.keyspace, call.server)
+    {
+        return Ok(0);
     }
     let cas = call.keys.keyspace.cas_clock.next(call.now.unix_ms());
     set_item(call, key, item.with_number(cas));

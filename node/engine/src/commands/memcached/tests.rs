@@ -48,6 +48,16 @@ fn a_value_that_is_out_of_date_stays_so_under_another_key() {
 }
 
 #[test]
+fn where_no_write_finds_room_a_value_is_read_without_getting_a_number() {
+    let mut host = Host::alone();
+    let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
+    host.run(&mut redis, "SET k v\nCONFIG SET maxmemory 1");
+    expect(&mut host, &mut wire, &[("gets k", "VALUE k 0 1 0\nv\nEND\n"), ("mg k c", "HD c0\n")]);
+    host.run(&mut redis, "CONFIG SET maxmemory 0");
+    expect(&mut host, &mut wire, &[("cas k 0 0 1 0\nx", "EXISTS\n"), ("ms k 1 MA C0\nx", "EX\n")]);
+}
+
+#[test]
 fn a_value_that_was_changed_by_anybody_has_another_number() {
     let mut host = Host::alone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());

@@ -40,7 +40,9 @@ pub(in crate::commands::memcached) fn set(call: &mut Call<'_>, words: Args<'_>) 
             mode = Mode::Cas(number);
             None
         }
-        (Some(number), Some((item, _)), Mode::Append | Mode::Prepend) if item.cas != number => {
+        (Some(number), Some((item, _)), Mode::Append | Mode::Prepend)
+            if item.cas != number || number == 0 =>
+        {
             Some(Stored::Changed)
         }
         (None, None, Mode::Append | Mode::Prepend) if options.vivify.is_some() => {
