@@ -130,7 +130,7 @@ pub(super) fn in_memcached_words(text: &[u8]) -> (&'static str, &[u8]) {
     let code_bytes = rest.iter().position(|byte| *byte == b' ').unwrap_or(rest.len());
     let (code, after) = rest.split_at(code_bytes);
     match code {
-        b"ERROR" | b"CLIENT_ERROR" | b"SERVER_ERROR" => ("", rest),
+        b"ERROR" | b"ERROR:" | b"CLIENT_ERROR" | b"SERVER_ERROR" => ("", rest),
         b"NOAUTH" => ("CLIENT_ERROR ", b"unauthenticated"),
         b"WRONGPASS" => ("CLIENT_ERROR ", b"authentication failure"),
         b"WRONGTYPE" | b"NOPERM" => ("CLIENT_ERROR", after),

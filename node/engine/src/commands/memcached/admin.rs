@@ -1,12 +1,11 @@
 //! What is for whoever runs the server. What memcached's own way to lay out memory asks for has no meaning here.
 
 use super::dump::{metadump, mgdump};
-use super::lifetime::parse_i32;
 use super::{BAD_FORMAT, answer};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::control::to_python;
-use crate::resp::{Args, parse_u64};
+use crate::resp::{Args, parse_i64, parse_u64};
 
 const ERROR: CommandError = CommandError::text("ERROR");
 const MEGABYTES_MIN: u64 = 8;
@@ -47,7 +46,7 @@ pub(super) fn slabs(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     match words.get(0) {
         b"automove" if words.len() > 1 => answer(call, b"OK"),
         b"reassign" if words.len() == 3 => {
-            let [source, destination] = [1, 2].map(|index| parse_i32(words.get(index)).ok_or(BAD_FORMAT));
+            let [source, destination] = [1, 2].map(|index| parse_i64(words.get(index)).ok_or(BAD_FORMAT));
             if source? == destination? {
                 answer(call, b"SAME src and dst class are identical")
             } else {

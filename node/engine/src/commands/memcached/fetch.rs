@@ -1,6 +1,6 @@
 //! Values for clients, with or without another lifetime.
 
-use super::lifetime::{expiry, parse_i32};
+use super::lifetime::{expiry, parse_seconds};
 use super::number::number;
 use super::{answer, checked_key};
 use crate::command_table::CommandError;
@@ -105,7 +105,7 @@ pub(super) fn gats(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
 }
 
 fn get_and_touch<const NUMBERED: bool>(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    let seconds = parse_i32(words.get(0)).ok_or(BAD_EXPTIME)?;
+    let seconds = parse_seconds(words.get(0)).ok_or(BAD_EXPTIME)?;
     let key = checked_key(call, 1)?;
     call.replicate_nothing();
     let is_found = get_one::<NUMBERED>(call, &key)?;
@@ -119,7 +119,7 @@ fn get_and_touch<const NUMBERED: bool>(call: &mut Call<'_>, words: Args<'_>) -> 
 /// touch key exptime [noreply]
 pub(super) fn touch(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     let key = checked_key(call, 1)?;
-    let seconds = parse_i32(words.get(0)).ok_or(BAD_EXPTIME)?;
+    let seconds = parse_seconds(words.get(0)).ok_or(BAD_EXPTIME)?;
     let found = call.keys.read_for_write(&key);
     found.as_ref().map(string_value).transpose()?;
     let is_found = found.is_some();
@@ -133,7 +133,7 @@ pub(super) fn touch(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
 }
 
 /// Let a key live for so long from now on, if there is one.
-pub(super) fn live_for(call: &mut Call<'_>, key: &HashedKey<'_>, seconds: i32) {
+pub(super) fn live_for(call: &mut Call<'_>, key: &HashedKey<'_>, seconds: i64) {
     let Some(old_ms) = call.keys.glance(key).map(|entry| entry.expiry_ms()) else { return };
     match expiry(call, seconds) {
         NewExpiry::At(deadline_ms) if call.keys.is_over(deadline_ms) => remove_as_expired(call, key),

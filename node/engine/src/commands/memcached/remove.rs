@@ -1,6 +1,6 @@
 //! Removing keys.
 
-use super::lifetime::{expiry, parse_i32};
+use super::lifetime::{expiry, parse_seconds};
 use super::{answer, checked_key};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
@@ -42,7 +42,7 @@ pub(super) fn remove(call: &mut Call<'_>, key: &HashedKey<'_>) -> bool {
 pub(super) fn flush_all(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     let delay = match words.get(0) {
         b"" | b"noreply" => 0,
-        word => parse_i32(word).ok_or(CommandError::text("CLIENT_ERROR invalid exptime argument"))?,
+        word => parse_seconds(word).ok_or(CommandError::text("CLIENT_ERROR invalid exptime argument"))?,
     };
     call.server.stats.memcached.flushes += 1;
     if let NewExpiry::At(end_ms) = expiry(call, delay) {

@@ -1,6 +1,6 @@
 //! Values from clients.
 
-use super::lifetime::{expiry, parse_i32};
+use super::lifetime::{expiry, parse_seconds};
 use super::number::replicate_item;
 use super::remove::remove;
 use super::{BAD_FORMAT, answer, checked_key};
@@ -76,7 +76,7 @@ pub(super) fn cas(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
 fn store_line(call: &mut Call<'_>, words: Args<'_>, mode: Mode) -> CommandResult {
     let key = checked_key(call, 1)?;
     let flags = parse_u64(words.get(0)).and_then(|flags| u32::try_from(flags).ok()).ok_or(BAD_FORMAT)?;
-    let seconds = parse_i32(words.get(1)).ok_or(BAD_FORMAT)?;
+    let seconds = parse_seconds(words.get(1)).ok_or(BAD_FORMAT)?;
     let expiry = expiry(call, seconds);
     let stored = store(call, &key, mode, expiry, Item::with_flags(flags))?;
     count_cas(call, mode, stored);
@@ -143,7 +143,7 @@ pub(super) fn store(
             let (old, flags, more) = (string_value(&entry)?, entry.item().flags, call.args.get(2));
             if (length_of(old) + more.len()) as u64 > length_max {
                 call.server.stats.memcached.too_large += 1;
-                return Err(TOO_LARGE);
+                return Ok(Stored::No);
             }
             if mode == Mode::Append {
                 // Redis's command does the same, whatever stands beside the value.

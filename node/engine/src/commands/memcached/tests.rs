@@ -58,6 +58,24 @@ fn where_no_write_finds_room_a_value_is_read_without_getting_a_number() {
 }
 
 #[test]
+fn what_goes_beyond_memcacheds_limits_raises_no_error_in_clients() {
+    let mut host = Host::alone();
+    let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
+    host.run(&mut redis, "CONFIG SET item-size-max 1024\nSETRANGE long 1023 x");
+    expect(
+        &mut host,
+        &mut wire,
+        &[
+            ("set k 0 2200000000 1\nv", "STORED\n"),
+            ("set gone 0 -3000000000 1\nv\nget gone", "STORED\nEND\n"),
+            ("append long 0 0 1\nv", "NOT_STORED\n"),
+            ("shutdown", "ERROR: shutdown not enabled\n"),
+        ],
+    );
+    assert_eq!(host.run(&mut redis, "EXPIRETIME k\nSTRLEN long"), ":2200000000\r\n:1024\r\n");
+}
+
+#[test]
 fn a_value_that_was_changed_by_anybody_has_another_number() {
     let mut host = Host::alone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());

@@ -89,7 +89,7 @@ struct Answer<'a> {
     now: Now,
     item: Item,
     /// How long the value lives from now on, if that changes.
-    lives_for: Option<i32>,
+    lives_for: Option<i64>,
     /// This client is to make the next value: there is none, it is out of date or soon will be, and nobody was asked yet.
     is_winner: bool,
 }

@@ -1,7 +1,7 @@
 //! What the words behind a key say.
 
 use crate::command_table::CommandError;
-use crate::commands::memcached::lifetime::parse_i32;
+use crate::commands::memcached::lifetime::parse_seconds;
 use crate::resp::{Args, parse_u64};
 
 /// Words of a request, its key included.
@@ -22,11 +22,11 @@ pub(super) const OPAQUE_TOO_LONG: CommandError = CommandError::text("CLIENT_ERRO
 #[derive(Debug, Default)]
 pub(super) struct Options {
     /// `N`: make a value that lives so long, if there is none.
-    pub vivify: Option<i32>,
+    pub vivify: Option<i64>,
     /// `T`: let it live so long from now on.
-    pub ttl: Option<i32>,
+    pub ttl: Option<i64>,
     /// `R`: have the next value made when this one has no more left.
-    pub recache: Option<i32>,
+    pub recache: Option<i64>,
     /// `C`: only if the value has this number.
     pub number: Option<u64>,
     /// `E`: the number of the new value.
@@ -80,7 +80,7 @@ impl Options {
 
     #[inline]
     fn take(&mut self, letter: u8, value: &[u8]) -> Result<(), CommandError> {
-        let seconds = || parse_i32(value).map(Some).ok_or(BAD_TOKEN);
+        let seconds = || parse_seconds(value).map(Some).ok_or(BAD_TOKEN);
         let number = || parse_u64(value).map(Some).ok_or(BAD_TOKEN);
         match letter {
             b'v' => self.value = true,
