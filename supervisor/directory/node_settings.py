@@ -13,6 +13,7 @@ from pycluster.supervisor.settings.memory import (
 )
 from pycluster.supervisor.settings.settings import STOP_WRITES
 
+POLICY = "maxmemory-policy"
 NOEVICTION = "noeviction"
 _MIB = 1 << 20
 
@@ -22,28 +23,29 @@ def settings_of(config: ClusterConfig, plan: NodePlan) -> dict[str, str]:
 
     What `config set` has given all hosts counts more than this one's `--cache`. Where nodes share the memory
     as a cache, those behind a plain port evict nothing unless it says so: jobs are no cache. What memcached's
-    clients have for themselves is always one, and takes writes also when it cannot be saved.
+    clients have for themselves is always one, whatever other nodes have, and takes writes also when it cannot
+    be saved.
     """
     settings = dict(config.settings)
-    is_memcached = plan.plain_port in config.caches_of_memcached
-    if config.cache:
+    if plan.plain_port in config.caches_of_memcached:
+        settings.pop("eviction-protect", None)
+        settings["maxmemory"] = share_of(config) if config.cache else MEMCACHED_SIZE
+        settings |= {POLICY: CACHE_POLICY, STOP_WRITES: "no"}
+    elif config.cache:
         if "maxmemory" not in config.common:
-            settings["maxmemory"] = f"{max(share_bytes(config), SHARE_BYTES_MIN) // _MIB}mb"
-        if plan.plain_port and not is_memcached:
-            settings["maxmemory-policy"] = NOEVICTION
-        else:
-            settings.setdefault("maxmemory-policy", CACHE_POLICY)
-    if is_memcached:
-        settings.setdefault("maxmemory", MEMCACHED_SIZE)
-        if settings.get("maxmemory-policy", NOEVICTION) == NOEVICTION:
-            settings["maxmemory-policy"] = CACHE_POLICY
-        settings[STOP_WRITES] = "no"
+            settings["maxmemory"] = share_of(config)
+        settings[POLICY] = NOEVICTION if plan.plain_port else settings.get(POLICY, CACHE_POLICY)
     return {**settings, **own_settings(config, plan)}
 
 
 def own_settings(config: ClusterConfig, plan: NodePlan) -> Mapping[str, str]:
     """What a node has of its plain port."""
     return config.port_settings.get(plan.plain_port, {})
+
+
+def share_of(config: ClusterConfig) -> str:
+    """The maxmemory that `--cache` gives each node that has none of its own."""
+    return f"{max(share_bytes(config), SHARE_BYTES_MIN) // _MIB}mb"
 
 
 def share_bytes(config: ClusterConfig) -> int:

@@ -68,7 +68,10 @@ def test_a_cache_of_memcacheds_clients_is_bounded_and_evicts_whatever_the_others
         return own.get("maxmemory"), own.get("maxmemory-policy")
 
     assert limits(make("11211")) == ("64mb", "allkeys-s3fifo")
-    assert limits(make("11211", settings={"maxmemory": "1gb"})) == ("1gb", "allkeys-s3fifo")
+    assert limits(make("11211", settings={"maxmemory": "1gb"})) == ("64mb", "allkeys-s3fifo")
+    assert limits(make("11211", settings={"maxmemory-policy": "volatile-lru"})) == ("64mb", "allkeys-s3fifo")
+    protecting = make("11211", settings={"eviction-protect": "*"})
+    assert "eviction-protect" not in node_settings.settings_of(protecting, protecting.nodes[-1])
     assert limits(make("11211", settings={"maxmemory-policy": "noeviction"})) == ("64mb", "allkeys-s3fifo")
     assert limits(make("11211,maxmemory=2gb,maxmemory-policy=allkeys-lru")) == ("2gb", "allkeys-lru")
     assert limits(make("11211,maxmemory-policy=noeviction")) == ("64mb", "noeviction")
