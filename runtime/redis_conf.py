@@ -34,7 +34,7 @@ SEVERAL_VALUES = frozenset(
 )
 """Settings that take several values; all others take one."""
 
-ADDING_UP = frozenset({"client-output-buffer-limit", "save"})
+ADDING_UP = frozenset({"client-output-buffer-limit", "eviction-protect", "save"})
 """Settings whose lines add up; of others, the last one counts."""
 
 # The last one is what editors make of a non-breaking blank.

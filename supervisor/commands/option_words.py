@@ -5,14 +5,12 @@ from collections.abc import Collection, Sequence
 
 import attrs
 
-from pycluster.runtime.redis_conf import split_value
+from pycluster.runtime.redis_conf import ADDING_UP, split_value
 from pycluster.runtime.secret_settings import SECRET_SETTINGS
 from pycluster.runtime.user_lines import USERS, add_user, user_line
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.wording import suggest
 
-# Repeated uses of these options add up; of all others, the last one counts.
-ADDING_UP = frozenset({"save", "client-output-buffer-limit"})
 # The name for values that belong to no option.
 STRAY = ""
 

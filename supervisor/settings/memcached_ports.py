@@ -6,7 +6,7 @@ from typing import Any, Self
 import attrs
 
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.settings.memory import is_port, read_own, split_port
+from pycluster.supervisor.settings.memory import added_up, is_port, read_own, split_port
 
 OPTION = "--memcached-port"
 FORMS = "it has to be PORT, PORT,maxmemory=2gb or PORT=PLAINPORT/DATABASE; PORT=0 closes it, 0 all"
@@ -82,7 +82,8 @@ def read_memcached_ports(words: Sequence[str]) -> GivenPorts:
         if ports.setdefault(each.port, each) != each:
             raise InputError(f"{OPTION} {each.port} can lead to one place only")
         if given:
-            own.setdefault(each.port, {}).update(read_own(f"{OPTION} {each.port}", given))
+            settings = read_own(f"{OPTION} {each.port}", given)
+            own[each.port] = added_up([*own.get(each.port, {}).items(), *settings.items()])
     return GivenPorts(tuple(ports.values()), own)
 
 

@@ -2,10 +2,11 @@
 
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
 from pycluster.runtime.bind import PORT_MAX
+from pycluster.runtime.redis_conf import ADDING_UP
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.settings import check_settings, with_whole_sizes
 from pycluster.supervisor.wording import listed, suggest
@@ -101,7 +102,8 @@ def read_plain_ports(words: Sequence[str]) -> dict[int, dict[str, str]]:
             raise InputError(
                 f"--plain-port {text!r}: it has to be PORT or PORT,maxmemory=2gb; PORT=0 closes it"
             )
-        ports.setdefault(int(port), {}).update(read_own(f"--plain-port {port}", given))
+        own = read_own(f"--plain-port {port}", given)
+        ports[int(port)] = added_up([*ports.get(int(port), {}).items(), *own.items()])
     return ports
 
 
@@ -121,7 +123,17 @@ def split_closed(words: Sequence[str]) -> tuple[list[str], tuple[int, ...]]:
 def split_port(text: str) -> tuple[str, dict[str, str]]:
     """What stands before the settings in ``PORT,NAME=VALUE...``, and these."""
     port, *settings = _SETTING_START.split(text)
-    return port, {name.lower(): value for name, _, value in (each.partition("=") for each in settings)}
+    parts = (each.partition("=") for each in settings)
+    return port, added_up((name.lower(), value) for name, _, value in parts)
+
+
+def added_up(given: Iterable[tuple[str, str]]) -> dict[str, str]:
+    """Settings by name; of one that is repeated the last value counts, unless its values add up."""
+    settings: dict[str, str] = {}
+    for name, value in given:
+        before = settings.get(name) if name in ADDING_UP else ""
+        settings[name] = f"{before} {value}" if before and value else value
+    return settings
 
 
 def is_port(text: str) -> bool:

@@ -2,6 +2,8 @@
 
 import pytest
 
+from pycluster.runtime import redis_conf
+from pycluster.supervisor.commands.option_words import parse_options
 from pycluster.supervisor.directory import node_settings
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, from_plain, to_plain
 from pycluster.supervisor.errors import InputError
@@ -110,6 +112,7 @@ def test_what_is_no_size_of_a_cache_is_refused_with_an_example(text: str) -> Non
         ("6380;maxmemory=1gb", "it has to be PORT or"),
         ("6380,maxmemory=lots", "6380: maxmemory 'lots': argument must be a memory value"),
         ("6380,maxmemory-policy=lru", "6380: maxmemory-policy 'lru': argument(s) must be one of"),
+        ("6380,eviction-protect=a:*,b:*", "6380: eviction-protect 'a:*,b:*': blanks separate patterns"),
         ("6380,maxmemry=1gb", "has no maxmemry of its own; did you mean maxmemory?"),
         ("6380,appendonly=yes", "has no appendonly of its own; it can have maxmemory, "),
     ],
@@ -121,8 +124,16 @@ def test_wrong_settings_of_a_plain_port_are_named(text: str, problem: str) -> No
 
 
 def test_patterns_may_have_blanks_and_commas() -> None:
-    read = read_plain_ports(["6379", "6380,eviction-protect=celery* a,b*,maxmemory=1gb"])
-    assert read == {6379: {}, 6380: {"eviction-protect": "celery* a,b*", "maxmemory": "1gb"}}
+    read = read_plain_ports(["6379", "6380,eviction-protect=celery* a[,]b*,maxmemory=1gb"])
+    assert read == {6379: {}, 6380: {"eviction-protect": "celery* a[,]b*", "maxmemory": "1gb"}}
+
+
+def test_repeated_patterns_add_up() -> None:
+    both = {"eviction-protect": "a:* b:*"}
+    assert parse_options(["--eviction-protect", "a:*", "--eviction-protect", "b:*"]) == both
+    assert redis_conf.settings_of(redis_conf.parse("eviction-protect a:*\neviction-protect b:*")) == both
+    assert read_plain_ports(["6380,eviction-protect=a:*,eviction-protect=b:*"]) == {6380: both}
+    assert read_plain_ports(["6380,eviction-protect=a:*", "6380,eviction-protect=b:*"]) == {6380: both}
 
 
 def test_too_little_for_each_node_and_two_limits_at_once_are_refused() -> None:
