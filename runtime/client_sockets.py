@@ -17,6 +17,8 @@ from pycluster.runtime.listeners import BACKLOG
 
 PARENT = Path("/tmp")
 NAME_DIGITS = 10
+GROUP_NONE = (1 << 32) - 1
+"""The numbers of groups are below this one."""
 FOLDER_MODE = 0o755
 SOCKET_MODE = 0o777
 """Whoever is on this host may connect, as at a port; ``unixsocketperm`` says otherwise."""
@@ -82,6 +84,25 @@ def listen_beside(directory: Path, port: int, *, mode: int, group: str) -> socke
         listener.close()
         raise
     return listener
+
+
+def change_access(path: Path, *, mode: int, group: str) -> None:
+    """Give a socket that listens the mode and group of :func:`listen_beside`; raises OSError."""
+    make_folder(path.parent)
+    try:
+        os.chown(path, -1, group_number(group) if group else os.getegid())
+    finally:
+        # Others are shut out even if the group cannot be let in.
+        path.chmod(mode or SOCKET_MODE)
+
+
+def check_group(name: str) -> None:
+    """Raises OSError if this process cannot give its sockets to this group."""
+    number = group_number(name)
+    if number >= GROUP_NONE:
+        raise OSError(errno.EINVAL, f"there is no group {name}")
+    if os.geteuid() and number not in (os.getegid(), *os.getgroups()):
+        raise OSError(errno.EPERM, f"this user is no member of the group {name}")
 
 
 def group_number(name: str) -> int:

@@ -6,6 +6,7 @@ import resource
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from pycluster.runtime.client_sockets import check_group
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.node_settings import settings_of
 from pycluster.supervisor.errors import InputError
@@ -20,6 +21,15 @@ def check_open_files() -> None:
     _soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard != resource.RLIM_INFINITY and hard < OPEN_FILES_MIN:
         raise InputError(f"only {hard} files may be open here, which is too few for a node: see `ulimit -Hn`")
+
+
+def check_socket_group(settings: Mapping[str, str]) -> None:
+    """Raises InputError if nodes could not give their Unix sockets to the group, and so would have none."""
+    if group := settings.get("unixsocketgroup"):
+        try:
+            check_group(group)
+        except OSError as exc:
+            raise InputError(f"--unixsocketgroup {group}: {exc.strerror} on this host") from exc
 
 
 def owner_of(path: Path) -> str:

@@ -16,6 +16,7 @@ from pycluster.supervisor.directory.node_settings import check_share
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.plan.host_options import HostOptions, check_port_of_bus
 from pycluster.supervisor.plan.joining import Guest
+from pycluster.supervisor.plan.machine import check_socket_group
 from pycluster.supervisor.plan.ports import with_pages
 from pycluster.supervisor.plan.shared_ports import (
     with_memcached_ports,
@@ -136,6 +137,7 @@ class UpOptions:
         )
         config = self.with_certificate(guest.with_certificate(self.with_memory(config)))
         check_share(config)
+        check_socket_group(config.settings)
         for plan in nodes:
             if plan.port in config.shared_ports:
                 raise InputError(f"port {plan.port} is a plain port of the cluster: --port chooses others")
@@ -224,6 +226,7 @@ class UpOptions:
             )
         check_settings(self.settings)
         check_together(self.settings)
+        check_socket_group(self.settings)
         if self.settings.get("unixsocket"):
             raise InputError("--unixsocket is not possible here: all nodes would listen on the same one")
 

@@ -11,7 +11,7 @@ import socket
 from collections.abc import Collection
 from pathlib import Path
 
-from pycluster.runtime.client_sockets import listen_beside, port_of
+from pycluster.runtime.client_sockets import change_access, listen_beside, port_of
 from pycluster.runtime.listeners import open_listeners
 from pycluster.runtime.shared_sockets import fetch
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -29,7 +29,7 @@ class PlainSockets:
 
     def open(self, directory: ClusterDirectory, config: ClusterConfig) -> None:
         """Have the sockets of all these ports and no others: from a process that has them already, or new
-        ones.
+        ones. The Unix sockets among them let in whom the settings name.
 
         Raises:
             InputError: no process of the cluster has them, and another one listens there.
@@ -47,6 +47,8 @@ class PlainSockets:
                     wanted.remove(port)
                 else:
                     _close(sockets)
+        for sockets in self._by_port.values():
+            _follow_access(sockets, config)
         for port in sorted(wanted):
             sockets = _listen(config.bind, port)
             self._by_port[port] = [*sockets, *_listen_on_this_host(directory, config, port)]
@@ -82,13 +84,27 @@ def _listen_on_this_host(
     directory: ClusterDirectory, config: ClusterConfig, port: int
 ) -> list[socket.socket]:
     """Listen on the Unix socket beside a port; none if that is not possible."""
-    settings = config.settings
-    mode, group = settings.get("unixsocketperm", "0"), settings.get("unixsocketgroup", "")
+    mode, group = _access(config)
     try:
-        return [listen_beside(directory.path, port, mode=int(mode, 8), group=group)]
+        return [listen_beside(directory.path, port, mode=mode, group=group)]
     except OSError as exc:
         log.info("clients on this host come by port %d alone: %s", port, exc)
         return []
+
+
+def _follow_access(sockets: list[socket.socket], config: ClusterConfig) -> None:
+    """Change who may connect: these sockets outlive the restarts by which nodes follow such settings."""
+    mode, group = _access(config)
+    for path in (Path(each.getsockname()) for each in sockets if each.family == socket.AF_UNIX):
+        try:
+            change_access(path, mode=mode, group=group)
+        except OSError as exc:
+            log.warning("cannot change who may connect to %s: %s", path, exc)
+
+
+def _access(config: ClusterConfig) -> tuple[int, str]:
+    """The mode and the group of Unix sockets."""
+    return int(config.settings.get("unixsocketperm", "0"), 8), config.settings.get("unixsocketgroup", "")
 
 
 def _end(sockets: list[socket.socket]) -> None:

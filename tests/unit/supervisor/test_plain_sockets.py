@@ -1,0 +1,50 @@
+"""Who may connect to the Unix sockets beside plain ports."""
+
+import os
+import socket
+import stat
+from contextlib import closing
+from pathlib import Path
+
+import attrs
+import pytest
+
+from pycluster.runtime.client_sockets import remove_dead, socket_path
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.processes.plain_sockets import PlainSockets
+
+
+def test_a_socket_that_listens_follows_later_settings(tmp_path: Path) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    config = attrs.evolve(UpOptions(nodes=1, replicas=0).new_config(), relayed_ports=(port,))
+    own = os.getegid()
+    other = max([own, *os.getgroups()]) if os.geteuid() else own + 1
+    with closing(PlainSockets()) as sockets:
+
+        def access(**settings: str) -> tuple[int, int]:
+            sockets.open(ClusterDirectory(tmp_path), config.with_settings(settings))
+            found = socket_path(tmp_path, port).stat()
+            return stat.S_IMODE(found.st_mode), found.st_gid
+
+        assert access() == (0o777, own)
+        assert access(unixsocketperm="770", unixsocketgroup=str(other)) == (0o770, other)
+        assert access(unixsocketperm="700", unixsocketgroup="gone-since") == (0o700, other)
+        assert access() == (0o777, own)
+    remove_dead(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("group", "problem"),
+    [("no-such-group", "there is no group"), ("9" * 12, "there is no group"), ("54321", "is no member")],
+)
+def test_a_group_that_sockets_cannot_get_is_wrong_input(
+    group: str, problem: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(os, "geteuid", lambda: 1_000)
+    with pytest.raises(InputError, match=problem):
+        UpOptions(settings={"unixsocketgroup": group}).applied_to(
+            ClusterDirectory(tmp_path), UpOptions().new_config()
+        )
