@@ -38,6 +38,12 @@ def settings_of(config: ClusterConfig, plan: NodePlan) -> dict[str, str]:
     return {**settings, **own_settings(config, plan)}
 
 
+def policy_of(config: ClusterConfig, plain_port: int) -> str:
+    """By what the nodes behind a port evict; 0: those with slots."""
+    plan = NodePlan(node_id="", port=0, plain_port=plain_port)
+    return settings_of(config, plan).get(POLICY, NOEVICTION).lower()
+
+
 def own_settings(config: ClusterConfig, plan: NodePlan) -> Mapping[str, str]:
     """What a node has of its plain port."""
     return config.port_settings.get(plan.plain_port, {})

@@ -44,8 +44,10 @@ from pycluster.supervisor.plan.live_settings import (
     default_of,
     drop_kept,
 )
+from pycluster.supervisor.plan.policies import describe_kept, describe_policies
 from pycluster.supervisor.plan.ports import check_bus_port, check_page_ports, check_ports
 from pycluster.supervisor.plan.secrets import without_weak_secrets
+from pycluster.supervisor.plan.side_effects import keeping_jobs, keeping_jobs_of_hosts, primaries_elsewhere
 from pycluster.supervisor.plan.up_options import UpOptions
 from pycluster.supervisor.processes.process import stop_all
 from pycluster.supervisor.renewal.successor import STOPPED_MEANWHILE
@@ -123,13 +125,14 @@ def _claim_present(
     if before is None:
         raise InputError(f"the cluster in {directory.path} has just been deleted")
     config = _changed(directory, before, up_options)
+    up_options, kept = keeping_jobs(directory, before, config, up_options)
     if may_be_up and up_options.settings and adoption.living_supervisor(directory) is not None:
         before = _with_all_hosts(directory, before, up_options)
     up_options = _without_overruled_password(before, up_options)
     config = _changed(directory, before, up_options)
     if config.settings.get("maxclients") != before.settings.get("maxclients"):
         _check_clients(directory, config)
-    _say(_overruled(config, up_options))
+    _say([*_overruled(config, up_options), *describe_kept(kept)])
     lock = _prepare(directory, config, is_new=before.settings != config.settings)
     if lock is None:
         if is_successor:
@@ -189,6 +192,7 @@ def _found(directory: ClusterDirectory, up_options: UpOptions) -> Claim:
 def _join(directory: ClusterDirectory, up_options: UpOptions, guest: Guest) -> Claim:
     """Make this host a part of a cluster that runs on others."""
     config = up_options.config_of(guest).in_folder(directory.path)
+    config, notes = keeping_jobs_of_hosts(config, guest.cluster)
     plain_advice = ", and each host of the cluster serves it as a plain port"
     _check_new_ports(directory, config, plain_advice=plain_advice)
     lock = _prepare(directory, config, is_new=True)
@@ -198,6 +202,7 @@ def _join(directory: ClusterDirectory, up_options: UpOptions, guest: Guest) -> C
         charter, config = guest.join(config)
         config = config.with_common(charter.common)
         move_in(directory, config, charter, guest.identity.host_id)
+        _say(notes)
         return Claim(directory=directory, config=config, lock=lock)
 
 
@@ -212,7 +217,8 @@ def _check_new_ports(directory: ClusterDirectory, config: ClusterConfig, *, plai
 
 def _changed(directory: ClusterDirectory, before: ClusterConfig, up_options: UpOptions) -> ClusterConfig:
     """The cluster with the given options; raises InputError if they can't be changed now."""
-    config = up_options.applied_to(directory, before).in_folder(directory.path)
+    owners = {port: each.node_id for port, each in primaries_elsewhere(directory, before, up_options).items()}
+    config = up_options.applied_to(directory, before, owners).in_folder(directory.path)
     if config.makes_certificates and not before.settings.get("tls-cert-file") and has_other_hosts(directory):
         _check_tls_comes_in_steps(config)
     if config.bind != before.bind and adoption.is_up(directory, before):
@@ -427,7 +433,7 @@ def _changes(before: ClusterConfig, after: ClusterConfig) -> list[str]:
         f"port {port} is closed{', and its data deleted' if port in before.plain_ports else ''}"
         for port in gone
     ]
-    return [*describe_changes(old, new), *added, *ends]
+    return [*describe_changes(old, new), *describe_policies(before, after), *added, *ends]
 
 
 def _taken_back(before: ClusterConfig, after: ClusterConfig) -> dict[str, str]:

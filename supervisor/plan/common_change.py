@@ -10,10 +10,11 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.adoption import bus_facts
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, CommonValue, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import settings_of
+from pycluster.supervisor.directory.node_settings import POLICY, settings_of
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.links.probe import Target, execute, fields_of
 from pycluster.supervisor.plan.machine import notes_on_memory
+from pycluster.supervisor.plan.policies import check_none_begins_to_evict
 from pycluster.supervisor.report.node_replies import info_fields
 from pycluster.supervisor.settings.memory import size_of
 from pycluster.supervisor.settings.settings import (
@@ -63,6 +64,8 @@ def check_change(
     common |= {name: CommonValue(value=value, version=0) for name, value in given.items()}
     after = config.with_common_values(common)
     check_together(after.settings)
+    if POLICY not in given:
+        check_none_begins_to_evict(config, after)
     if bus_facts(after) != bus_facts(config):
         options = " ".join(f"--{name} {value}" for name, value in given.items()) or "--NAME VALUE"
         raise InputError(

@@ -146,8 +146,10 @@ class UpOptions:
         check_port_of_bus(config)
         return with_pages(config, self.metrics_port, self.console)
 
-    def applied_to(self, directory: ClusterDirectory, config: ClusterConfig) -> ClusterConfig:
-        """Change the directory's cluster as these options say.
+    def applied_to(
+        self, directory: ClusterDirectory, config: ClusterConfig, owners: Mapping[int, str] = NO_OWNERS
+    ) -> ClusterConfig:
+        """Change the directory's cluster as these options say; ``owners`` as in :meth:`with_ports`.
 
         Raises:
             InputError: a setting is wrong, or a value was fixed when the cluster was made.
@@ -177,7 +179,7 @@ class UpOptions:
         changed = attrs.evolve(changed, log_format=self.log_format or config.log_format)
         if self.bind is not None:
             changed = attrs.evolve(changed, bind=self.bind, host=main_host(self.bind))
-        changed = self.hosts.applied_to(self.with_ports(changed))
+        changed = self.hosts.applied_to(self.with_ports(changed, owners))
         if self.cache or self.port_settings or self.plain_ports or self.memcached_ports:
             check_share(changed)
         return with_pages(changed, self.metrics_port, self.console)

@@ -13,6 +13,7 @@ from pycluster.supervisor.directory.state import has_other_hosts
 from pycluster.supervisor.links import control
 from pycluster.supervisor.plan.claim import claim
 from pycluster.supervisor.plan.common_request import change_all
+from pycluster.supervisor.plan.policies import check_none_begins_to_evict, ports_to_keep
 from pycluster.supervisor.plan.up_options import UpOptions
 from pycluster.supervisor.settings.user_rules import changed_user
 from pycluster.transfer.backup.manifest import DataSet, Manifest
@@ -20,11 +21,15 @@ from pycluster.transfer.backup.manifest import DataSet, Manifest
 
 @attrs.frozen(kw_only=True)
 class Settings:
-    """Settings as ``up`` takes them: of all nodes, the memory that these share, and those of plain ports."""
+    """Settings as ``up`` takes them: of all nodes, the memory that these share, and those of plain ports.
+
+    ``restored_ports`` get data of the backup, so its policy is theirs as well.
+    """
 
     shared: Mapping[str, str] = attrs.field(factory=dict)
     cache: str | None = None
     by_port: Mapping[int, Mapping[str, str]] = attrs.field(factory=dict)
+    restored_ports: tuple[int, ...] = ()
 
     @property
     def names(self) -> list[str]:
@@ -40,7 +45,8 @@ class Settings:
 def check_change(path: Path, settings: Settings) -> None:
     """See that the cluster can be changed, and take these; raises NotRunningError, InputError."""
     directory, config = open_cluster(path)
-    settings.options().applied_to(directory, config)
+    after = settings.options().applied_to(directory, config)
+    check_none_begins_to_evict(config, after, but=(*settings.restored_ports, *ports_to_keep(config, after)))
     with control.supervisor_needed(path, "its users and settings cannot change"):
         control.request(directory.control_socket, {"t": "Ping"})
 
@@ -83,6 +89,7 @@ def differing_settings(path: Path, manifest: Manifest, data: Iterable[DataSet]) 
         shared=_differing(manifest.settings, config.settings),
         cache=manifest.cache if manifest.cache not in ("", config.cache) else None,
         by_port={port: settings for port, settings in by_port.items() if settings},
+        restored_ports=tuple(by_port),
     )
 
 

@@ -1,0 +1,63 @@
+"""What `up` adds to its options, so that no plain port begins to evict: see :mod:`.policies`."""
+
+from typing import TYPE_CHECKING
+
+import attrs
+
+from pycluster.cluster.charter.charter import MemberRecord
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import POLICY
+from pycluster.supervisor.directory.state import has_other_hosts, load_charter
+from pycluster.supervisor.plan.policies import (
+    copies_to_keep,
+    describe_kept,
+    describe_policies,
+    ports_to_keep,
+    with_kept,
+)
+from pycluster.supervisor.plan.up_options import UpOptions
+
+if TYPE_CHECKING:
+    from pycluster.cluster.messages.hosts import ClusterAnswer
+
+
+def primaries_elsewhere(
+    directory: ClusterDirectory, before: ClusterConfig, up_options: UpOptions
+) -> dict[int, MemberRecord]:
+    """The primaries of ports that the options add to this host, and that other hosts have already."""
+    ports = {*up_options.plain_ports, *(each.port for each in up_options.memcached_ports or ())}
+    ports -= {*before.shared_ports}
+    if not ports or not has_other_hosts(directory):
+        return {}
+    charter = load_charter(directory)
+    return {
+        shard.plain_port: charter.members_by_id[shard.owner]
+        for shard in charter.shards
+        if shard.plain_port in ports and shard.owner in charter.members_by_id
+    }
+
+
+def keeping_jobs(
+    directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig, up_options: UpOptions
+) -> tuple[UpOptions, list[int]]:
+    """The options that lead to ``after``, with ``noeviction`` for ports that need it; and these ports.
+
+    Raises InputError if that is not known of a port of other hosts.
+    """
+    needing = [
+        *ports_to_keep(before, after),
+        *copies_to_keep(after, primaries_elsewhere(directory, before, up_options)),
+    ]
+    kept = [port for port in needing if POLICY not in up_options.port_settings.get(port, {})]
+    return attrs.evolve(up_options, port_settings=with_kept(up_options.port_settings, kept)), kept
+
+
+def keeping_jobs_of_hosts(config: ClusterConfig, cluster: "ClusterAnswer") -> tuple[ClusterConfig, list[str]]:
+    """A host that joins, whose copies evict nothing where the others' `--cache` says so; and lines on it."""
+    common = cluster.charter.common
+    there = attrs.evolve(config, settings=cluster.settings, cache=cluster.cache).with_common(common)
+    kept = ports_to_keep(there, config.with_common(common))
+    config = config.with_port_settings(with_kept({}, kept))
+    differing = describe_policies(there, config.with_common(common))
+    return config, [*describe_kept(kept), *(f"on this host, {line}" for line in differing)]

@@ -1,0 +1,110 @@
+"""A plain port that refuses writes never begins to evict as a side effect, and no policy changes unsaid."""
+
+from pathlib import Path
+
+import attrs
+import pytest
+
+from pycluster.cluster.charter.charter import Charter
+from pycluster.cluster.messages.hosts import ClusterAnswer
+from pycluster.cluster.votes.memory import first_charter
+from pycluster.runtime import clock
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, CommonValue
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import POLICY, policy_of
+from pycluster.supervisor.directory.state import planned
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.plan import policies
+from pycluster.supervisor.plan.common_change import check_change
+from pycluster.supervisor.plan.side_effects import keeping_jobs, keeping_jobs_of_hosts
+from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.transfer.backup import cluster_changes
+
+JOBS = 6379
+LRU = {POLICY: "allkeys-lru"}
+
+
+def make(cache: str | None, settings: dict[str, str]) -> ClusterConfig:
+    return UpOptions(nodes=1, replicas=0, plain_ports=(JOBS,), cache=cache, settings=settings).new_config()
+
+
+def up(folder: Path, before: ClusterConfig, options: UpOptions) -> ClusterConfig:
+    directory = ClusterDirectory(folder)
+    options, _kept = keeping_jobs(directory, before, options.applied_to(directory, before), options)
+    return options.applied_to(directory, before)
+
+
+def charter_of(config: ClusterConfig) -> Charter:
+    return first_charter(config.cluster_id, planned(config, config.nodes), "0" * 40, new_id=clock.new_node_id)
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        UpOptions(cache="0"),
+        UpOptions(settings={"maxmemory": "40mb"}),
+        UpOptions(settings={"maxmemory": "40mb", **LRU}),
+    ],
+)
+def test_a_port_keeps_its_jobs_when_the_cache_ends(options: UpOptions, tmp_path: Path) -> None:
+    after = up(tmp_path, make("120mb", LRU), options)
+    assert (policy_of(after, 0), policy_of(after, JOBS)) == ("allkeys-lru", "noeviction")
+    assert up(tmp_path, after, options) == after
+
+
+def test_a_policy_that_is_named_for_a_port_applies(tmp_path: Path) -> None:
+    assert policy_of(up(tmp_path, make(None, {}), UpOptions(settings=LRU)), JOBS) == "allkeys-lru"
+    for own, policy in (("allkeys-lfu", "allkeys-lfu"), ("", "allkeys-lru")):
+        options = UpOptions(cache="0", port_settings={JOBS: {POLICY: own}})
+        assert policy_of(up(tmp_path, make("120mb", LRU), options), JOBS) == policy
+
+
+def test_a_policy_that_changes_as_a_consequence_is_named(tmp_path: Path) -> None:
+    before = make("120mb", {})
+    after = up(tmp_path, before, UpOptions(cache="0"))
+    assert not after.port_settings
+    assert policies.describe_policies(before, after) == [
+        "nodes with slots: maxmemory-policy is noeviction now, was allkeys-s3fifo"
+    ]
+    before = make(None, LRU)
+    assert policies.describe_policies(before, before.with_cache("120mb")) == [
+        "port 6379: maxmemory-policy is noeviction now, was allkeys-lru"
+    ]
+
+
+@pytest.mark.parametrize("settings", [LRU, {}])
+def test_a_host_that_joins_without_the_cache_evicts_no_jobs(settings: dict[str, str]) -> None:
+    there = make("120mb", settings)
+    answer = ClusterAnswer(
+        charter=charter_of(there),
+        coordinator="0" * 40,
+        replicas=0,
+        settings=settings,
+        secret="",
+        cache="120mb",
+    )
+    here, lines = keeping_jobs_of_hosts(attrs.evolve(there, cache="", bus_port=17000), answer)
+    assert here.port_settings == {JOBS: {POLICY: "noeviction"}}
+    assert lines[0].startswith("port 6379 keeps noeviction")
+    assert keeping_jobs_of_hosts(there, answer) == (there, [])
+
+
+@pytest.mark.parametrize(("policy", "kept"), [("noeviction", [JOBS]), ("allkeys-lru", [])])
+def test_a_later_copy_evicts_nothing_if_its_primary_does_not(
+    policy: str, kept: list[int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    config = make(None, LRU)
+    monkeypatch.setattr(policies, "execute", lambda _target, _commands: [[POLICY, policy]])
+    assert policies.copies_to_keep(config, {JOBS: charter_of(config).members[0]}) == kept
+
+
+def test_config_unset_uncovers_no_policy_that_evicts_jobs(tmp_path: Path) -> None:
+    config = make(None, LRU).with_common_values({POLICY: CommonValue(value="noeviction", version=1)})
+    with pytest.raises(InputError, match="port 6379 would begin to evict, by allkeys-lru"):
+        check_change(ClusterDirectory(tmp_path), config, {}, [POLICY])
+
+
+def test_the_policy_of_a_backup_is_not_for_other_ports(tmp_path: Path) -> None:
+    ClusterDirectory(tmp_path).write(make(None, {}))
+    with pytest.raises(InputError, match="port 6379 would begin to evict"):
+        cluster_changes.check_change(tmp_path, cluster_changes.Settings(shared=LRU))
