@@ -61,6 +61,16 @@ def share_bytes(config: ClusterConfig) -> int:
     return (cache_bytes(config.cache) - taken) // max(own.count(None), 1)
 
 
+def describe_share(before: ClusterConfig, after: ClusterConfig) -> list[str]:
+    """A line if `--cache` gives nodes another part of the memory."""
+    old, new = (
+        share_of(each) if each.cache and "maxmemory" not in each.common else "" for each in (before, after)
+    )
+    if new in ("", old):
+        return []
+    return [f"each node's share of the cache is {new} now{f', was {old}' if old else ''}"]
+
+
 def check_share(config: ClusterConfig) -> None:
     """Raises InputError if `--cache` leaves too little for a node."""
     if config.cache and (share := share_bytes(config)) < SHARE_BYTES_MIN:

@@ -21,7 +21,7 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.change_turn import change_turn
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import settings_of
+from pycluster.supervisor.directory.node_settings import describe_share, settings_of
 from pycluster.supervisor.directory.own_certificate import make_certificate
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.directory.renewal_turn import wait_for_new_supervisor
@@ -126,6 +126,8 @@ def _claim_present(
         raise InputError(f"the cluster in {directory.path} has just been deleted")
     config = _changed(directory, before, up_options)
     up_options, kept = keeping_jobs(directory, before, config, up_options)
+    if before.cache or config.cache:
+        _check_shares(directory, before, _changed(directory, before, up_options) if kept else config)
     if may_be_up and up_options.settings and adoption.living_supervisor(directory) is not None:
         before = _with_all_hosts(directory, before, up_options)
     up_options = _without_overruled_password(before, up_options)
@@ -161,6 +163,13 @@ def _check_clients(directory: ClusterDirectory, config: ClusterConfig) -> None:
     from pycluster.supervisor.plan.common_change import MAXCLIENTS, check_nodes
 
     check_nodes(directory, config, [MAXCLIENTS])
+
+
+def _check_shares(directory: ClusterDirectory, before: ClusterConfig, config: ClusterConfig) -> None:
+    """Raises InputError if a living node would refuse writes with its new part of the memory."""
+    from pycluster.supervisor.plan.common_change import check_shares
+
+    check_shares(directory, before, config)
 
 
 def _with_all_hosts(
@@ -433,7 +442,13 @@ def _changes(before: ClusterConfig, after: ClusterConfig) -> list[str]:
         f"port {port} is closed{', and its data deleted' if port in before.plain_ports else ''}"
         for port in gone
     ]
-    return [*describe_changes(old, new), *describe_policies(before, after), *added, *ends]
+    return [
+        *describe_changes(old, new),
+        *describe_policies(before, after),
+        *added,
+        *ends,
+        *describe_share(before, after),
+    ]
 
 
 def _taken_back(before: ClusterConfig, after: ClusterConfig) -> dict[str, str]:

@@ -10,7 +10,7 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.adoption import bus_facts
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, CommonValue, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import POLICY, settings_of
+from pycluster.supervisor.directory.node_settings import NOEVICTION, POLICY, settings_of
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.links.probe import Target, execute, fields_of
 from pycluster.supervisor.plan.machine import notes_on_memory
@@ -79,17 +79,44 @@ def check_change(
     )
 
 
-def check_nodes(directory: ClusterDirectory, after: ClusterConfig, names: Sequence[str]) -> None:
-    """Raises InputError if a living node of this host could not follow a change of these settings."""
+def check_nodes(
+    directory: ClusterDirectory,
+    after: ClusterConfig,
+    names: Sequence[str],
+    *,
+    only: Sequence[NodePlan] | None = None,
+) -> None:
+    """Raises InputError if a living node of this host could not follow a change of these settings.
+
+    ``only`` are the nodes that are asked, if not all.
+    """
     alive = adoption.living_nodes(directory, after)
     found = (
         (plan.name, _problem_of_node(after, plan, alive[plan.node_id].identity.pid, names))
-        for plan in after.staying_nodes
+        for plan in (after.staying_nodes if only is None else only)
         if plan.node_id in alive
     )
     problems = by_reason([each for each in found if each[1]], ": ")
     if problems:
         raise InputError("; ".join(problems))
+
+
+def check_shares(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> None:
+    """Raises InputError if `--cache` leaves less than it uses to a living node that evicts nothing."""
+    if not (before.cache or after.cache):
+        return
+    plans = [
+        plan for plan in after.staying_nodes if plan in before.nodes and _is_tighter(before, after, plan)
+    ]
+    try:
+        check_nodes(directory, after, ["maxmemory"], only=plans)
+    except InputError as exc:
+        raise InputError(f"{exc}. Nothing has changed") from exc
+
+
+def _is_tighter(before: ClusterConfig, after: ClusterConfig, plan: NodePlan) -> bool:
+    old, new = (size_of(settings_of(each, plan).get("maxmemory", "0")) for each in (before, after))
+    return new > 0 and not 0 < old <= new
 
 
 def why_not_common(name: str) -> str:
@@ -153,4 +180,4 @@ def room_for_clients(pid: int, wanted: int) -> int:
 
 
 def _keeps_all(settings: Mapping[str, str]) -> bool:
-    return settings.get("maxmemory-policy", "noeviction") == "noeviction"
+    return settings.get(POLICY, NOEVICTION).lower() == NOEVICTION

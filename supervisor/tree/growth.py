@@ -27,6 +27,7 @@ from pycluster.supervisor.directory.state import load_charter, planned
 from pycluster.supervisor.errors import StartError, SupervisorError
 from pycluster.supervisor.links.bus_watch import NoStatusError, ask
 from pycluster.supervisor.links.probe import Target, execute
+from pycluster.supervisor.plan.common_change import check_shares
 from pycluster.supervisor.plan.departures import names, plan_departure
 from pycluster.supervisor.plan.newcomers import NewNodes
 from pycluster.supervisor.processes.stopping import end_without_saving
@@ -72,6 +73,7 @@ class Growth:
         charter = await trio.to_thread.run_sync(load_charter, self._directory)
         plans = await trio.to_thread.run_sync(wish.plans, config, charter)
         check_share(config.with_nodes(plans))
+        await trio.to_thread.run_sync(check_shares, self._directory, config, config.with_nodes(plans))
         await self.add(plans)
         primary = charter.members_by_id.get(plans[0].replica_of or "")
         replicated = None if primary is None else name_of_member(primary, config)

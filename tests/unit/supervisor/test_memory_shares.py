@@ -1,12 +1,17 @@
 """What each node may take of a host's memory: `--cache`, and settings that a plain port has of its own."""
 
+from pathlib import Path
+from types import SimpleNamespace
+
 import pytest
 
 from pycluster.runtime import redis_conf
 from pycluster.supervisor.commands.option_words import parse_options
-from pycluster.supervisor.directory import node_settings
+from pycluster.supervisor.directory import adoption, node_settings
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, from_plain, to_plain
+from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.plan import common_change
 from pycluster.supervisor.plan.live_settings import changed_settings
 from pycluster.supervisor.plan.up_options import UpOptions
 from pycluster.supervisor.settings import memory
@@ -143,3 +148,26 @@ def test_too_little_for_each_node_and_two_limits_at_once_are_refused() -> None:
         make(cache="400mb", ports="6380,maxmemory=1gb")
     with pytest.raises(InputError, match="give one of them"):
         make(cache="400mb", maxmemory="50mb")
+
+
+def test_a_share_too_small_for_what_a_node_must_keep_is_refused(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    before, directory = make(cache="600mb", ports="6379"), ClusterDirectory(tmp_path)
+    alive = {plan.node_id: SimpleNamespace(identity=SimpleNamespace(pid=0)) for plan in before.nodes}
+    monkeypatch.setattr(adoption, "living_nodes", lambda *_: alive)
+    monkeypatch.setattr(common_change, "execute", lambda *_: [f"used_memory:{80 << 20}", ["maxmemory", "1"]])
+    queue = ", ".join(plan.name for plan in before.nodes if plan.plain_port)
+    for after in (before.with_cache("450mb"), before.with_plain_port(6381, [7100, 7101])):
+        with pytest.raises(
+            InputError, match=f"^{queue}: .* 75mb, writes would be refused. Nothing has changed"
+        ):
+            common_change.check_shares(directory, before, after)
+    after = before.with_cache("540mb")
+    common_change.check_shares(directory, before, after)
+    # Who is full already may get more, however little.
+    common_change.check_shares(directory, before.with_cache("300mb"), before.with_cache("360mb"))
+    assert node_settings.describe_share(before, after) == [
+        "each node's share of the cache is 90mb now, was 100mb"
+    ]
+    assert node_settings.describe_share(before, before) == []
