@@ -13,6 +13,7 @@ from pathlib import Path
 
 import attrs
 
+from pycluster.runtime import clock
 from pycluster.runtime.files import take_from_others
 from pycluster.runtime.member_login import secrets_of
 from pycluster.runtime.own_tls_files import FOLDER_NAME
@@ -237,6 +238,15 @@ class ClusterDirectory:
                 secret = secrets_of(config.bus_secret)[0]
                 write_atomically(self.secret_file, f"{secret}\n", mode=0o600)
             write_atomically(self.config_file, text, mode=0o600)
+        except OSError as exc:
+            raise file_error(f"cannot write to {self.path}", exc) from exc
+
+    def check_writable(self, config: ClusterConfig) -> None:
+        """Raises SupervisorError if :meth:`write` would fail now, as on a full disk; changes nothing."""
+        trial = self.path / f".trial-{clock.new_node_id()}"
+        try:
+            write_atomically(trial, " " * len(json.dumps(to_plain(config), indent=2)), mode=0o600)
+            trial.unlink(missing_ok=True)
         except OSError as exc:
             raise file_error(f"cannot write to {self.path}", exc) from exc
 

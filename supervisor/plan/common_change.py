@@ -51,7 +51,10 @@ _OF_CLUSTER = {
 def check_change(
     directory: ClusterDirectory, config: ClusterConfig, given: Mapping[str, str], taken_back: Sequence[str]
 ) -> None:
-    """Raises InputError if the cluster cannot give all nodes these settings; asks the living nodes here."""
+    """Raises InputError if the cluster cannot give all nodes these settings; asks the living nodes here.
+
+    Raises SupervisorError if this host could not store them.
+    """
     settings = {name: value for name, value in given.items() if not name.startswith(COMMON_USER)}
     check_names(settings.keys())
     for name in settings:
@@ -74,9 +77,11 @@ def check_change(
         )
     if notes := [note for note in notes_on_memory(after) if note not in notes_on_memory(config)]:
         raise InputError("; ".join(notes))
-    check_nodes(
-        directory, after, [each for each in (*given, *taken_back) if not each.startswith(COMMON_USER)]
-    )
+    names = [each for each in (*given, *taken_back) if not each.startswith(COMMON_USER)]
+    check_nodes(directory, after, names)
+    # Not for users: a full disk must not keep anybody from shutting one out.
+    if names:
+        directory.check_writable(after)
 
 
 def check_nodes(

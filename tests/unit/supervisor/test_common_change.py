@@ -1,7 +1,9 @@
 """Settings of all hosts: what is said when they can't be changed, or when nodes have others."""
 
+import errno
 import os
 import resource
+from pathlib import Path
 
 import attrs
 import pytest
@@ -10,11 +12,12 @@ from pycluster.cluster.charter.charter import Charter, HostRecord
 from pycluster.cluster.messages.settings import SettingsAnswer
 from pycluster.cluster.votes.memory import first_charter
 from pycluster.runtime import clock
+from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.state import planned
-from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.look.common_settings import SeenSetting
 from pycluster.supervisor.look.setting_findings import in_settings
-from pycluster.supervisor.plan.common_change import room_for_clients
+from pycluster.supervisor.plan.common_change import check_change, room_for_clients
 from pycluster.supervisor.plan.common_request import error_of_trial
 from pycluster.supervisor.plan.up_options import UpOptions
 
@@ -68,3 +71,15 @@ def test_a_node_without_what_all_hosts_were_given_is_found() -> None:
     [note] = in_settings(seen, ["7002"], [], str)
     assert note.is_note
     assert str(note).endswith("`config set hz 30` ends that")
+
+
+def test_the_trial_finds_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def full(_descriptor: int) -> None:
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+    directory, config = ClusterDirectory(tmp_path), UpOptions(nodes=1, replicas=0).new_config()
+    check_change(directory, config, {"hz": "20"}, [])
+    monkeypatch.setattr(os, "fsync", full)
+    with pytest.raises(SupervisorError, match="No space left"):
+        check_change(directory, config, {"hz": "20"}, [])
+    assert not [*tmp_path.iterdir()]
