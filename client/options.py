@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any, TypedDict
 import attrs
 from attrs.validators import ge, gt, in_, instance_of
 
-from pycluster.client.connections.unix_sockets import UnixSockets
 from pycluster.client.events import Event
+from pycluster.client.unix_sockets import UnixSockets
 
 if TYPE_CHECKING:
     import ssl

@@ -14,7 +14,6 @@ from pycluster.client.address import Address
 from pycluster.client.connections.channel import Channel
 from pycluster.client.connections.dialing import Dialer, numeric, resolve_error
 from pycluster.client.connections.handshake import greet
-from pycluster.client.connections.unix_sockets import own_address
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
@@ -24,6 +23,7 @@ from pycluster.client.errors import (
 )
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.resp import INCOMPLETE, Argument, pack
+from pycluster.client.unix_sockets import own_address
 from pycluster.runtime.clock import monotonic_ms
 
 if TYPE_CHECKING:

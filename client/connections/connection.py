@@ -15,7 +15,6 @@ from pycluster.client.connections.channel import Channel
 from pycluster.client.connections.dialing import Dialer, resolve_error
 from pycluster.client.connections.green import is_green
 from pycluster.client.connections.handshake import greet
-from pycluster.client.connections.unix_sockets import own_address
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
@@ -26,6 +25,7 @@ from pycluster.client.errors import (
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.blocking_commands import FOREVER_MS
 from pycluster.client.protocol.resp import INCOMPLETE, Argument, pack
+from pycluster.client.unix_sockets import own_address
 from pycluster.runtime import clock
 
 if TYPE_CHECKING:

@@ -6,9 +6,9 @@ from collections.abc import Generator
 from typing import Any, TypeAlias
 
 from pycluster.client.address import Address
-from pycluster.client.connections.unix_sockets import QUESTION
 from pycluster.client.errors import AuthenticationError, ConnectionFailedError, LoadingError, ResponseError
 from pycluster.client.options import ClientOptions, ReadFrom
+from pycluster.client.unix_sockets import QUESTION
 from pycluster.runtime.member_login import INTERNAL_USER, new_login
 
 Greeting: TypeAlias = Generator[list[tuple[str | int, ...]], list[Any], int]
@@ -22,7 +22,7 @@ def greet(options: ClientOptions, address: Address, own_address: str = "") -> Gr
 
     RESP3 is offered first; a server that does not know HELLO or version 3 is spoken to in RESP2.
     A node on this machine is asked for its Unix socket; ``own_address`` is ours, as
-    :func:`~pycluster.client.connections.unix_sockets.own_address` has it.
+    :func:`~pycluster.client.unix_sockets.own_address` has it.
 
     Raises:
         AuthenticationError: user name or password are missing or wrong.

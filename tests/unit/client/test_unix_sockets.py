@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from pycluster.client.address import Address
-from pycluster.client.connections.unix_sockets import UnixSockets, own_address
 from pycluster.client.errors import ConnectionFailedError, ResponseError
+from pycluster.client.unix_sockets import UnixSockets, own_address
 
 NODE = Address("127.0.0.1", 7000)
 US = "127.0.0.1:5000"
