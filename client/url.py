@@ -75,6 +75,11 @@ def parse_url(url: str) -> ParsedUrl:
             nothing that may be a part of a password.
     """
     scheme, separator, rest = url.strip().partition("://")
+    if separator and scheme in ("unix", "redis+unix"):
+        raise UsageError(
+            "a URL has to start with redis:// or rediss://: name a node's port, "
+            "and the client finds the Unix sockets of nodes on this machine by itself"
+        )
     if not separator or scheme not in ("redis", "rediss"):
         raise UsageError("a URL has to start with redis:// or rediss://")
     rest, _, query = rest.partition("?")

@@ -99,3 +99,8 @@ def test_an_error_shows_no_part_of_a_password(url: str) -> None:
         parse_urls(url)
     shown = "".join(traceback.format_exception(caught.value, limit=0))
     assert not any(part in shown for part in ("cret", "':se", "'se"))
+
+
+def test_the_url_of_a_unix_socket_is_refused_with_a_hint() -> None:
+    with pytest.raises(UsageError, match="finds the Unix sockets of nodes on this machine by itself"):
+        parse_url("unix:///tmp/7000.sock")
