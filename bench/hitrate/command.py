@@ -61,7 +61,7 @@ def main(
     if not console.is_terminal:
         console = Console(highlight=False, width=_OUTPUT_WIDTH)
     caches = _installed(
-        [cache for cache in CACHES if not only or any(part in cache.name for part in only)], console
+        [cache for cache in CACHES if not only or any(_is_meant(cache.name, part) for part in only)], console
     )
     if not caches:
         raise click.UsageError(f"there are {', '.join(cache.name for cache in CACHES)}")
@@ -72,6 +72,11 @@ def main(
             draw(rows, picture)
     except (BenchError, OSError) as exc:
         raise click.ClickException(str(exc)) from exc
+
+
+def _is_meant(name: str, part: str) -> bool:
+    """Whether a name has this part, whatever their cases and dashes: ``s3fifo`` means ``S3-FIFO`` too."""
+    return part.lower().replace("-", "") in name.lower().replace("-", "")
 
 
 def _installed(caches: list[Cache], console: Console) -> list[Cache]:
@@ -101,7 +106,7 @@ def _replay(traces: list[Trace], entries: tuple[int, ...], caches: list[Cache]) 
         begun = [
             (trace, size, {cache.name: threads.submit(cache.hits, trace, size) for cache in caches})
             for trace in traces
-            for size in entries or trace.entries
+            for size in dict.fromkeys(entries or trace.entries)
         ]
         rows = []
         for trace, size, results in begun:
@@ -112,4 +117,4 @@ def _replay(traces: list[Trace], entries: tuple[int, ...], caches: list[Cache]) 
 
 
 if __name__ == "__main__":
-    main()
+    main(prog_name="scripts/bench hitrate")

@@ -1,8 +1,12 @@
 """How hit rates are shown."""
 
+from pathlib import Path
+
+import pytest
 from click.testing import CliRunner
 from rich.console import Console
 
+from pycluster.bench.hitrate import command
 from pycluster.bench.hitrate.command import main
 from pycluster.bench.hitrate.results import Replayed, table
 
@@ -24,3 +28,17 @@ def test_a_picture_that_cannot_be_drawn_is_refused_before_anything_is_replayed()
     done = CliRunner().invoke(main, ["--picture", "rates.txt"])
     assert done.exit_code == 2
     assert "--picture is an .svg or a .png file" in done.output
+
+
+@pytest.mark.parametrize("part", ["s3fifo", "s3-fifo"])
+def test_caches_are_found_however_they_are_spelt_and_equal_sizes_are_one_row(
+    part: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for kind in {type(cache) for cache in command.CACHES}:
+        monkeypatch.setattr(kind, "missing", lambda _self: "")
+        monkeypatch.setattr(kind, "hits", lambda *_: 1)
+    (tmp_path / "tiny").write_text("a\nb\na\n")
+    head, *rows = CliRunner().invoke(main, [str(tmp_path / "tiny"), "--only", part]).output.splitlines()
+    assert "S3-FIFO" in head
+    assert "s3fifo" in head
+    assert len(rows) == 2, "the trace, and the mean"
