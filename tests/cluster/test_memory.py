@@ -57,3 +57,7 @@ def test_each_plain_port_has_memory_and_policy_of_its_own_and_the_others_share_t
     after = command_line.pids()
     assert {name: after[name] for name in before} == before
     assert "% of 20 MiB  allkeys-s3fifo" in command_line.run("status").stdout
+    # Jobs are not evicted when the cache ends.
+    told = command_line.run("up", "--maxmemory", "30mb", "--maxmemory-policy", "allkeys-lru")
+    assert f"port {jobs} keeps noeviction, as a setting of its own" in told.stderr
+    assert [limit(each) for each in (port, jobs)] == [(30, "allkeys-lru"), (30, "noeviction")]
