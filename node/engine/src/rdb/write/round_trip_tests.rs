@@ -178,7 +178,7 @@ fn what_memcacheds_clients_keep_beside_a_value_is_read_again() {
     let image = file(&node, Format::Redis10, true, 1);
     let again = load(&image, &node);
     assert_eq!((item_of(&again, b"k"), item_of(&again, b"plain")), (item, Item::default()));
-    // Who has the value restored has another one, with the same flags.
+    // Who has the value restored does not know it by that number.
     let (mut splitter, mut records, mut restored) = (Splitter::default(), Vec::new(), Node::alone());
     for piece in image.chunks(1) {
         splitter.feed(piece, &mut records).unwrap();
@@ -189,6 +189,6 @@ fn what_memcacheds_clients_keep_beside_a_value_is_read_again() {
     }
     assert_eq!(
         (item_of(&restored, b"k"), item_of(&restored, b"plain")),
-        (Item::with_flags(5), Item::default())
+        (Item { cas: 0, ..item }, Item::default())
     );
 }
