@@ -24,6 +24,9 @@ class Part:
     Attributes:
         file: its name in the backup.
         slots: those whose keys it has the data of, such as ``0-5460``; None: there are no slots.
+        open_slots: of these, those whose keys were being moved one by one: a supplement has the others.
+        is_supplement: it has keys that had left the owners of their slots; where both have one, the owner's
+            counts, as it did for clients.
         keys: how many there were, about: clients went on.
         databases: which had keys.
         memory_bytes: what its data took in the server's memory; 0: not known.
@@ -33,11 +36,23 @@ class Part:
 
     file: str
     slots: str | None = None
+    open_slots: str = ""
+    is_supplement: bool = False
     keys: int = 0
     databases: tuple[int, ...] = ()
     memory_bytes: int = 0
     size_bytes: int = 0
     unix_ms: int = 0
+
+    @property
+    def slots_counting(self) -> frozenset[int] | None:
+        """Each of ``slots``."""
+        return None if self.slots is None else _each_slot(self.slots)
+
+    @property
+    def slots_open(self) -> frozenset[int]:
+        """Each of ``open_slots``."""
+        return _each_slot(self.open_slots)
 
 
 @attrs.frozen(kw_only=True)
@@ -116,6 +131,11 @@ class Manifest:
             return cls(**{**_known(cls, fields), "data": data, "users": tuple(fields["users"])})
         except (ValueError, TypeError, KeyError, AttributeError) as exc:
             raise BackupError(f"its {MANIFEST_NAME} makes no sense: {exc!r}") from exc
+
+
+def _each_slot(ranges: str) -> frozenset[int]:
+    ends = (text.partition("-")[::2] for text in ranges.split())
+    return frozenset(slot for start, end in ends for slot in range(int(start), int(end or start) + 1))
 
 
 def _parts(data_set: Any) -> Iterator[Part]:

@@ -10,10 +10,12 @@ from pycluster.client import Address, Cluster, ClusterError, ResponseError
 from pycluster.client.address import UNKNOWN_HOST
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Operation, Part, Request, Topology
-from pycluster.cluster.slots import SLOT_COUNT, SlotRange, bits_of
+from pycluster.cluster.slots import SLOT_COUNT, SlotRange, bits_of, ranges_of
 from pycluster.runtime import clock
 from pycluster.supervisor.report.node_replies import info_fields
+from pycluster.transfer.backup.coverage import Look, Traffic
 from pycluster.transfer.errors import SourceError
+from pycluster.transfer.holding import Holding
 
 REPLICA_WAIT_MS = 1_000
 """How long a replica may take to have what its primary had when it was asked."""
@@ -31,15 +33,60 @@ SETTINGS = (
 """What is kept of the settings of servers that no directory tells of."""
 
 
+@attrs.frozen
+class Origin:
+    """A cluster, or a server without slots, and the plain port that it is behind, if it is.
+
+    A server without slots counts as the owner of all. Who asks raises ClusterError or SourceError.
+    """
+
+    client: Cluster[bytes]
+    plain_port: int = 0
+    has_slots: bool = False
+
+    def owners(self) -> dict[Address, int]:
+        """Primaries and their slots as bits."""
+        return slot_owners(self.client) if self.has_slots else {self.client.primaries[0]: ALL_SLOTS}
+
+    def look_before(self, primary: Address) -> Look:
+        """A primary at the beginning of a time: whatever moves after its slots were seen is counted later."""
+        traffic = self.traffic(primary)
+        return Look(self._holding(primary), traffic)
+
+    def look_after(self, primary: Address) -> Look:
+        """The same at the end: whatever has moved before its slots were seen is counted."""
+        return Look(self._holding(primary), self.traffic(primary))
+
+    def traffic(self, primary: Address) -> Traffic:
+        """How often keys have left a primary one by one, and come."""
+        if not self.has_slots:
+            return Traffic()
+        return Traffic.of(info(self.client, primary, "commandstats", "server"))
+
+    def file_stem(self, slots: int) -> str:
+        """What the dump of these slots is called, without its suffix."""
+        if not self.has_slots:
+            return f"port-{self.plain_port}" if self.plain_port else "server"
+        ranges = ranges_of(slots)
+        return f"slots-{ranges[0].start}-{ranges[-1].end}"
+
+    def _holding(self, primary: Address) -> Holding:
+        """A primary is the first to know when a slot has left it, and only it says which are open."""
+        if not self.has_slots:
+            return Holding(slots=ALL_SLOTS)
+        return Holding.parse(self.client.execute("CLUSTER", "NODES", node=primary), primary)
+
+
 def info(client: Cluster[bytes], node: Address, *sections: str) -> Mapping[str, str]:
     """The fields of a node's INFO; raises ClusterError."""
-    text: bytes = client.execute("INFO", *sections, node=node)
-    return info_fields(text.decode("utf-8", "replace"))
+    # Servers before Redis 7 take one section at a time.
+    texts: list[bytes] = [client.execute("INFO", section, node=node) for section in sections]
+    return info_fields(b"".join(texts).decode("utf-8", "replace"))
 
 
-def slot_owners(client: Cluster[bytes], asked: Address | None = None) -> dict[Address, int]:
+def slot_owners(client: Cluster[bytes]) -> dict[Address, int]:
     """Each primary's slots as bits, as a node knows them; raises ClusterError."""
-    asked = asked or client.primaries[0]
+    asked = client.primaries[0]
     owners: dict[Address, int] = {}
     for start, end, (host, port, *_), *_replicas in client.execute("CLUSTER", "SLOTS", node=asked):
         name = (host or b"").decode()

@@ -125,11 +125,19 @@ class Restoring:
             BackupError: a dump file cannot be read.
             ClusterError: the servers do not answer.
         """
-        workers = [
-            _PartWorker(self._backup, part, _slots_of(part, lost_slots), end, self._wish, self._is_over)
-            for part in data.parts
-        ]
-        (self._repeating if lost_slots else self._workers).extend(workers)
+        at_owners: set[bytes] = set()
+        for are_supplements in (False, True):
+            workers = [
+                _PartWorker(
+                    self._backup, part, _slots_of(part, lost_slots), at_owners, end, self._wish, self._is_over
+                )
+                for part in data.parts
+                if part.is_supplement == are_supplements
+            ]
+            (self._repeating if lost_slots else self._workers).extend(workers)
+            self._run(workers)
+
+    def _run(self, workers: Sequence["_PartWorker"]) -> None:
         with ThreadPoolExecutor(AT_ONCE_MAX) as pool:
             futures = [pool.submit(worker.run) for worker in workers]
             try:
@@ -152,6 +160,8 @@ class _PartWorker:
     _backup: Backup
     _part: Part
     _slots: frozenset[int] | None
+    _at_owners: set[bytes]
+    """Keys of open slots that the dumps of their owners have; shared by all workers."""
     _end: End
     _wish: Wish
     _is_over: threading.Event
@@ -192,6 +202,7 @@ class _PartWorker:
     def _records(self) -> Iterator[Record]:
         splitter = RdbSplitter()
         matches, slots, now_ms = self._wish.matches, self._slots, clock.unix_ms()
+        open_slots = self._part.slots_open
         for piece in self._backup.pieces(self._part.file):
             try:
                 records = splitter.feed(piece)
@@ -202,9 +213,14 @@ class _PartWorker:
                 if matches is not None and not matches(key):
                     self.counts.others += 1
                     continue
-                if slots is not None and key_slot(key) not in slots:
-                    # It was on its way to another shard, whose dump has it as well.
-                    continue
+                if slots is not None:
+                    if (slot := key_slot(key)) not in slots:
+                        # It was on its way to or from another shard, and counts in another dump.
+                        continue
+                    if slot in open_slots:
+                        self._at_owners.add(key)
+                    elif self._part.is_supplement and key in self._at_owners:
+                        continue
                 if expiry_ms is not None and expiry_ms <= now_ms:
                     self.counts.expired += 1
                     continue
@@ -271,10 +287,7 @@ def _is_unknown_value(reply: object) -> bool:
 
 def _slots_of(part: Part, lost_slots: int) -> frozenset[int] | None:
     """The slots that count in a dump file, and of them only those that were lost, if any were; None: all."""
-    counting = None
-    if part.slots is not None:
-        ends = (text.partition("-")[::2] for text in part.slots.split())
-        counting = frozenset(slot for start, end in ends for slot in range(int(start), int(end or start) + 1))
+    counting = part.slots_counting
     if lost_slots in (0, ALL_SLOTS):
         return counting
     return frozenset(

@@ -1,28 +1,30 @@
 """Taking a backup: images of all shards side by side, or one after the other into a stream."""
 
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
+from functools import partial
 from typing import Any
 
 import attrs
 
 from pycluster.client import Address, Cluster, ClusterError
-from pycluster.cluster.slots import ranges_of
 from pycluster.runtime import clock
+from pycluster.transfer.backup.coverage import Image, Opening, open_slots, whole_slots
 from pycluster.transfer.backup.image_link import ImageLink
 from pycluster.transfer.backup.manifest import BackupError, DataSet, Part
 from pycluster.transfer.backup.origins import (
     ALL_SLOTS,
+    Origin,
     functions_of,
     info,
     keys_by_database,
     keys_by_slot,
-    slot_owners,
     whole_copies,
 )
 from pycluster.transfer.backup.writing import BackupWriter
 from pycluster.transfer.errors import SourceError
+from pycluster.transfer.holding import CLOSE_THEM, Peer, slots_text
 
 AT_ONCE_MAX = 4
 """Images that are taken side by side: while one is, its server keeps old values of what changes."""
@@ -31,30 +33,6 @@ ROUND_PAUSE_S = 0.5
 """Before what was lost or has moved is copied again: a new primary leads sooner."""
 SHOW_INTERVAL_S = 0.25
 ALIVE_INTERVAL_MS = 10_000
-
-
-@attrs.frozen
-class Origin:
-    """A cluster, or a server without slots, and the plain port that it is behind, if it is."""
-
-    client: Cluster[bytes]
-    plain_port: int = 0
-    has_slots: bool = False
-
-    def owners(self) -> dict[Address, int]:
-        """Primaries and their slots as bits; a server without slots counts as the owner of all."""
-        return slot_owners(self.client) if self.has_slots else {self.client.primaries[0]: ALL_SLOTS}
-
-    def still_owned(self, primary: Address) -> int:
-        """The same of one primary, which is the first to know when a slot has left it."""
-        return slot_owners(self.client, primary).get(primary, 0) if self.has_slots else ALL_SLOTS
-
-    def file_name(self, slots: int) -> str:
-        """What the dump of these slots is called; others have other names."""
-        if not self.has_slots:
-            return f"port-{self.plain_port}.rdb" if self.plain_port else "server.rdb"
-        ranges = ranges_of(slots)
-        return f"slots-{ranges[0].start}-{ranges[-1].end}.rdb"
 
 
 class Taking:
@@ -69,6 +47,8 @@ class Taking:
         self._writer = writer
         self._show = show
         self._links: list[ImageLink] = []
+        self._names: set[str] = set()
+        self._problem: SourceError | None = None
         self._expected_bytes = 0
 
     @property
@@ -92,27 +72,41 @@ class Taking:
         for turn in range(ROUNDS_MAX):
             if turn:
                 time.sleep(ROUND_PAUSE_S)
-            jobs = {owner: slots & missing for owner, slots in origin.owners().items() if slots & missing}
-            problem: SourceError | None = None
-            for result in self._copy_all(origin, jobs):
-                if isinstance(result, SourceError):
-                    problem = result
-                else:
-                    part, slots = result
-                    parts.append(part)
-                    missing &= ~slots
+            self._problem = None
+            new_parts, slots = self._round(origin, missing)
+            parts += new_parts
+            missing &= ~slots
             if not missing:
                 return DataSet(plain_port=plain_port, parts=tuple(parts), functions=functions)
-        slots_missing = " ".join(map(str, ranges_of(missing)))
-        raise problem or SourceError(f"nobody has slots {slots_missing}, or they keep moving")
+        raise self._problem or SourceError(f"nobody has slots {slots_text(missing)}, or they keep moving")
 
-    def _copy_all(self, origin: Origin, jobs: dict[Address, int]) -> Iterable[tuple[Part, int] | SourceError]:
-        """Copy slots from their primaries' shards: what was copied, or why it has to be tried again."""
+    def _round(self, origin: Origin, missing: int) -> tuple[list[Part], int]:
+        """Copy these slots once; returns the files, and the slots that they have all keys of."""
+        jobs = [
+            partial(self._copy_owned, origin, owner, slots & missing)
+            for owner, slots in origin.owners().items()
+            if slots & missing
+        ]
+        images = self._copy_all(jobs)
+        # Only now: a key that an owner's image lacks has arrived at the other node before.
+        openings = [opening for image in images for opening in image.openings]
+        arrived = self._copy_all([partial(self._copy_arrived, origin, opening) for opening in openings])
+        completed = sum(image.slots for image in arrived)
+        parts, copied = list[Part](), 0
+        for image in images:
+            shared = completed & sum(opening.slots for opening in image.openings)
+            parts.append(image.part_of(image.slots | shared, shared) if origin.has_slots else image.part)
+            copied |= image.slots | shared
+        parts += [attrs.evolve(image.part_of(image.slots), is_supplement=True) for image in arrived]
+        return parts, copied
+
+    def _copy_all(self, jobs: Sequence[Callable[[], Image]]) -> list[Image]:
+        """The images of those jobs that succeed."""
         pool = ThreadPoolExecutor(1 if self._writer.is_one_stream else AT_ONCE_MAX)
-        futures = [pool.submit(self._copy, origin, primary, slots) for primary, slots in jobs.items()]
+        futures = [pool.submit(self._try, job) for job in jobs]
         try:
             self._watch(futures)
-            return [future.result() for future in futures]
+            return [image for future in futures if (image := future.result()) is not None]
         finally:
             for link in self._links:
                 link.abort()
@@ -132,53 +126,99 @@ class Taking:
                 for link in self._links:
                     link.keep_alive()
 
-    def _copy(self, origin: Origin, primary: Address, slots: int) -> tuple[Part, int] | SourceError:
-        """Copy one shard's data; returns which slots count in it, or why it has to be tried again."""
+    def _try(self, job: Callable[[], Image]) -> Image | None:
+        """Do a job, or note why it has to be tried again."""
         try:
-            link = self._begin(origin, primary)
+            return job()
         except (SourceError, ClusterError) as exc:
-            return SourceError(str(exc))
-        with link:
-            unix_ms = clock.unix_ms()
-            try:
-                # A node also has keys of slots that are on their way to it, so these are not all of its keys.
-                sizes = keys_by_slot(origin.client, primary, slots) if origin.has_slots else {}
-                # What left before the image began may be gone there; its new owner is asked next.
-                slots &= origin.still_owned(primary)
-                facts = info(origin.client, link.address, "memory", "keyspace")
-            except ClusterError as exc:
-                return SourceError(str(exc))
-            if not slots:
-                return SourceError(f"the slots of {primary} have moved")
-            databases = keys_by_database(facts)
-            memory_bytes = int(facts.get("used_memory_dataset", 0))
-            self._expected_bytes += memory_bytes
-            name = origin.file_name(slots)
-            try:
-                with self._writer.file(name) as file:
-                    link.copy_to(file.write)
-            except SourceError as exc:
-                if self._writer.is_one_stream:
-                    raise BackupError(
-                        f"{exc}; a stream cannot go back, so the backup has to begin anew"
-                    ) from exc
-                return exc
+            self._problem = SourceError(str(exc))
+            return None
+
+    def _copy_owned(self, origin: Origin, primary: Address, slots: int) -> Image:
+        """Copy slots from their owner's shard; raises SourceError, ClusterError."""
+        before = origin.look_before(primary)
+        openings = [
+            opening
+            for peer, leaving in before.holding.leaving.items()
+            if leaving & slots and (opening := self._opening(origin, peer, leaving & slots))
+        ]
+        moved = SourceError(f"slots {slots_text(slots)} of {primary} keep moving: try again when they rest")
+        if not (slots & before.holding.whole or openings):
+            raise (self._problem or moved) if slots & before.holding.slots else moved
+        with self._begin(origin, primary) as link:
+            after = origin.look_after(primary)
+            # What left before the image began may be gone there; its new owner is asked next.
+            whole, still_open = slots & whole_slots(before, after), open_slots(before, after)
+            openings = [
+                attrs.evolve(opening, slots=both)
+                for opening in openings
+                if (both := opening.slots & still_open.get(opening.peer, 0))
+            ]
+            if not (wanted := whole | sum(opening.slots for opening in openings)):
+                raise moved
+            return attrs.evolve(self._write(origin, primary, link, wanted), slots=whole, openings=openings)
+
+    def _opening(self, origin: Origin, peer: Peer, slots: int) -> Opening | None:
+        """Look at the node that keys of these slots go to, or note why they cannot be copied."""
+        try:
+            if peer.address is not None:
+                return Opening(slots, peer, peer.address, origin.traffic(peer.address))
+            self._problem = _left_open(slots, peer, "its address is not known")
+        except ClusterError as exc:
+            self._problem = _left_open(slots, peer, str(exc))
+        return None
+
+    def _copy_arrived(self, origin: Origin, opening: Opening) -> Image:
+        """Copy the keys of open slots that have left their owner; raises SourceError."""
+        try:
+            with self._begin(origin, opening.address) as link:
+                after = origin.look_after(opening.address)
+                if not after.traffic.has_kept_keys(opening.traffic):
+                    raise SourceError("keys leave it as well")
+                if not (slots := opening.slots & (after.holding.arriving | after.holding.slots)):
+                    raise SourceError("it does not import them")
+                if slots != opening.slots:
+                    self._problem = _left_open(
+                        opening.slots & ~slots, opening.peer, "it does not import them"
+                    )
+                return self._write(origin, opening.address, link, slots, ending="-arrived")
+        except (SourceError, ClusterError) as exc:
+            raise _left_open(opening.slots, opening.peer, str(exc)) from exc
+
+    def _write(
+        self, origin: Origin, primary: Address, link: ImageLink, slots: int, ending: str = ""
+    ) -> Image:
+        """Write an image that has begun, for the sake of these slots; raises SourceError, ClusterError."""
+        unix_ms = clock.unix_ms()
+        # A node also has keys of slots that are on their way to it, so these are not all of its keys.
+        sizes = keys_by_slot(origin.client, primary, slots) if origin.has_slots else {}
+        facts = info(origin.client, link.address, "memory", "keyspace")
+        databases = keys_by_database(facts)
+        memory_bytes = int(facts.get("used_memory_dataset", 0))
+        self._expected_bytes += memory_bytes
+        stem = origin.file_stem(slots) + ending
+        while stem in self._names:
+            # An earlier round has one of the same slots, not all of which count there.
+            stem += "-again"
+        name = f"{stem}.rdb"
+        try:
+            with self._writer.file(name) as file:
+                link.copy_to(file.write)
+        except SourceError as exc:
+            if self._writer.is_one_stream:
+                raise BackupError(f"{exc}; a stream cannot go back, so the backup has to begin anew") from exc
+            raise
+        self._names.add(stem)
         part = Part(
             file=name,
-            slots=" ".join(map(str, ranges_of(slots))) if origin.has_slots else None,
             # Only the first database of a cluster is counted by slots.
-            keys=sum(
-                [
-                    *(count for slot, count in sizes.items() if slots >> slot & 1),
-                    *(count for database, count in databases.items() if database or not origin.has_slots),
-                ]
-            ),
+            keys=sum(count for database, count in databases.items() if database or not origin.has_slots),
             databases=tuple(databases),
             memory_bytes=memory_bytes,
             size_bytes=file.bytes_count,
             unix_ms=unix_ms,
         )
-        return part, slots
+        return Image(part=part, sizes=sizes, keys_total=sum(databases.values()), slots=slots)
 
     def _begin(self, origin: Origin, primary: Address) -> ImageLink:
         """Have a server begin its image; raises SourceError, ClusterError if none does."""
@@ -200,3 +240,10 @@ class Taking:
             link.close()
             raise
         return link
+
+
+def _left_open(slots: int, peer: Peer, reason: str) -> SourceError:
+    return SourceError(
+        f"slots {slots_text(slots)} are open, and their keys at {peer} cannot be copied ({reason}): "
+        f"{CLOSE_THEM}"
+    )

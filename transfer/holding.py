@@ -1,0 +1,94 @@
+"""Which slots a node has, and which are open there as a tool moves their keys one by one; does no I/O."""
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import Self
+
+import attrs
+
+from pycluster.client import Address
+from pycluster.cluster.slots import SlotRange, bits_of, ranges_of
+from pycluster.runtime.text import lines_of
+from pycluster.transfer.errors import SourceError
+
+CLOSE_THEM = "let the tool that moves keys finish, or if it has died, run `redis-cli --cluster fix`"
+_OPEN = re.compile(r"\[(\d+)-([<>])-(\w+)\]")
+_OWNED = re.compile(r"(\d+)(?:-(\d+))?")
+
+
+@attrs.frozen
+class Peer:
+    """Another node; ``address`` is None if none is known."""
+
+    node_id: str
+    address: Address | None
+
+    def __str__(self) -> str:
+        return str(self.address or f"node {self.node_id:.8}")
+
+
+@attrs.frozen(kw_only=True)
+class Holding:
+    """What a node says of itself in CLUSTER NODES; slots are bits.
+
+    Attributes:
+        epoch: its config epoch, which grows when it gets slots.
+        slots: those that it owns.
+        leaving: of these, the MIGRATING ones, by the node that has a part of their keys.
+        arriving: those that are IMPORTING.
+        elsewhere: those that other nodes own, as far as it knows.
+    """
+
+    node_id: str = ""
+    epoch: int = 0
+    slots: int = 0
+    leaving: Mapping[Peer, int] = attrs.field(factory=dict)
+    arriving: int = 0
+    elsewhere: Mapping[Peer, int] = attrs.field(factory=dict)
+
+    @classmethod
+    def parse(cls, reply: bytes | str, asked: Address) -> Self:
+        """Read the reply of the node at ``asked``; raises SourceError."""
+        text = reply.decode("utf-8", "replace") if isinstance(reply, bytes) else reply
+        nodes = [fields for line in lines_of(text) if len(fields := line.split(" ")) >= 8]
+        me = next((fields for fields in nodes if "myself" in fields[2].split(",")), None)
+        if me is None:
+            raise SourceError(f"{asked} does not list itself in CLUSTER NODES")
+        peers = {fields[0]: Peer(fields[0], _address(fields[1], asked)) for fields in nodes}
+        slots, leaving, arriving = _owned(me), dict[Peer, int](), 0
+        for found in filter(None, map(_OPEN.fullmatch, me[8:])):
+            bit = 1 << int(found[1])
+            if found[2] == "<":
+                arriving |= bit
+            elif slots & bit:
+                peer = peers.get(found[3], Peer(found[3], None))
+                leaving[peer] = leaving.get(peer, 0) | bit
+        elsewhere = {peers[each[0]]: bits for each in nodes if each is not me and (bits := _owned(each))}
+        return cls(
+            node_id=me[0],
+            epoch=int(me[6]),
+            slots=slots,
+            leaving=leaving,
+            arriving=arriving,
+            elsewhere=elsewhere,
+        )
+
+    @property
+    def whole(self) -> int:
+        """The slots of which it has all keys."""
+        return self.slots & ~sum(self.leaving.values())
+
+
+def slots_text(slots: int) -> str:
+    """Slots that are bits as ranges, such as ``0-99 200``."""
+    return " ".join(map(str, ranges_of(slots)))
+
+
+def _owned(fields: Sequence[str]) -> int:
+    found = filter(None, map(_OWNED.fullmatch, fields[8:]))
+    return bits_of([SlotRange(int(each[1]), int(each[2] or each[1])) for each in found])
+
+
+def _address(text: str, asked: Address) -> Address | None:
+    host, _colon, port = text.partition("@")[0].rpartition(":")
+    return Address(host or asked.host, int(port)) if port.isdecimal() and int(port) else None
