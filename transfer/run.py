@@ -18,7 +18,7 @@ from pycluster.transfer.progress import Progress, State
 from pycluster.transfer.sink import Sink
 from pycluster.transfer.source import Batch, Source
 from pycluster.transfer.stream import StreamCommand
-from pycluster.transfer.survey import Survey, check_evictions, survey
+from pycluster.transfer.survey import Survey, check_evictions, check_followed, survey
 from pycluster.transfer.translate import Translator
 from pycluster.transfer.vocabulary import Vocabulary
 
@@ -108,7 +108,7 @@ class Import:
             if self._plan.follow:
                 self._progress.say("the cluster follows the source; Ctrl-C ends that with the cut-over")
                 await self._follow(heads, comparison, found)
-            while (proof := await self._cut_over(heads, comparison)) is None:
+            while (proof := await self._cut_over(heads, comparison, found)) is None:
                 self._progress.say("keys have gone unseen in the pause: it has ended, and is tried again")
                 await self._prepare(heads, comparison, found)
             await check_evictions(self._target, found)
@@ -164,7 +164,7 @@ class Import:
         comparison.forget()
         await self._prepare(heads, comparison, found)
 
-    async def _cut_over(self, heads: Heads, comparison: Comparison) -> Proof | None:
+    async def _cut_over(self, heads: Heads, comparison: Comparison, found: Survey) -> Proof | None:
         """Pause writes at the source and prove that the cluster has everything; ends the pause if that fails.
 
         Returns None if keys may have been removed unseen since all were compared.
@@ -184,6 +184,8 @@ class Import:
                     )
                 if comparison.is_due(self._gaps(heads)):
                     return None
+                if found.has_slots:
+                    await check_followed(self._source, found.primaries)
                 changes = heads.changes
                 if await copy_functions(self._source, self._target):
                     self._progress.say("libraries of functions were copied")

@@ -1,11 +1,12 @@
 """Examines both sides before an import, and finds out whether it can begin at all."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 import attrs
 
 from pycluster.client import Address, AsyncCluster, ClusterError
 from pycluster.transfer.errors import SourceError, TargetError
+from pycluster.transfer.holding import CLOSE_THEM, Holding, slots_text
 from pycluster.transfer.translate import not_database_0
 
 
@@ -14,6 +15,7 @@ class Survey:
     """The source's primaries, the number of keys on either side, and how many keys the target has evicted."""
 
     primaries: tuple[Address, ...]
+    has_slots: bool
     source_keys: int
     target_keys: int
     target_evicted: int
@@ -31,7 +33,7 @@ async def survey(source: AsyncCluster[bytes], target: AsyncCluster[bytes], *, re
         TargetError: it has data already, or is the source itself.
     """
     primaries = source.primaries
-    run_ids = set()
+    run_ids, has_slots = set(), False
     for primary in primaries:
         facts = await info(source, primary)
         if facts.get("role") == "slave":
@@ -41,6 +43,9 @@ async def survey(source: AsyncCluster[bytes], target: AsyncCluster[bytes], *, re
             if name.startswith("db") and name[2:].isdigit() and name != "db0":
                 raise SourceError(not_database_0(int(name[2:])))
         run_ids.add(facts.get("run_id"))
+        has_slots = facts.get("cluster_enabled") == "1"
+    if has_slots:
+        await check_followed(source, primaries)
     source_keys = await count_keys(source)
     try:
         target_ids = {(await info(target, node)).get("run_id") for node in target.primaries}
@@ -55,8 +60,36 @@ async def survey(source: AsyncCluster[bytes], target: AsyncCluster[bytes], *, re
             f"the cluster has data already (keys: {target_keys}); --replace allows that, and replaces keys"
         )
     return Survey(
-        primaries=primaries, source_keys=source_keys, target_keys=target_keys, target_evicted=target_evicted
+        primaries=primaries,
+        has_slots=has_slots,
+        source_keys=source_keys,
+        target_keys=target_keys,
+        target_evicted=target_evicted,
     )
+
+
+async def check_followed(source: AsyncCluster[bytes], primaries: Sequence[Address]) -> None:
+    """Check that no other node of a cluster has keys than these; raises SourceError, ClusterError."""
+    holdings = [
+        Holding.parse(await source.execute("CLUSTER", "NODES", node=each), each) for each in primaries
+    ]
+    followed = {holding.node_id for holding in holdings}
+    owned = 0
+    for holding in holdings:
+        owned |= holding.slots
+    for holding in holdings:
+        for peer, slots in holding.leaving.items():
+            if peer.node_id not in followed:
+                raise SourceError(
+                    f"keys of slots {slots_text(slots)} are on their way to {peer}, which is not followed as "
+                    f"it had no slots: {CLOSE_THEM}; then start the import again"
+                )
+        for peer, slots in holding.elsewhere.items():
+            if peer.node_id not in followed and slots & ~owned:
+                raise SourceError(
+                    f"slots {slots_text(slots & ~owned)} have gone to {peer}, which is not followed: start "
+                    "the import again"
+                )
 
 
 async def check_evictions(target: AsyncCluster[bytes], found: Survey) -> None:

@@ -132,6 +132,10 @@ class Translator:
         if name in _SLOT_FLUSHES or (name == b"CLUSTER" and args[1].upper() == b"FLUSHSLOT"):
             self.changes.slots_emptied += 1
             return []
+        if name == b"RESTORE-ASKING" and not self._db:
+            # It comes from another primary, whose DEL of it may reach the cluster before this, or after.
+            self.changes.mark_dirty(args[1:2])
+            return []
         if name in _PASSED_OVER:
             return []
         if self._db or name in (b"SWAPDB", b"MOVE"):

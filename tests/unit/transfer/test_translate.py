@@ -212,3 +212,11 @@ def test_a_transaction_stays_whole_where_its_keys_share_a_slot(translator: Trans
     assert run("MULTI", "SET a v") == []
     assert len(translator.translate(KeyRecord(0, b"a", None, b"payload"))) == 1
     assert sent(run("SET a w")) == ["SET a w"]
+
+
+def test_a_key_that_moves_between_primaries_is_copied_again_whichever_stream_is_first(
+    translator: Translator,
+) -> None:
+    assert translator.translate(command("RESTORE-ASKING key 0 payload")) == []
+    assert translator.translate(command("DEL key")) == []
+    assert translator.changes.take_stale() == [b"key"]

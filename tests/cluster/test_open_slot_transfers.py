@@ -1,0 +1,230 @@
+"""`pycluster backup` and `import` while the keys of a slot are moved one by one."""
+
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import attrs
+import pytest
+import redis
+from support.command_line import COMMAND_TIMEOUT_S
+from support.loaded_commands import run_command
+from support.programs import installed
+from support.real_server import server
+from support.waiting import wait_until
+
+from pycluster.client import Address, Cluster
+from pycluster.supervisor.testing.local_cluster import LocalCluster
+from pycluster.transfer.backup import taking
+from pycluster.transfer.backup.image_link import ImageLink
+from pycluster.transfer.backup.manifest import Manifest
+from pycluster.transfer.backup.reading import open_backup
+from pycluster.transfer.backup.restoring import Restoring, Wish
+from pycluster.transfer.backup.writing import FolderWriter
+from pycluster.transfer.ends import end_of_cluster
+from pycluster.transfer.errors import SourceError
+
+SLOT = 3300
+KEYS = [f"{{b}}{number}" for number in range(10)]
+"""All are in that slot."""
+
+
+@attrs.frozen
+class Pair:
+    """The owner of the slot, and another primary."""
+
+    old: Any
+    new: Any
+
+    def open(self) -> None:
+        self.new.execute_command("CLUSTER SETSLOT", SLOT, "IMPORTING", id_of(self.old))
+        self.old.execute_command("CLUSTER SETSLOT", SLOT, "MIGRATING", id_of(self.new))
+
+    def move(self, keys: list[str], *how: str) -> None:
+        self.old.execute_command(
+            "MIGRATE", "127.0.0.1", port_of(self.new), "", 0, 30_000, *how, "KEYS", *keys
+        )
+
+    def move_back(self) -> None:
+        if keys := self.new.execute_command("CLUSTER GETKEYSINSLOT", SLOT, 100):
+            words = ("127.0.0.1", port_of(self.old), "", 0, 30_000, "REPLACE", "KEYS", *keys)
+            self.old.execute_command("CLUSTER SETSLOT", SLOT, "STABLE")
+            self.new.execute_command("MIGRATE", *words)
+        for node in (self.old, self.new):
+            node.execute_command("CLUSTER SETSLOT", SLOT, "STABLE")
+
+
+def id_of(node: Any) -> str:
+    return str(node.execute_command("CLUSTER MYID").decode())
+
+
+def port_of(node: Any) -> int:
+    return int(node.connection_pool.connection_kwargs["port"])
+
+
+@pytest.fixture(scope="module")
+def ours() -> Iterator[Pair]:
+    with LocalCluster(nodes=4, replicas=1) as cluster, redis.RedisCluster(*cluster.address) as client:
+        old, new = (redis.Redis(port=client.get_node_from_key(key).port) for key in "ba")
+        with old, new:
+            yield Pair(old, new)
+
+
+@pytest.fixture(scope="module")
+def theirs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
+    """The second one is new, and has no slots."""
+    with ExitStack() as stack:
+        start = partial(server, installed("redis-server"))
+        old, new = (
+            stack.enter_context(start(tmp_path_factory.mktemp("server"), "--cluster-enabled", "yes"))
+            for _ in range(2)
+        )
+        old.execute_command("CLUSTER ADDSLOTSRANGE", 0, 16383)
+        bus_port = new.config_get("cluster-port")["cluster-port"]
+        old.execute_command("CLUSTER MEET", "127.0.0.1", port_of(new), bus_port)
+        wait_until(lambda: all(each.cluster("INFO")["cluster_state"] == "ok" for each in (old, new)), "slots")
+        yield Pair(old, new)
+
+
+@pytest.fixture(params=["ours", "theirs"])
+def pair(request: pytest.FixtureRequest) -> Iterator[Pair]:
+    found: Pair = request.getfixturevalue(request.param)
+    found.old.mset(dict.fromkeys(KEYS, "value"))
+    yield found
+    found.move_back()
+
+
+@pytest.fixture(scope="module")
+def target() -> Iterator[LocalCluster]:
+    with LocalCluster(nodes=1, replicas=0) as cluster:
+        yield cluster
+
+
+@pytest.fixture(autouse=True)
+def _no_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(taking, "ROUND_PAUSE_S", 0)
+
+
+def back_up(pair: Pair, folder: Path) -> None:
+    with Cluster("127.0.0.1", port_of(pair.old)) as client, FolderWriter(folder / "backup") as writer:
+        client.connect()
+        data = taking.Taking(writer, lambda _done, _total: None).take(client)
+        writer.finish(Manifest(release="", unix_ms=0, source="", data=(data,)))
+
+
+def assert_all_are_restored(folder: Path, target: LocalCluster) -> None:
+    with (
+        redis.Redis(port=target.address[1]) as client,
+        open_backup(str(folder / "backup"), sys.stdin.buffer) as backup,
+    ):
+        client.flushall()
+        backup.check()
+        restoring = Restoring(backup, Wish(existing="replaced"), lambda _done: None)
+        restoring.restore(backup.manifest.data[0], end_of_cluster(target.directory))
+        assert client.mget(KEYS) == [b"value"] * len(KEYS)
+        assert restoring.counts.done == len(KEYS)
+
+
+def around_first_image(
+    monkeypatch: pytest.MonkeyPatch, pair: Pair, before: Callable[[], None], after: Callable[[], None]
+) -> None:
+    """Have something happen just before the first image of the owner's shard begins, and just after."""
+    begin, turns = taking.Taking._begin, [True]
+
+    def begin_amid(self: taking.Taking, origin: Any, primary: Address) -> ImageLink:
+        if primary.port != port_of(pair.old) or not turns:
+            return begin(self, origin, primary)
+        turns.clear()
+        before()
+        link = begin(self, origin, primary)
+        after()
+        return link
+
+    monkeypatch.setattr(taking.Taking, "_begin", begin_amid)
+
+
+def test_a_slot_that_was_left_open_is_backed_up_whole(
+    pair: Pair, target: LocalCluster, tmp_path: Path
+) -> None:
+    pair.open()
+    pair.move(KEYS[:6])
+    # What a MIGRATE leaves that has timed out: clients see the owner's.
+    pair.old.set(KEYS[9], "older")
+    pair.move(KEYS[9:], "COPY")
+    pair.old.set(KEYS[9], "value")
+    back_up(pair, tmp_path)
+    assert_all_are_restored(tmp_path, target)
+
+
+def test_keys_that_move_between_the_images_of_two_shards_are_backed_up(
+    pair: Pair, target: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pair.open()
+    around_first_image(monkeypatch, pair, partial(pair.move, KEYS[:3]), partial(pair.move, KEYS[3:6]))
+    back_up(pair, tmp_path)
+    assert_all_are_restored(tmp_path, target)
+
+
+@pytest.mark.parametrize("is_closed", [False, True])
+def test_a_slot_that_is_opened_as_its_image_begins_is_backed_up_whole(
+    pair: Pair, target: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, is_closed: bool
+) -> None:
+    def move_some() -> None:
+        pair.open()
+        pair.move(KEYS[:6])
+
+    around_first_image(monkeypatch, pair, move_some, pair.move_back if is_closed else lambda: None)
+    back_up(pair, tmp_path)
+    assert_all_are_restored(tmp_path, target)
+
+
+def test_keys_that_go_back_between_the_two_images_are_backed_up(
+    pair: Pair, target: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def move_back_and_open() -> None:
+        pair.move_back()
+        pair.open()
+
+    pair.open()
+    pair.move(KEYS[:6])
+    around_first_image(monkeypatch, pair, lambda: None, move_back_and_open)
+    back_up(pair, tmp_path)
+    assert_all_are_restored(tmp_path, target)
+
+
+@pytest.mark.parametrize("pair", ["theirs"], indirect=True)
+def test_a_backup_that_cannot_have_an_open_slot_says_what_helps(
+    pair: Pair, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(taking, "ROUNDS_MAX", 2)
+    pair.old.execute_command("CLUSTER SETSLOT", SLOT, "MIGRATING", id_of(pair.new))
+    with pytest.raises(SourceError, match=r"slots 3300 are open.*redis-cli --cluster fix"):
+        back_up(pair, tmp_path)
+    assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize("pair", ["theirs"], indirect=True)
+def test_an_import_does_not_pass_over_keys_at_a_primary_without_slots(
+    pair: Pair, target: LocalCluster
+) -> None:
+    pair.open()
+    pair.move(KEYS[:6])
+    words = ["import", f"127.0.0.1:{port_of(pair.old)}", "--dir", str(target.directory), "--replace"]
+    done = run_command(words, timeout_s=COMMAND_TIMEOUT_S)
+    assert done.returncode == 1
+    assert f"keys of slots 3300 are on their way to 127.0.0.1:{port_of(pair.new)}" in done.stderr
+
+
+@pytest.mark.parametrize("pair", ["ours"], indirect=True)
+def test_an_import_has_the_keys_of_an_open_slot(pair: Pair, target: LocalCluster) -> None:
+    pair.open()
+    pair.move(KEYS[:6])
+    with redis.Redis(port=target.address[1]) as client:
+        client.flushall()
+        words = ["import", f"127.0.0.1:{port_of(pair.old)}", "--dir", str(target.directory)]
+        done = run_command(words, timeout_s=COMMAND_TIMEOUT_S)
+        assert done.returncode == 0, done.stderr
+        assert client.mget(KEYS) == [b"value"] * len(KEYS)
