@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 import attrs
 
 from pycluster.runtime import clock
+from pycluster.runtime.text import lines_of
 
 if TYPE_CHECKING:
     from pycluster.bench.tls_port import TlsPort
@@ -187,7 +188,7 @@ def ask(port: int, *words: bytes) -> bytes:
 
 def info(port: int, section: str) -> dict[str, str]:
     """The fields of an INFO section; empty when the server does not answer."""
-    lines = ask(port, b"INFO", section.encode()).decode(errors="replace").splitlines()
+    lines = lines_of(ask(port, b"INFO", section.encode()).decode(errors="replace"))
     return dict(line.split(":", 1) for line in lines if ":" in line)
 
 

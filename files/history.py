@@ -13,6 +13,7 @@ from pycluster.cluster.care.shard_care import OwnerChange
 from pycluster.cluster.charter.charter import Charter
 from pycluster.cluster.view import NodeId
 from pycluster.cluster.wire import LATER
+from pycluster.runtime.text import lines_of
 
 log = logging.getLogger(__name__)
 
@@ -157,5 +158,5 @@ def last_lines(path: Path, bytes_max: int) -> list[str]:
     with path.open("rb") as file:
         begin = max(file.seek(0, os.SEEK_END) - bytes_max, 0)
         file.seek(begin)
-        lines = file.read().decode("utf-8", "replace").splitlines()
+        lines = lines_of(file.read().decode("utf-8", "replace"))
     return lines[1:] if begin else lines

@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
+from pycluster.runtime.text import lines_of
 from pycluster.runtime.user_lines import USERS
 
 SECRET_SETTINGS = (
@@ -68,7 +69,7 @@ def from_file(name: str, path: str) -> tuple[str, str] | None:
 def read_password(path: str | Path) -> str:
     """The first line of a file; raises SecretFileError."""
     try:
-        first, *_others = Path(path).read_text(errors="surrogateescape").splitlines() or [""]
+        first, *_others = lines_of(Path(path).read_text(errors="surrogateescape")) or [""]
     except OSError as exc:
         raise SecretFileError(f"cannot read {path}: {exc.strerror}") from exc
     if not first:

@@ -12,6 +12,7 @@ import attrs
 import hiredis
 
 from pycluster.supervisor.links.probe import Target, execute
+from pycluster.supervisor.report.node_replies import info_fields
 from pycluster.transfer.errors import ProofError, SourceError, TargetError, TransferError
 
 LOOK_S = 0.05
@@ -48,7 +49,7 @@ class Server:
     def info(self) -> dict[str, str]:
         """The fields of INFO."""
         [text] = self.ask(("INFO",))
-        return dict(line.partition(":")[::2] for line in str(text).splitlines())
+        return info_fields(str(text))
 
 
 @attrs.frozen(kw_only=True)

@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 import attrs
 
 from pycluster.client import Address, AsyncCluster, ClusterError
+from pycluster.runtime.text import lines_of
 from pycluster.transfer.errors import SourceError, TargetError
 from pycluster.transfer.holding import CLOSE_THEM, Holding, slots_text
 from pycluster.transfer.translate import not_database_0
@@ -112,7 +113,7 @@ async def info(cluster: AsyncCluster[bytes], node: Address, section: str = "defa
     """The fields of a section of a node's INFO; raises ClusterError."""
     reply: bytes | str = await cluster.execute("INFO", section, node=node)
     text = reply.decode("utf-8", "replace") if isinstance(reply, bytes) else reply
-    lines = (line.partition(":") for line in text.splitlines())
+    lines = (line.partition(":") for line in lines_of(text))
     return {name: value for name, colon, value in lines if colon}
 
 

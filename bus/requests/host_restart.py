@@ -13,6 +13,7 @@ from typing import Any
 
 from pycluster.cluster.messages.questions import HostRestart
 from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.text import lines_of
 
 RECORD_NAME = "restart.json"
 OUTPUT_NAME = "restart.log"
@@ -54,7 +55,7 @@ def state_of_restart(directory: Path) -> HostRestart | None:
     problem = fields["problem"]
     if not fields["is_over"] and not is_alive:
         output = (directory / OUTPUT_NAME).read_bytes()[-OUTPUT_BYTES_MAX:].decode(errors="replace")
-        last = next((line for line in reversed(output.splitlines()) if line.strip()), "it was killed")
+        last = next((line for line in reversed(lines_of(output)) if line.strip()), "it was killed")
         problem = f"the restart has ended early: {last}"
     return HostRestart(
         lines=tuple(fields["lines"]), is_over=fields["is_over"] or not is_alive, problem=problem

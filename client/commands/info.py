@@ -8,7 +8,9 @@ from typing import Any
 def parse(reply: Any) -> dict[str, Any]:
     """Values by their names: numbers, text, and dicts for lines such as ``db0:keys=1,expires=0``."""
     text = reply.decode("utf-8", "replace") if isinstance(reply, bytes) else str(reply)
-    lines = (line.partition(":") for line in text.splitlines() if line and not line.startswith("#"))
+    # Not splitlines(), which also cuts at characters that the names of errors may have.
+    ended = text.replace("\r\n", "\n").split("\n")
+    lines = (line.partition(":") for line in ended if line and not line.startswith("#"))
     return {name: _value(value) for name, _colon, value in lines}
 
 

@@ -13,6 +13,7 @@ from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, Health, NodeReco
 from pycluster.node.answers import Answer, CommandError, Plain, Simple
 from pycluster.node.commands.cluster import Standing
 from pycluster.node.commands.handling import Call, Table
+from pycluster.runtime.text import words_of
 
 NAMES_SETTING = "sentinel-master-names"
 _UNSEEN = {
@@ -162,7 +163,7 @@ class SentinelCommands:
 
 def master_names(settings: Settings) -> list[str]:
     """The names under which programs look for the primary."""
-    return settings.config_get(NAMES_SETTING)[NAMES_SETTING].split()
+    return words_of(settings.config_get(NAMES_SETTING)[NAMES_SETTING])
 
 
 def known_address(node: NodeRecord) -> str:

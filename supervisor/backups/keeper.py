@@ -12,6 +12,7 @@ from pathlib import Path
 import trio
 
 from pycluster.runtime import clock
+from pycluster.runtime.text import lines_of
 from pycluster.supervisor.backups.schedule import PARTIAL_SUFFIX, Schedule, name_of, times_of
 from pycluster.supervisor.errors import InputError
 
@@ -99,7 +100,7 @@ class BackupKeeper:
         )
         if not done.returncode:
             return ""
-        lines = done.stderr.decode("utf-8", "replace").strip().splitlines()
+        lines = lines_of(done.stderr.decode("utf-8", "replace").strip())
         return lines[-1].removeprefix("pycluster: ") if lines else f"it ended with {done.returncode}"
 
 

@@ -16,6 +16,7 @@ from pycluster.files.state_format import memory_of
 from pycluster.files.view_file import VIEW_NAME, load_view
 from pycluster.runtime import clock
 from pycluster.runtime.redis_conf import ConfigFileError
+from pycluster.runtime.text import lines_of
 from pycluster.runtime.user_lines import COMMON_USER
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -119,7 +120,7 @@ def _users_at_start(directory: ClusterDirectory, config: ClusterConfig, name: st
         return frozenset()
     users = engine.users_text().decode("utf-8", "replace")
     engine.close()
-    return frozenset(users.splitlines())
+    return frozenset(lines_of(users))
 
 
 def _in_processes(directory: ClusterDirectory, config: ClusterConfig, words: Words) -> list[Finding]:

@@ -4,6 +4,7 @@ from contextlib import suppress
 
 from pycluster.runtime.member_login import secrets_of
 from pycluster.runtime.redis_conf import ConfigFileError
+from pycluster.runtime.text import words_of
 from pycluster.runtime.user_lines import COMMON_USER, DEFAULT_USER, user_name
 from pycluster.supervisor.advice import command_words
 from pycluster.supervisor.directory import adoption
@@ -21,7 +22,7 @@ from pycluster.supervisor.wording import listed
 
 def notes_on_password(config: ClusterConfig) -> list[str]:
     """Note on a password for the default user, if that user can't log in."""
-    words = [line.split() for line in lines_of_users(config.settings) if user_name(line) == DEFAULT_USER]
+    words = [words_of(line) for line in lines_of_users(config.settings) if user_name(line) == DEFAULT_USER]
     states = [word for line in words for word in line if word in ("on", "off")]
     return ["the default user is off, so this password lets nobody in"] if states[-1:] == ["off"] else []
 
@@ -76,7 +77,7 @@ def _open_users(directory: ClusterDirectory, config: ClusterConfig) -> list[str]
             pass
         else:
             is_protected = fields_of(settings).get("protected-mode") == "yes"
-            lines = [str(line).split() for line in users] if isinstance(users, list) else []
+            lines = [words_of(str(line)) for line in users] if isinstance(users, list) else []
             return [] if is_protected else [words[1] for words in lines if {"on", "nopass"} <= {*words[2:]}]
 
     from pycluster.node.kept_settings import read_kept

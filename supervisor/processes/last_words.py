@@ -4,6 +4,8 @@ import os
 import re
 from pathlib import Path
 
+from pycluster.runtime.text import lines_of
+
 READ_BYTES = 64 * 1024
 _REFUSAL = re.compile(r"([^:]+) \(os error \d+\)")
 _STAMP = re.compile(r"^\d{4}-\S+Z [A-Z]+ \S+ ")
@@ -30,7 +32,7 @@ def _last_lines(path: Path, since_bytes: int = 0) -> list[str]:
             size = file.seek(0, os.SEEK_END)
             # If the file has become shorter, it is another one.
             file.seek(max(since_bytes if since_bytes <= size else 0, size - READ_BYTES))
-            return file.read().decode(errors="replace").splitlines()
+            return lines_of(file.read().decode(errors="replace"))
     except OSError:
         return []
 

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 import attrs
 import hiredis
 
+from pycluster.runtime.text import lines_of
 from pycluster.supervisor.report.databases import DatabaseState, parse_databases
 from pycluster.supervisor.report.node_problems import (
     disk_problem,
@@ -152,7 +153,7 @@ def parse_reply(info: str, nodes: str, replication: str) -> NodeReply:
     Raises:
         ProbeError: they do not have that form.
     """
-    roles = {role.node_id: role for role in map(_parse_line, nodes.splitlines())}
+    roles = {role.node_id: role for role in map(_parse_line, lines_of(nodes))}
     myself = next((role.node_id for role in roles.values() if "myself" in role.flags), None)
     if myself is None:
         raise ProbeError("the node does not list itself")
@@ -184,7 +185,7 @@ def parse_plain(info: str) -> NodeReply:
 
 def info_fields(info: str) -> dict[str, str]:
     """The fields of INFO, by name."""
-    return dict(line.partition(":")[::2] for line in info.splitlines())
+    return dict(line.partition(":")[::2] for line in lines_of(info))
 
 
 def _node_reply(

@@ -12,6 +12,7 @@ from pycluster.cluster.slots import SLOT_COUNT, SlotRange
 from pycluster.cluster.view import ShardId
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.look.shards import Shard, ask_primary
+from pycluster.supervisor.report.node_replies import info_fields
 
 MEASURED_S = 2.0
 """How long the load is measured."""
@@ -100,4 +101,4 @@ def _count(slots: Sequence[SlotRange], keys: Sequence[int]) -> int:
 
 def _info(shard: Shard, section: str) -> dict[str, str]:
     [info] = ask_primary(shard, [("INFO", section)])
-    return dict(line.partition(":")[::2] for line in str(info).splitlines())
+    return info_fields(str(info))

@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from pycluster.client import Cluster, ClusterError, ResponseError
+from pycluster.runtime.text import words_of
 from pycluster.runtime.user_lines import DEFAULT_USER, user_name
 from pycluster.transfer.backup.origins import functions_of
 from pycluster.transfer.errors import TargetError
@@ -54,7 +55,7 @@ def merged_users(there: Sequence[str], wanted: Sequence[str]) -> list[str]:
 def set_users(client: Cluster[bytes], lines: Sequence[str]) -> bool:
     """Have all servers know these users; returns whether they will after a restart. Raises TargetError."""
     for line in lines:
-        name, *rules = line.split()
+        name, *rules = words_of(line)
         for reply in client.execute_all("ACL", "SETUSER", name, "reset", *rules, replicas=True).values():
             if isinstance(reply, Exception):
                 raise TargetError(f"user {name} is refused: {reply}") from reply
@@ -72,5 +73,5 @@ def _each(lines: Sequence[str]) -> list[str]:
 
 
 def _is_untouched(line: str) -> bool:
-    name, *rules = line.split()
+    name, *rules = words_of(line)
     return name == DEFAULT_USER and _UNTOUCHED.issuperset(rules)

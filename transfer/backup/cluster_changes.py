@@ -7,6 +7,7 @@ from types import MappingProxyType
 import attrs
 
 from pycluster.cluster.charter.setting_changes import ChangeSettings
+from pycluster.runtime.text import words_of
 from pycluster.runtime.user_lines import COMMON_USER, USERS, user_line, users_among
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.directory.state import has_other_hosts
@@ -106,6 +107,6 @@ def change_cluster(path: Path, settings: Settings, users: Sequence[str]) -> None
     directory, config = open_cluster(path)
     wanted = {}
     if users and not config.settings.get("aclfile"):
-        wanted[USERS] = "\n".join(user_line(line.split()) for line in users)
+        wanted[USERS] = "\n".join(user_line(words_of(line)) for line in users)
     if wanted or settings.names:
         claim(directory, settings.options(wanted), may_be_up=True)

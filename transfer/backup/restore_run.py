@@ -9,6 +9,7 @@ import attrs
 
 from pycluster.client import Cluster, ClusterError
 from pycluster.runtime import clock
+from pycluster.runtime.user_lines import user_name
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.wording import few, listed
 from pycluster.transfer.backup.belongings import (
@@ -140,7 +141,7 @@ class RestoreRun:
         if functions := [name for each in places for name in each.functions]:
             self._say(f"libraries of functions {would}restored: {few(functions)}")
         if users:
-            names = [line.split(maxsplit=1)[0] for line in users]
+            names = [user_name(line) for line in users]
             self._say(f"users {would}restored: {few(names)}")
 
     @property

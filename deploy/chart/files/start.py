@@ -63,7 +63,7 @@ def user_lines(config: Path) -> Iterator[str]:
                 sys.exit(f"auth.aclUsers.{user['name']}: the secret with the passwords has no key {key}")
             login = f"#{hashlib.sha256(password).hexdigest()}"
         yield f"user {user['name']} on {login} {user['permissions']}"
-    yield from (config / "acl.conf").read_text().splitlines()
+    yield from filter(None, (config / "acl.conf").read_text().split("\n"))
 
 
 def memory_options(nodes: int) -> tuple[list[str], list[str]]:

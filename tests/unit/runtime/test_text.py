@@ -1,0 +1,32 @@
+"""Users' text is cut only where servers cut it."""
+
+from pathlib import Path
+
+import pytest
+
+from pycluster.client.commands import info
+from pycluster.runtime.secret_settings import read_password
+from pycluster.runtime.text import lines_of, words_of
+from pycluster.supervisor.report.node_replies import info_fields
+
+ODD = "a\x0b\x0c\x1c\x85\xa0\u2028\u2029b"
+
+
+@pytest.mark.parametrize("text", ["", "\n", "a", "a\n", "a\r\n\r\nb", "a\nb\r\n"])
+def test_plain_lines_are_those_of_python(text: str) -> None:
+    assert lines_of(text) == text.splitlines()
+
+
+def test_only_spaces_part_words() -> None:
+    assert words_of(f"user  {ODD} on") == ["user", ODD, "on"]
+
+
+def test_the_name_of_an_error_stays_whole() -> None:
+    text = f"errorstat_{ODD}:count=1\r\n"
+    assert info_fields(text) == {f"errorstat_{ODD}": "count=1"}
+    assert info.parse(text.encode()) == {f"errorstat_{ODD}": {"count": 1}}
+
+
+def test_a_password_stays_whole(tmp_path: Path) -> None:
+    (tmp_path / "password").write_text(f"{ODD}\nmore")
+    assert read_password(tmp_path / "password") == ODD
