@@ -17,7 +17,7 @@ from pycluster.supervisor.console.trouble import troubles
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.figures.gathering import Gathered, Gatherer
+from pycluster.supervisor.figures.gathering import UNREADABLE, Gathered, Gatherer
 from pycluster.supervisor.figures.node_figures import FiguresQuestion, NodeFigures
 from pycluster.supervisor.figures.overview import overview
 from pycluster.supervisor.look.happenings import Happening
@@ -67,6 +67,9 @@ class Watch:
                 await self._look()
             except SupervisorError as exc:
                 self._complaints.warning("cannot look at the cluster: %s", exc)
+            except UNREADABLE as exc:
+                # The same process answers `/ready`, which must not depend on what a node says.
+                self._complaints.warning("cannot read what the nodes say: %r", exc)
             if not self._has_seen.is_set():
                 await trio.sleep(FIRST_LOOK_S)
                 continue

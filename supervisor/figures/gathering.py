@@ -21,6 +21,8 @@ F = TypeVar("F")
 F_co = TypeVar("F_co", covariant=True)
 
 BUS_TIMEOUT_S = 0.5
+UNREADABLE = (ArithmeticError, LookupError, TypeError, ValueError)
+"""What is raised where a node's answer has another form than was expected."""
 
 
 class Question(Protocol[F_co]):
@@ -161,6 +163,8 @@ class Gatherer(Generic[F]):
             said = {"figures": question.read(replies)}
         except ProbeError as exc:
             said = {"problem": str(exc)}
+        except UNREADABLE as exc:
+            said = {"problem": f"its answer cannot be read: {exc!r:.200}"}
         answers[plan.node_id] = answer(took_s=(clock.monotonic_ms() - began_ms) / 1_000, **said)
 
     async def _ask_bus(self) -> None:

@@ -2,9 +2,10 @@
 
 import heapq
 from collections.abc import Mapping
-from functools import lru_cache
+from functools import lru_cache, partial
 
 from pycluster.runtime import clock
+from pycluster.supervisor.figures.gathering import UNREADABLE
 from pycluster.supervisor.figures.node_figures import Histogram, NodeFigures
 from pycluster.supervisor.metrics.exporter_names import COUNTERS, GAUGES
 from pycluster.supervisor.metrics.page import Page, escape, is_number, labels_of
@@ -40,17 +41,34 @@ _IDENTITY = (
 )
 
 
-def add_node(page: Page, figures: NodeFigures, instance: str) -> None:
-    """Add all that is known of a node, whose samples have the label ``instance``."""
+def add_node(page: Page, figures: NodeFigures, instance: str) -> list[str]:
+    """Add all that is known of a node, whose samples have the label ``instance``.
+
+    Returns:
+        What could not be read. Such a field costs the rest of its group of samples, and no others.
+    """
     node = labels_of(instance=instance)
-    _add_fields(page, figures.info, node)
-    _add_identity(page, figures.info, node)
-    _add_replication(page, figures.info, node)
-    _add_databases(page, figures.info, node)
-    _add_commands(page, figures, node)
-    _add_errors(page, figures.info, node)
-    _add_logs(page, figures, node)
-    _add_limits(page, figures.limits, node)
+    groups = (
+        partial(_add_fields, page, figures.info),
+        partial(_add_identity, page, figures.info),
+        partial(_add_replication, page, figures.info),
+        partial(_add_databases, page, figures.info),
+        partial(_add_commands, page, figures),
+        partial(_add_errors, page, figures.info),
+        partial(_add_logs, page, figures),
+        partial(_add_limits, page, figures.limits),
+        partial(_add_cluster, page, figures),
+    )
+    problems = []
+    for add in groups:
+        try:
+            add(node)
+        except UNREADABLE as exc:
+            problems.append(repr(exc))
+    return problems
+
+
+def _add_cluster(page: Page, figures: NodeFigures, node: str) -> None:
     for field, value in figures.cluster.items():
         name = {
             "cluster_stats_messages_sent": "cluster_messages_sent_total",

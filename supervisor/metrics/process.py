@@ -11,6 +11,7 @@ import attrs
 import trio
 
 from pycluster.runtime import clock, logs
+from pycluster.runtime.limited_log import LimitedLog
 from pycluster.runtime.listening import listen_at
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -95,6 +96,7 @@ class Metrics:
         self._certificate = CertificateWatch()
         self._readiness = Readiness(directory)
         self.door = Door(self.config)
+        self._complaints = LimitedLog(log)
         self._looking = trio.Lock()
         self._page, self._made_ms = b"", -FRESH_MS
 
@@ -160,7 +162,10 @@ class Metrics:
             )
             page.add(name, "gauge", meaning, certificate_left_s, node)
             if answer.figures is not None:
-                add_node(page, answer.figures, instance)
+                for unread in add_node(page, answer.figures, instance):
+                    self._complaints.warning(
+                        "left out figures of %s that cannot be read: %s", instance, unread
+                    )
         add_cluster(page, gathered)
         self._failovers.add_to(page)
         return page.encode()

@@ -101,7 +101,7 @@ class HttpServer:
                 return False
             keeps_connection, with_body = request.keeps_connection, request.method != "HEAD"
             if request.method in ("GET", "HEAD"):
-                response = await self._respond(request)
+                response = await self._response_to(request)
             else:
                 response = Response(status=HTTPStatus.METHOD_NOT_ALLOWED, headers={"Allow": "GET, HEAD"})
         except BadRequestError as exc:
@@ -110,6 +110,16 @@ class HttpServer:
         with trio.fail_after(SEND_S):
             await stream.send_all(response.encode(with_body=with_body, keeps_connection=keeps_connection))
         return keeps_connection
+
+    async def _response_to(self, request: Request) -> Response:
+        """A page that cannot be made fails alone: the process serves others, ``/ready`` among them."""
+        try:
+            return await self._respond(request)
+        except BadRequestError:
+            raise
+        except Exception as exc:
+            self._complaints.warning("cannot answer %r: %r", request.path, exc)
+            return Response(status=HTTPStatus.INTERNAL_SERVER_ERROR, body=b"see metrics.log\n")
 
 
 async def _read(stream: trio.abc.Stream, *, is_local: bool) -> Request | None:

@@ -64,3 +64,12 @@ def test_a_node_has_a_bounded_number_of_series():
     assert {labels["err"] for labels, _ in found["redis_errors_total"]} == {
         f"E{number}" for number in range(1_000 - ERRORS_MAX, 1_000)
     }
+
+
+def test_fields_that_cannot_be_read_cost_only_their_own_samples():
+    page = Page()
+    odd = {"errorstat_a": "", "cmdstat_get": "calls=1", "db0": "avg_ttl=x", "connected_slaves": "many"}
+    assert len(add_node(page, figures({**odd, "connected_clients": "3"}), "node")) == len(odd)
+    found = read(page)
+    assert found["redis_connected_clients"] == [({"instance": "node"}, 3)]
+    assert "redis_slowlog_last_id" in found
