@@ -1,7 +1,8 @@
 """``SENTINEL`` behind a plain port, for programs whose configuration names sentinels.
 
 Every name of a master means the plain port, at the address that the client has asked at. That is the same
-before and after a failover, so an answer from before is right, too.
+before and after a failover, so an answer from before is right, too. A client that a relay has brought is told
+the address that the relay has come to, on the owner's host.
 """
 
 from collections.abc import Callable
@@ -173,9 +174,11 @@ def known_address(node: NodeRecord) -> str:
 
 def _address(node: NodeRecord, me: NodeRecord, call: Call) -> str:
     """The address of a node for this client: on this host, the one that it has come to."""
+    # A Unix socket has no address, and its client is on this host.
+    here = call.local_address or shown_ip(me) or ("::1" if me.host == "::" else "127.0.0.1")
     if _host(node) == _host(me):
-        return node.announced.ip or call.local_address
-    return known_address(node) or call.local_address
+        return node.announced.ip or here
+    return known_address(node) or here
 
 
 def _host(node: NodeRecord) -> tuple[str, int]:

@@ -185,3 +185,12 @@ async def test_an_address_that_does_not_suit_all_clients_is_not_published(
         await wait_all_tasks_blocked()
         assert published.messages == []
         tasks.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize(
+    ("host", "told"), [("0.0.0.0", "127.0.0.1"), ("::", "::1"), ("10.0.0.1", "10.0.0.1")]
+)
+def test_a_client_of_a_unix_socket_is_told_an_address_of_this_host(host: str, told: str) -> None:
+    shown = view(attrs.evolve(record(0, leads=True), host=host))
+    assert ask("GET-MASTER-ADDR-BY-NAME any", shown, came_to="") == [told, "6379"]
+    assert {primary["ip"] for primary in ask("MASTERS", shown, came_to="")} == {told}
