@@ -23,8 +23,8 @@ from support.real_server import server
 from support.waiting import wait_until
 
 from pycluster.node._engine import check_rdb
+from pycluster.runtime.key_patterns import matcher
 from pycluster.supervisor.testing.local_cluster import LocalCluster
-from pycluster.transfer.backup.glob import matcher
 from pycluster.transfer.backup.reading import Backup, open_backup
 from pycluster.transfer.backup.restore_run import RestorePlan, RestoreRun
 from pycluster.transfer.ends import end_of_cluster

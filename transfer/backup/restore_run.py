@@ -9,6 +9,7 @@ import attrs
 
 from pycluster.client import Cluster, ClusterError
 from pycluster.runtime import clock
+from pycluster.runtime.key_patterns import matcher
 from pycluster.runtime.user_lines import user_name
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.wording import few, listed
@@ -28,7 +29,6 @@ from pycluster.transfer.backup.cluster_changes import (
     has_common_users,
     has_user_file,
 )
-from pycluster.transfer.backup.glob import matcher
 from pycluster.transfer.backup.manifest import DataSet
 from pycluster.transfer.backup.origins import users_of
 from pycluster.transfer.backup.reading import Backup
