@@ -1,7 +1,7 @@
 """A change of who has which slots, from its plan to its report; several commands make one."""
 
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Self
 
@@ -9,6 +9,7 @@ import attrs
 import click
 
 from pycluster.cluster.charter.rebalancing import Transfer, WeightedShard
+from pycluster.cluster.view import ShardId
 from pycluster.supervisor.cli import STATUS_INTERRUPTED
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -17,7 +18,8 @@ from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.look.shards import Shard, ask_shards, count_keys
 from pycluster.supervisor.look.slot_ranges import slot_text
 from pycluster.supervisor.progress import make_progress
-from pycluster.supervisor.slots.slot_costs import memory_of, shortages
+from pycluster.supervisor.slots.kept_memory import need_of
+from pycluster.supervisor.slots.slot_costs import Memory, memory_of, shortages
 
 
 @attrs.define
@@ -75,11 +77,31 @@ class SlotChange:
         """Raises InputError if a node would refuse writes for lack of memory, and prints what would be
         evicted."""
         memory = {shard.shard_id: memory_of(shard) for shard in self.shards}
-        for shard_id, above in shortages(transfers, self.shards, memory, self.keys).items():
-            name, size = self.names[shard_id], f"{above / 2**20:.1f} MiB"
-            if not memory[shard_id].evicts:
-                raise InputError(f"{name} would be {size} above its maxmemory: raise that first")
-            click.echo(f"{name} will evict about {size}, as it is above its maxmemory then", err=True)
+        short = shortages(transfers, self.shards, memory, self.keys)
+        for shard in self.shards:
+            if shard.shard_id not in short:
+                continue
+            if not memory[shard.shard_id].evicts:
+                size = _mib(short[shard.shard_id])
+                raise InputError(f"{shard.primary} would be {size} above its maxmemory: raise that first")
+            self._check_evictable(shard, transfers, memory)
+        for shard_id, above in short.items():
+            name = self.names[shard_id]
+            click.echo(f"{name} will evict about {_mib(above)}, as it is above its maxmemory then", err=True)
+
+    def _check_evictable(
+        self, shard: Shard, transfers: Sequence[Transfer], memory: Mapping[ShardId, Memory]
+    ) -> None:
+        """Raises InputError if a shard has no room even when it has evicted all that it can."""
+        from pycluster.supervisor.slots.slot_moves import portions
+
+        need = need_of(shard, portions(transfers), self.shards, memory, self.keys)
+        if need.total > (limit := memory[shard.shard_id].limit):
+            raise InputError(
+                f"{shard.primary} cannot evict enough for a maxmemory of {_mib(limit)}: it needs about "
+                f"{_mib(need.kept)} for keys that are never evicted, {_mib(need.arriving)} for others on "
+                f"their way and {_mib(need.backlog)} of replication backlog; raise it, or move fewer slots"
+            )
 
     def carry_out(self, transfers: Sequence[Transfer], *, again: str) -> int:
         """Move the slots, and return how many have moved; blocks.
@@ -112,3 +134,7 @@ def open_change(path: Path) -> tuple[SlotChange, ClusterConfig]:
     SupervisorError."""
     directory, config = open_running_cluster(path)
     return SlotChange.begin(directory, config), config
+
+
+def _mib(count: int) -> str:
+    return f"{count / 2**20:.1f} MiB"

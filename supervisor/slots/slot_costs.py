@@ -53,22 +53,31 @@ def _processor_s(shard: Shard) -> float:
 
 @attrs.frozen(kw_only=True)
 class Memory:
-    """The memory of a primary in bytes; ``limit`` is 0 if there is none."""
+    """The memory of a primary in bytes; ``limit`` is 0 if there is none.
+
+    ``backlog`` is what its replication backlog takes, which grows to ``backlog_max`` with what is written.
+    """
 
     used: int
     data: int
     limit: int
     evicts: bool
+    evicts_only_expiring: bool = False
+    backlog: int = 0
+    backlog_max: int = 0
 
 
 def memory_of(shard: Shard) -> Memory:
     """Ask a shard's primary; blocks. Raises SupervisorError."""
-    fields = _info(shard, "memory")
+    fields = _info(shard, "memory", "replication")
     return Memory(
         used=int(fields["used_memory"]),
         data=int(fields["used_memory_dataset"]),
         limit=int(fields["maxmemory"]),
         evicts=fields["maxmemory_policy"] != "noeviction",
+        evicts_only_expiring=fields["maxmemory_policy"].startswith("volatile"),
+        backlog=int(fields["mem_replication_backlog"]),
+        backlog_max=int(fields["repl_backlog_size"]) if fields["repl_backlog_active"] == "1" else 0,
     )
 
 
@@ -81,24 +90,27 @@ def shortages(
     """How far shards would be above their memory limits in bytes, if keys are as large as others of their
     shard."""
     sizes = {
-        shard.shard_id: memory[shard.shard_id].data / max(_count(shard.slots, keys), 1) for shard in shards
+        shard.shard_id: memory[shard.shard_id].data / max(key_count(shard.slots, keys), 1) for shard in shards
     }
     gained: Counter[ShardId] = Counter()
     for transfer in transfers:
-        size = round(sizes[transfer.source] * _count(transfer.slots, keys))
+        size = round(sizes[transfer.source] * key_count(transfer.slots, keys))
         gained[transfer.target] += size
         gained[transfer.source] -= size
-    return {
-        shard_id: above
+    above = {
+        # What arrives is replicated, so it fills the backlog too.
+        shard_id: each.used + size + min(size, max(each.backlog_max - each.backlog, 0)) - each.limit
         for shard_id, size in gained.items()
-        if size > 0 and (each := memory[shard_id]).limit and (above := each.used + size - each.limit) > 0
+        if size > 0 and (each := memory[shard_id]).limit
     }
+    return {shard_id: size for shard_id, size in above.items() if size > 0}
 
 
-def _count(slots: Sequence[SlotRange], keys: Sequence[int]) -> int:
+def key_count(slots: Sequence[SlotRange], keys: Sequence[int]) -> int:
+    """How many keys these slots have; ``keys`` are those of each slot."""
     return sum(sum(keys[each.start : each.end + 1]) for each in slots)
 
 
-def _info(shard: Shard, section: str) -> dict[str, str]:
-    [info] = ask_primary(shard, [("INFO", section)])
+def _info(shard: Shard, *sections: str) -> dict[str, str]:
+    [info] = ask_primary(shard, [("INFO", *sections)])
     return info_fields(str(info))

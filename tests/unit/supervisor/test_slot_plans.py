@@ -81,6 +81,13 @@ def test_what_moves_has_to_fit_below_maxmemory() -> None:
     assert shortages([whole], SHARDS, {**memory, C: attrs.evolve(room, limit=0)}, keys) == {}
 
 
+def test_what_moves_fills_the_backlog_too() -> None:
+    room = Memory(used=1_000, data=0, limit=8_000, evicts=False, backlog=500, backlog_max=3_500)
+    memory = {A: Memory(used=9_000, data=100 * 100, limit=0, evicts=False), B: room, C: room}
+    half = Transfer(source=A, target=C, slots=(SlotRange(0, 49),))
+    assert shortages([half], SHARDS, memory, [1] * SLOT_COUNT) == {C: 1_000}
+
+
 def test_an_empty_slot_counts_for_something() -> None:
     assert costs_of_keys([0, 5]) == [1, 6]
 

@@ -1,0 +1,115 @@
+"""Whether a node that evicts can make room for slots: some of its memory no policy frees.
+
+That is its replication backlog, protected keys, keys without an expiry under a ``volatile`` policy, and all
+keys that are still on their way. A move that needs more would empty the cache, and then fail.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from itertools import accumulate
+
+import attrs
+
+from pycluster.cluster.charter.rebalancing import Transfer
+from pycluster.cluster.slots import SlotRange
+from pycluster.cluster.view import ShardId
+from pycluster.runtime.key_patterns import matcher
+from pycluster.runtime.redis_conf import split_words
+from pycluster.supervisor.links.probe import fields_of
+from pycluster.supervisor.look.shards import Shard, ask_primary
+from pycluster.supervisor.slots.slot_costs import Memory, key_count
+
+SAMPLE_KEYS = 200
+PROTECT_SETTING = "eviction-protect"
+
+
+@attrs.frozen(kw_only=True)
+class Need:
+    """What a node has to hold at once, in bytes, however much it evicts."""
+
+    kept: int
+    arriving: int
+    backlog: int
+
+    @property
+    def total(self) -> int:
+        """All of it; tables and buffers come on top."""
+        return self.kept + self.arriving + self.backlog
+
+
+def need_of(
+    target: Shard,
+    portions: Sequence[Transfer],
+    shards: Sequence[Shard],
+    memory: Mapping[ShardId, Memory],
+    keys: Sequence[int],
+) -> Need:
+    """What a shard needs for its part in these portions, judged by samples of keys; blocks.
+
+    Raises:
+        SupervisorError: a primary does not answer.
+    """
+    own = memory[target.shard_id]
+    is_kept = _rule_of(target, own)
+    by_id = {shard.shard_id: shard for shard in shards}
+
+    def sizes(shard: Shard, slots: Sequence[SlotRange]) -> tuple[int, int]:
+        """Bytes of these slots, and those of them that the target would not evict."""
+        size = memory[shard.shard_id].data * key_count(slots, keys) // max(key_count(shard.slots, keys), 1)
+        return size, round(size * _kept_share(shard, slots, keys, is_kept)) if is_kept else 0
+
+    coming = [sizes(by_id[each.source], each.slots) for each in portions if each.target == target.shard_id]
+    leaving = [sizes(target, each.slots) for each in portions if each.source == target.shard_id]
+    staying = max(sizes(target, target.slots)[1] - sum(kept for _size, kept in leaving), 0)
+    return Need(
+        kept=staying + sum(kept for _size, kept in coming),
+        arriving=max((size - kept for size, kept in coming), default=0),
+        backlog=min(own.backlog + sum(size for size, _kept in coming), own.backlog_max),
+    )
+
+
+def _rule_of(shard: Shard, memory: Memory) -> Callable[[str, bool], bool] | None:
+    """Says by a key's name, and whether it expires, that a primary never evicts it; None: it evicts all."""
+    [reply] = ask_primary(shard, [("CONFIG", "GET", PROTECT_SETTING)])
+    patterns = [matcher(_bytes(word)) for word in split_words(str(fields_of(reply).get(PROTECT_SETTING, "")))]
+    if not (patterns or memory.evicts_only_expiring):
+        return None
+
+    def is_kept(name: str, expires: bool) -> bool:
+        is_protected = any(matches(_bytes(name)) for matches in patterns)
+        return is_protected or (memory.evicts_only_expiring and not expires)
+
+    return is_kept
+
+
+def _kept_share(
+    shard: Shard, slots: Sequence[SlotRange], keys: Sequence[int], is_kept: Callable[[str, bool], bool]
+) -> float:
+    """Which share of the memory of these slots is never evicted, 0 to 1."""
+    wanted = [
+        ("CLUSTER", "GETKEYSINSLOT", str(slot), str(count)) for slot, count in _spread(slots, keys).items()
+    ]
+    names = [str(name) for reply in ask_primary(shard, wanted) if isinstance(reply, list) for name in reply]
+    # A name that is no text has not come back as it is, and may be of another slot.
+    names = [name for name in names if "\ufffd" not in name and name.isprintable()]
+    replies = ask_primary(
+        shard, [each for name in names for each in (("MEMORY", "USAGE", name), ("PTTL", name))]
+    )
+    sizes: Counter[bool] = Counter()
+    for name, size, ttl_ms in zip(names, replies[::2], replies[1::2], strict=True):
+        if isinstance(size, int):
+            sizes[is_kept(name, ttl_ms != -1)] += size
+    return sizes[True] / max(sizes.total(), 1)
+
+
+def _spread(slots: Sequence[SlotRange], keys: Sequence[int]) -> dict[int, int]:
+    """How many keys of which slot make a sample, in which each key is as likely as any other."""
+    each_slot, total = [slot for each in slots for slot in each], max(key_count(slots, keys), 1)
+    ends = [0, *(count * SAMPLE_KEYS // total for count in accumulate(keys[slot] for slot in each_slot))]
+    return {
+        slot: end - start for slot, start, end in zip(each_slot, ends, ends[1:], strict=False) if end > start
+    }
+
+
+def _bytes(text: str) -> bytes:
+    return text.encode("utf-8", "surrogateescape")

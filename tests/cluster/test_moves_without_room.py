@@ -1,0 +1,36 @@
+"""`move-slots` to a node that evicts, and has keys that it may not evict."""
+
+import redis
+from support.command_line import COMMAND_TIMEOUT_S
+from support.loaded_commands import run_command
+
+from pycluster.supervisor.testing.local_cluster import LocalCluster
+
+SETTINGS = {"maxmemory-policy": "allkeys-lru", "eviction-protect": "*job:*", "repl-backlog-size": "1mb"}
+
+
+def test_a_move_that_evicting_makes_no_room_for_is_refused_before_anything_is_evicted() -> None:
+    with (
+        LocalCluster(nodes=2, replicas=0, maxmemory="12mb", settings=SETTINGS) as cluster,
+        redis.RedisCluster(*cluster.address) as client,
+    ):
+        # {b} is slot 3300, and {a} of the other node.
+        for prefix, count in (("{b}cached:", 700), ("{a}job:", 550), ("{a}cached:", 250)):
+            for number in range(count):
+                client.set(f"{prefix}{number}", "x" * 10_000)
+        client.set(b"{b}\xff", 1)
+        target = client.get_node_from_key("a")
+        words = ["move-slots", "3300", "--to", str(target.port), "--dir", str(cluster.directory)]
+
+        def assert_refused() -> None:
+            done = run_command(words, timeout_s=COMMAND_TIMEOUT_S)
+            assert (done.returncode, "cannot evict enough" in done.stderr) == (2, True), done.stderr
+            assert client.dbsize(target_nodes=target) == 800
+
+        assert_refused()
+        client.config_set("eviction-protect", "", target_nodes=target)
+        client.config_set("maxmemory-policy", "volatile-lru", target_nodes=target)
+        assert_refused()
+        client.config_set("maxmemory-policy", "allkeys-lru", target_nodes=target)
+        done = run_command(words, timeout_s=COMMAND_TIMEOUT_S)
+        assert (done.returncode, "will evict about" in done.stderr) == (0, True), done.stderr
