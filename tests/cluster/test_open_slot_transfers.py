@@ -166,6 +166,7 @@ def test_keys_that_move_between_the_images_of_two_shards_are_backed_up(
     around_first_image(monkeypatch, pair, partial(pair.move, KEYS[:3]), partial(pair.move, KEYS[3:6]))
     back_up(pair, tmp_path)
     assert_all_are_restored(tmp_path, target)
+    assert Manifest.from_bytes((tmp_path / "backup" / "backup.json").read_bytes()).data[0].keys == len(KEYS)
 
 
 @pytest.mark.parametrize("is_closed", [False, True])

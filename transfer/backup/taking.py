@@ -1,7 +1,7 @@
 """Taking a backup: images of all shards side by side, or one after the other into a stream."""
 
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
 from functools import partial
 from typing import Any
@@ -146,6 +146,8 @@ class Taking:
         if not (slots & before.holding.whole or openings):
             raise (self._problem or moved) if slots & before.holding.slots else moved
         with self._begin(origin, primary) as link:
+            # Before the look, so that no slot which counts has lost keys by then.
+            sizes = keys_by_slot(origin.client, primary, slots) if origin.has_slots else {}
             after = origin.look_after(primary)
             # What left before the image began may be gone there; its new owner is asked next.
             whole, still_open = slots & whole_slots(before, after), open_slots(before, after)
@@ -156,7 +158,7 @@ class Taking:
             ]
             if not (wanted := whole | sum(opening.slots for opening in openings)):
                 raise moved
-            return attrs.evolve(self._write(origin, primary, link, wanted), slots=whole, openings=openings)
+            return attrs.evolve(self._write(origin, link, wanted, sizes), slots=whole, openings=openings)
 
     def _opening(self, origin: Origin, peer: Peer, slots: int) -> Opening | None:
         """Look at the node that keys of these slots go to, or note why they cannot be copied."""
@@ -172,6 +174,7 @@ class Taking:
         """Copy the keys of open slots that have left their owner; raises SourceError."""
         try:
             with self._begin(origin, opening.address) as link:
+                sizes = keys_by_slot(origin.client, opening.address, opening.slots)
                 after = origin.look_after(opening.address)
                 if not after.traffic.has_kept_keys(opening.traffic):
                     raise SourceError("keys leave it as well")
@@ -181,17 +184,15 @@ class Taking:
                     self._problem = _left_open(
                         opening.slots & ~slots, opening.peer, "it does not import them"
                     )
-                return self._write(origin, opening.address, link, slots, ending="-arrived")
+                return self._write(origin, link, slots, sizes, ending="-arrived")
         except (SourceError, ClusterError) as exc:
             raise _left_open(opening.slots, opening.peer, str(exc)) from exc
 
     def _write(
-        self, origin: Origin, primary: Address, link: ImageLink, slots: int, ending: str = ""
+        self, origin: Origin, link: ImageLink, slots: int, sizes: Mapping[int, int], ending: str = ""
     ) -> Image:
         """Write an image that has begun, for the sake of these slots; raises SourceError, ClusterError."""
         unix_ms = clock.unix_ms()
-        # A node also has keys of slots that are on their way to it, so these are not all of its keys.
-        sizes = keys_by_slot(origin.client, primary, slots) if origin.has_slots else {}
         facts = info(origin.client, link.address, "memory", "keyspace")
         databases = keys_by_database(facts)
         memory_bytes = int(facts.get("used_memory_dataset", 0))
