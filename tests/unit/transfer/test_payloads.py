@@ -27,6 +27,11 @@ def test_a_value_has_the_version_that_brought_its_type(kind: int, first: int, ve
     assert for_old_servers(payload(kind, b"value", version)) == payload(kind, b"value", first)
 
 
+def test_what_stands_behind_a_string_stays():
+    # There the engine has what memcached's protocol keeps beside a value.
+    assert for_old_servers(payload(0, b"\x01v\xfamore", 12)) == payload(0, b"\x01v\xfamore", 9)
+
+
 def test_other_payloads_stay():
     for kept in (payload(0, b"value", 6), payload(25, b"value", 12), payload(22, b"value", 80)):
         assert for_old_servers(kept) is kept
