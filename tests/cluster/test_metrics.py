@@ -144,6 +144,14 @@ def test_everybody_may_ask_whether_the_host_is_ready(line: CommandLine) -> None:
             client.config_set("requirepass", "")
 
 
+def test_an_error_of_any_name_is_counted(line: CommandLine) -> None:
+    name = "a\x0c\u2028b"
+    with redis.Redis(port=line.config.port) as client, pytest.raises(redis.ResponseError):
+        client.eval("return redis.error_reply(ARGV[1])", 0, f"{name} x")
+    wait_until(lambda: f'err="{name}"}} 1' in get(line)[1], "the error's sample")
+    assert get(line, "/ready") == (200, "ready\n")
+
+
 def kill_server(line: CommandLine) -> None:
     """Have the supervisor start another one."""
     before = adoption.owner(line.directory.metrics_pid_file)

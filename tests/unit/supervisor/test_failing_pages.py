@@ -1,0 +1,39 @@
+"""The process of `/metrics`, `/ready` and the console outlives whatever a node says."""
+
+from pathlib import Path
+
+import pytest
+import trio
+from trio.testing import MockClock, memory_stream_pair
+
+from pycluster.supervisor.console.watch import Watch
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.web.http_server import HttpServer, Request, Response
+
+
+async def test_a_page_that_cannot_be_made_fails_alone() -> None:
+    async def respond(request: Request) -> Response:
+        return Response(body={"/ready": b"ready"}[request.path])
+
+    ours, theirs = memory_stream_pair()
+    async with trio.open_nursery() as tasks:
+        tasks.start_soon(lambda: HttpServer(respond).serve(theirs, is_local=True))
+        for path, status in ((b"/metrics", b"500"), (b"/ready", b"200")):
+            await ours.send_all(b"GET %s HTTP/1.1\r\nHost: localhost\r\n\r\n" % path)
+            assert (await ours.receive_some()).split()[1] == status
+        tasks.cancel_scope.cancel()
+
+
+async def test_the_console_looks_again_after_what_it_cannot_read(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    looks: list[float] = []
+
+    async def look(_watch: Watch) -> None:
+        looks.append(autojump_clock.current_time())
+        raise KeyError("count")
+
+    monkeypatch.setattr(Watch, "_look", look)
+    with trio.move_on_after(5):
+        await Watch(ClusterDirectory(tmp_path)).run()
+    assert len(looks) > 1
