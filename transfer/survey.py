@@ -34,7 +34,8 @@ async def survey(source: AsyncCluster[bytes], target: AsyncCluster[bytes], *, re
         TargetError: it has data already, or is the source itself.
     """
     primaries = source.primaries
-    run_ids, has_slots = set(), False
+    run_ids: set[str | None] = set()
+    has_slots = False
     for primary in primaries:
         facts = await info(source, primary)
         if facts.get("role") == "slave":
