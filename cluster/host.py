@@ -11,6 +11,7 @@ from collections.abc import Container, Mapping
 from pycluster.cluster.care.gossip import Gossip
 from pycluster.cluster.care.handover import Handover
 from pycluster.cluster.care.health import NodeHealth, NodeLife
+from pycluster.cluster.care.last_copies import is_spared
 from pycluster.cluster.care.migration import Migration
 from pycluster.cluster.care.replica_move import ReplicaMove
 from pycluster.cluster.care.reporter import Reporter
@@ -207,8 +208,18 @@ class Host:
         self.handle_time(now_ms=now_ms)
 
     def look_at_nodes(self, awake: Container[NodeId], *, now_ms: int, unix_ms: int) -> None:
-        """Check the nodes as :meth:`NodeHealth.look` does, and end the runs that hang."""
-        self._agenda.end(self.nodes.look(awake, now_ms=now_ms, unix_ms=unix_ms))
+        """Check the nodes as :meth:`NodeHealth.look` does, and end those that hang and are not spared."""
+        hanging = self.nodes.look(awake, now_ms=now_ms, unix_ms=unix_ms)
+        has_lease = self.lease_until_ms is not None
+        spared = [
+            run
+            for run in hanging
+            if is_spared(
+                self.nodes.lives[run.node_id], self.charter, self.lives, self._rules, has_lease=has_lease
+            )
+        ]
+        self.nodes.spare(spared)
+        self._agenda.end(run for run in hanging if run not in spared)
         self.handle_time(now_ms=now_ms)
 
     def handle_time(self, *, now_ms: int) -> None:

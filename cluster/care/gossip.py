@@ -1,4 +1,4 @@
-"""Spreads the health of all nodes from host to host. No decision depends on it.
+"""Spreads the health of all nodes from host to host. No change of the charter depends on it.
 
 A change is sent to a few random hosts at once, and whoever learns something new from it passes it on. Lost
 messages are made up for by comparing with one random host now and then: first a digest, and the versions if
@@ -143,6 +143,7 @@ class Gossip:
                 link=life.link,
                 changed_unix_ms=life.changed_unix_ms,
                 announced=life.announced,
+                is_silent=life.is_silent,
             )
             known = self._own.nodes.get(life.node_id)
             if known is None or attrs.evolve(known, number=number) != news:

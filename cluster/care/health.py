@@ -2,7 +2,7 @@
 
 The end of a process is seen through its descriptor, and is final. Silence is judged by signs of life, which
 cost the nodes nothing: a node without any for the node timeout is PFAIL, and its process is killed if it
-still exists, so that it cannot come back while another node leads.
+still exists, so that it cannot come back while another node leads; `last_copies.py` says when that waits.
 """
 
 from collections import deque
@@ -35,6 +35,7 @@ class NodeLife:
     ``has_begun``: this bus has seen a process of it begin. ``host`` and ``port`` are where clients reach it,
     port 0 before it has said so. ``silent_ms`` is how long it has been seen to show no sign of life.
     ``history`` is what its stream counts in, and ``order`` what it has said before its end.
+    ``is_spared``: it hangs, and is not killed yet as it may have data that no other node has.
     """
 
     node_id: NodeId
@@ -49,6 +50,7 @@ class NodeLife:
     status: NodeStatus | None = None
     data: RunData | None = None
     silent_ms: int = 0
+    is_spared: bool = False
     changed_unix_ms: int = 0
     history: str = ""
     order: EndsInOrder | None = None
@@ -62,11 +64,16 @@ class NodeLife:
         return None if self.run_id is None else Run(node_id=self.node_id, run_id=self.run_id)
 
     @property
+    def is_silent(self) -> bool:
+        """Whether it showed no sign of life at the last look."""
+        return self.silent_ms > 0
+
+    @property
     def report(self) -> RunReport | None:
         """The report on the present run for other hosts. It is cached until something changes, as each change
         of a node is sent with the reports of all."""
-        is_connected, is_silent = self.link is LinkState.CONNECTED, self.silent_ms > 0
-        state = (self.run_id, self.host, self.port, is_connected, is_silent, self.data)
+        is_connected = self.link is LinkState.CONNECTED
+        state = (self.run_id, self.host, self.port, is_connected, self.is_silent, self.is_spared, self.data)
         if state != self._reported[0]:
             run = self.run
             report = (
@@ -77,7 +84,8 @@ class NodeLife:
                     host=self.host,
                     port=self.port,
                     is_connected=is_connected,
-                    is_silent=is_silent,
+                    is_silent=self.is_silent,
+                    is_spared=self.is_spared,
                     data=self.data,
                 )
             )
@@ -185,7 +193,7 @@ class NodeHealth:
             now_ms: The monotonic time.
             unix_ms: The time for people.
         Returns:
-            Runs whose processes hang, and have to be ended.
+            Runs whose processes hang, and have to be ended unless they are spared.
         """
         # If this check comes late, the bus was asleep, and cannot say that anybody was silent.
         passed_ms = min(now_ms - self._looked_ms, 2 * self._node_timeout_ms // LOOKS_PER_TIMEOUT)
@@ -209,6 +217,14 @@ class NodeHealth:
                 if life.run is not None and not is_awake:
                     hanging.append(life.run)
         return hanging
+
+    def spare(self, runs: Collection[Run]) -> None:
+        """Set which runs are left alive though they hang."""
+        nodes = {run.node_id for run in runs}
+        for life in self.lives.values():
+            if life.is_spared != (life.node_id in nodes):
+                life.is_spared = not life.is_spared
+                self.changes += 1
 
     def is_over(self, run: Run) -> bool:
         """Whether a run of this host is known to have ended.
@@ -235,6 +251,7 @@ class NodeHealth:
                 # The new process could listen on the port, so the previous run has ended.
                 life.ended_runs.append(life.run_id)
             life.status, life.data, life.order, life.history = None, None, None, ""
+            life.is_spared = False
             self.changes += 1
         life.run_id, life.pid, life.silent_ms, life.has_begun = run_id, pid, 0, True
 

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 import attrs
 
 from pycluster.cluster.care.handover import HANDOVER_MS, Handover, Outcome
+from pycluster.cluster.care.last_copies import waits_for_spared
 from pycluster.cluster.care.refused_writes import RefusedWrites
 from pycluster.cluster.care.replica_move import MOVE_MS, ReplicaMove
 from pycluster.cluster.care.run_table import RunTable
@@ -118,7 +119,9 @@ class ShardCare:
         else:
             self.succession.handle_owner_alive(shard, now_ms=now_ms)
             self.seen = leader if runs.live(leader) else self.seen
-            self.waits_for = ""
+            members, owner = charter.members_by_shard[shard.shard_id], runs.get(leader.node_id)
+            is_spared = owner is not None and owner.is_spared
+            self.waits_for = waits_for_spared(shard, members, runs) if is_spared else ""
             decision = self._look_after_owned(shard, leader, charter, runs, rules, changes, now_ms)
         if decision.change is not None:
             changes.append(decision.change)
@@ -152,7 +155,7 @@ class ShardCare:
         rules = self._rules_without_owner(rules)
         members = charter.members_by_shard[shard.shard_id]
         decision = self.succession.decide(shard, members, runs, rules, now_ms=now_ms)
-        self.waits_for = decision.waits_for or "its next owner"
+        self.waits_for = waits_for_spared(shard, members, runs) or decision.waits_for or "its next owner"
         if self.move is not None:
             self.move.problem, self.move = Outcome.OWNER_DOWN.value, None
         self.vacant_since_ms = now_ms if self.vacant_since_ms is None else self.vacant_since_ms

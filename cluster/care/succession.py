@@ -10,6 +10,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 import attrs
 
 from pycluster.cluster.care.candidates import Candidates, has_more, look_at
+from pycluster.cluster.care.last_copies import COPY_TIMEOUTS
 from pycluster.cluster.care.run_table import RunTable
 from pycluster.cluster.charter.changes import EnterOwner
 from pycluster.cluster.charter.charter import MemberRecord, Run, ShardRecord, names_of
@@ -65,6 +66,8 @@ class Succession:
         delay."""
         self._begun_ms: dict[Run, int] = {}
         """When each run that may have data was first known."""
+        self._hung: frozenset[Run] = frozenset()
+        """Living runs of the sync set that were silent since the owner's end, and have not answered yet."""
         self._short_lives = 0
 
     def handle_owner_alive(self, shard: ShardRecord, *, now_ms: int) -> None:
@@ -77,6 +80,7 @@ class Succession:
             self._short_lives = 0
         self._is_vacant, self._asked_ms, self._looked_ms = False, None, None
         self._begun_ms.clear()
+        self._hung = frozenset()
 
     def decide(
         self,
@@ -112,6 +116,10 @@ class Succession:
             if now_ms < gather_ms and any(report.run in shard.sync_set for report in candidates.unasked):
                 return Decision(errands=errands, wake_ms=gather_ms)
             return _enter(shard, candidates, rules)
+        hung_before, self._hung = self._hung, _hung_copies(shard, candidates, runs, self._hung)
+        if hung_before - self._hung - candidates.shown.keys():
+            # One has been given up. Its next run gets the time to begin that the owner's had.
+            self._looked_ms = now_ms
         awaited = [
             each
             for each in self._awaited(shard, members, candidates, runs, rules, now_ms, self._looked_ms)
@@ -155,7 +163,10 @@ class Succession:
             elif report is not None:
                 began_ms = self._begun_ms.setdefault(report.run, now_ms)
                 is_loading = report.is_connected and report not in candidates.unasked
-                if began_ms <= end_ms:
+                if report.run in self._hung:
+                    # Its host ends it before that, unless all it lacks is a connection with its bus.
+                    yield _Awaited(node_id, began_ms + (COPY_TIMEOUTS + 2) * rules.node_timeout_ms)
+                elif began_ms <= end_ms:
                     yield _Awaited(node_id, None if is_loading else began_ms + rules.node_timeout_ms)
             elif node_id in named and (
                 is_synced or (end is not None and end.is_kept and node_id == end.run.node_id)
@@ -169,6 +180,19 @@ def _are_others_there(shard: ShardRecord, members: Sequence[MemberRecord], runs:
     """Whether another node has a copy, good or not, that a deadly command could reach."""
     reports = (runs.get(member.node_id) for member in members if member.node_id != shard.owner)
     return any(report is not None and report.is_connected for report in reports)
+
+
+def _hung_copies(
+    shard: ShardRecord, candidates: Candidates, runs: RunTable, known: Container[Run]
+) -> frozenset[Run]:
+    """The runs of the sync set that are silent. One that is ``known`` to have been stays so until it has
+    answered: its sign of life may come first."""
+    reports = (runs.get(run.node_id) for run in shard.sync_set if run not in candidates.shown)
+    return frozenset(
+        each.run
+        for each in reports
+        if each is not None and each.run in shard.sync_set and (each.is_silent or each.run in known)
+    )
 
 
 def _named(shard: ShardRecord) -> dict[NodeId, Run]:

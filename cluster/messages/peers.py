@@ -257,7 +257,10 @@ class CharterMissing:
 
 @attrs.frozen(kw_only=True)
 class NodeNews:
-    """What a host shows of one of its nodes; ``number`` is that of the host's change that brought it."""
+    """What a host shows of one of its nodes; ``number`` is that of the host's change that brought it.
+
+    ``is_silent``: it showed no sign of life at the last look, which is known long before it is PFAIL.
+    """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
     number: int = attrs.field(validator=is_counter)
@@ -266,6 +269,7 @@ class NodeNews:
     link: LinkState
     changed_unix_ms: int = attrs.field(validator=is_counter)
     announced: Announced
+    is_silent: bool = attrs.field(default=False, metadata={LATER: True})
 
 
 @message_class

@@ -102,7 +102,8 @@ class RunEnd:
 class RunReport:
     """The present run of a member, and where clients reach it.
 
-    ``is_silent``: its bus has seen no sign of life lately. ``data`` is None until it has loaded its files.
+    ``is_silent``: its bus has seen no sign of life lately. ``is_spared``: it hangs, and its bus leaves it
+    alive for the sake of its data. ``data`` is None until it has loaded its files.
     """
 
     run: Run
@@ -110,6 +111,7 @@ class RunReport:
     port: int = attrs.field(default=0, validator=is_port)
     is_connected: bool
     is_silent: bool = False
+    is_spared: bool = attrs.field(default=False, metadata={LATER: True})
     data: RunData | None = None
 
 

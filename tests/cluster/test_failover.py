@@ -10,12 +10,15 @@ from concurrent.futures import ThreadPoolExecutor
 import psutil
 import pytest
 import redis
+import trio
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
 from pycluster.client import Cluster, key_slot
 from pycluster.files.history import HISTORY_NAME, Passage, read_history
 from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.state import load_charter
+from pycluster.supervisor.links.bus_watch import ask_bus
 from pycluster.supervisor.plan.ports import free_port_range
 from pycluster.supervisor.report.report import ClusterReport, NodeReport
 
@@ -221,3 +224,25 @@ def test_a_short_chaos_breaks_no_promise(command_line: CommandLine) -> None:
     assert "its process is gone" in told
     lines = command_line.succeed("history", "--json").splitlines()
     assert all(json.loads(line)["after"] for line in lines)
+
+
+def test_a_primary_and_its_replica_stopped_together_are_waited_for(command_line: CommandLine) -> None:
+    port = free_port_range(2)
+    command_line.succeed("up", "-d", "--nodes", "2", "--port", str(port), "--cluster-node-timeout", "500")
+    wait_until(lambda: is_whole(command_line), "the first synchronisation")
+    wait_until(lambda: bool(load_charter(command_line.directory).shards[0].sync_set), "a copy that counts")
+    pids = command_line.pids()
+
+    def waits() -> str:
+        return " ".join(each.waits_for for each in trio.run(ask_bus, command_line.directory.bus_socket).waits)
+
+    with redis.Redis(port=port) as client:
+        client.set("key", "value")
+        for pid in pids.values():
+            os.kill(pid, signal.SIGSTOP)
+        wait_until(lambda: f"{port} or {port + 1}, which hang" in waits(), "the shard waits for both")
+        for pid in pids.values():
+            os.kill(pid, signal.SIGCONT)
+        wait_until(lambda: not waits(), "the shard goes on")
+    wait_until(lambda: is_whole(command_line), "both nodes")
+    assert [redis.Redis(port=each).dbsize() for each in (port, port + 1)] == [1, 1]

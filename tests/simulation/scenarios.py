@@ -16,6 +16,7 @@ from simulation.data_scenarios import (
     replica_may_not_lead,
     target_dies_after_migration,
 )
+from simulation.hang_scenarios import all_copies_hang, copy_hangs_when_its_owner_dies
 from simulation.migration_scenarios import migration_meets_promotion
 from simulation.owner_scenarios import (
     deadly_command,
@@ -86,4 +87,6 @@ SCENARIOS: tuple[Callable[[int], None], ...] = (
     target_dies_after_migration,
     full_disk,
     replica_may_not_lead,
+    all_copies_hang,
+    copy_hangs_when_its_owner_dies,
 )

@@ -1,0 +1,43 @@
+"""The last copies of a shard hang, each on a host of its own: whichever goes on has the data."""
+
+from simulation.processes import Process
+from simulation.runs import check_healed
+from simulation.staging import demand, has_copies, owner_of, started, wait
+from simulation.world import NODE_TIMEOUT_MS, World
+
+
+def all_copies_hang(seed: int) -> None:
+    """`kill -STOP` of a primary and its replica at nearly the same time; one of them goes on."""
+    world, shard_id, owner, copy = _shard(seed)
+    owner.is_stopped = True
+    world.pass_time(world.rng.uniform(0, NODE_TIMEOUT_MS / 2))
+    copy.is_stopped = True
+    world.pass_time(2 * NODE_TIMEOUT_MS)
+    demand(owner.is_alive and copy.is_alive, "S5: one of the last copies is killed")
+    _goes_on(world, shard_id, owner if seed % 2 else copy)
+
+
+def copy_hangs_when_its_owner_dies(seed: int) -> None:
+    """The owner's next run has only old files, and waits."""
+    world, shard_id, owner, copy = _shard(seed)
+    copy.is_stopped = True
+    world.files.pop(owner.run.node_id, None)
+    world.kill(owner.run)
+    world.pass_time(2 * NODE_TIMEOUT_MS)
+    demand(copy.is_alive and world.owner(shard_id) is None, "S5: the last copy is given up")
+    _goes_on(world, shard_id, copy)
+
+
+def _shard(seed: int) -> tuple[World, str, Process, Process]:
+    world = started(seed, shards=1)
+    wait(world, lambda: has_copies(world), NODE_TIMEOUT_MS, "the start")
+    shard_id = world.charter.shards[0].shard_id
+    owner = owner_of(world, shard_id)
+    return world, shard_id, owner, next(each for each in world.copies_of(shard_id) if each is not owner)
+
+
+def _goes_on(world: World, shard_id: str, process: Process) -> None:
+    process.is_stopped = False
+    world.pass_time(NODE_TIMEOUT_MS)
+    demand(world.owner(shard_id) is process, "L1: the copy that goes on does not lead")
+    check_healed(world)

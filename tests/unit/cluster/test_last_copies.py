@@ -1,0 +1,114 @@
+"""Runs that hang are spared while they may be the last with their shard's data, and not for ever."""
+
+import pytest
+from unit.cluster.one_host import TIMEOUT_MS, OneHost
+from unit.cluster.plans import node_id, run_of
+
+from pycluster.cluster.care.last_copies import COPY_TIMEOUTS, OWNER_TIMEOUTS
+
+LOOK_MS = 200
+OWNER, COPY = 0, 3
+
+
+@pytest.fixture(params=[0, 1], ids=["eventual", "acknowledged"])
+def world(request: pytest.FixtureRequest) -> OneHost:
+    return serving(OneHost(copies=request.param))
+
+
+def serving(world: OneHost) -> OneHost:
+    world.serve()
+    if not world.shard().sync_set:
+        # In acknowledged mode, the owner is asked first.
+        world.pass_time(TIMEOUT_MS)
+        world.confirm(OWNER)
+    assert world.shard().sync_set == (run_of(COPY),)
+    hang(world, for_ms=LOOK_MS)
+    return world
+
+
+def hang(world: OneHost, *indexes: int, for_ms: int = 2 * TIMEOUT_MS) -> None:
+    """Time passes in which these nodes show no sign of life."""
+    awake = {node_id(index) for index in range(6) if index not in indexes}
+    for _ in range(for_ms // LOOK_MS):
+        world.pass_time(LOOK_MS)
+        world.host.look_at_nodes(awake, now_ms=world.now_ms, unix_ms=0)
+        world.settle()
+
+
+def test_copies_that_all_hang_are_waited_for_and_go_on_as_they_were(world: OneHost) -> None:
+    before = world.shard()
+    hang(world, OWNER, COPY)
+    assert list(world.host.waits.values()) == [
+        "node-0 or node-3, which hang with data that no other node may have; "
+        "`kill -9` or `restart --force` gives that up"
+    ]
+    hang(world, for_ms=LOOK_MS)
+    assert (world.ended, world.host.waits, world.shard()) == ([], {}, before)
+
+
+@pytest.mark.parametrize("left", [OWNER, COPY])
+def test_when_one_goes_on_the_other_is_ended_at_once(world: OneHost, left: int) -> None:
+    hang(world, OWNER, COPY)
+    hang(world, left, for_ms=LOOK_MS)
+    assert world.ended == [run_of(left)]
+
+
+def test_patience_ends_with_the_owner_first_though_the_copy_has_hung_for_longer(world: OneHost) -> None:
+    hang(world, COPY, for_ms=TIMEOUT_MS - LOOK_MS)
+    hang(world, OWNER, COPY, for_ms=OWNER_TIMEOUTS * TIMEOUT_MS - LOOK_MS)
+    assert world.ended == []
+    hang(world, OWNER, COPY, for_ms=LOOK_MS)
+    assert world.ended == [run_of(OWNER)]
+    world.end(OWNER)
+    hang(world, COPY)
+    assert set(world.ended) == {run_of(OWNER), run_of(COPY)}
+
+
+def test_an_owner_stays_spared_when_its_copy_is_killed(world: OneHost) -> None:
+    hang(world, OWNER, COPY)
+    world.end(COPY)
+    world.start(COPY, 2)
+    hang(world, OWNER)
+    assert world.ended == []
+
+
+def test_an_owner_stays_spared_when_a_copy_goes_on_that_does_not_count() -> None:
+    world = serving(OneHost())
+    world.say(OWNER, counting=())
+    hang(world, OWNER, COPY)
+    hang(world, OWNER)
+    assert world.ended == []
+
+
+def test_the_next_run_of_a_dead_owner_waits_for_the_copy_that_hangs(world: OneHost) -> None:
+    version = world.shard().entry_version
+    world.end(OWNER)
+    world.start(OWNER, 2)
+    hang(world, COPY)
+    assert world.ended == []
+    assert world.host.waits[world.shard().shard_id].startswith("node-3, which hangs")
+    hang(world, for_ms=LOOK_MS)
+    world.say(COPY, seal=version, history="first", offset=10)
+    assert world.shard().leader == run_of(COPY)
+
+
+def test_the_files_of_a_copy_that_was_given_up_are_compared_too(world: OneHost) -> None:
+    world.end(OWNER)
+    world.start(OWNER, 2, history="first", offset=1)
+    hang(world, COPY, for_ms=COPY_TIMEOUTS * TIMEOUT_MS)
+    assert world.ended == [run_of(COPY)]
+    world.end(COPY)
+    world.start(COPY, 2, history="first", offset=5)
+    assert world.shard().leader == run_of(COPY, 2)
+
+
+def test_an_owner_without_a_copy_is_ended_after_the_node_timeout(world: OneHost) -> None:
+    world.end(COPY)
+    hang(world, OWNER, for_ms=TIMEOUT_MS)
+    assert world.ended == [run_of(OWNER)]
+
+
+def test_nobody_is_spared_whose_files_have_every_write() -> None:
+    world = serving(OneHost(files_first=True))
+    hang(world, OWNER, COPY, for_ms=TIMEOUT_MS)
+    assert world.ended == [run_of(OWNER), run_of(COPY)]
