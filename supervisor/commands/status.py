@@ -23,7 +23,13 @@ from pycluster.supervisor.directory.state import load_charter, replicas_of_all
 from pycluster.supervisor.errors import NoAnswerError, NotRunningError, SupervisorError
 from pycluster.supervisor.links import control
 from pycluster.supervisor.links.probe import Target, ask_all
-from pycluster.supervisor.look.history import HISTORY_BYTES_MAX, describe_death, past_of_all, with_past
+from pycluster.supervisor.look.history import (
+    HISTORY_BYTES_MAX,
+    describe_death,
+    describe_loss,
+    past_of_all,
+    with_past,
+)
 from pycluster.supervisor.look.host_notes import hosts_away, notes_on_hosts, others_needed
 from pycluster.supervisor.look.slot_ranges import slot_text
 from pycluster.supervisor.look.versions import known_versions, notes_on_versions
@@ -203,6 +209,7 @@ def status_text(
     problems += [f"{node.name} {node.link_problem}" for node in report.nodes if node.link_problem]
     problems += [f"{node.name}: {node.trouble}" for node in report.nodes if node.trouble]
     problems += [describe_death(node) for node in report.nodes if node.died_in]
+    problems += [describe_loss(node) for node in (*report.nodes, *report.elsewhere) if node.lost_bytes]
     problems += [report.backup_problem] if report.backup_problem else []
     problems += notes_on_versions(report.versions)
     problems += notes

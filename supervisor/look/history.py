@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import attrs
 
 from pycluster.files.history import HISTORY_NAME, Passage, passages_of, read_history
+from pycluster.runtime import clock
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.state import has_other_hosts, load_charter
 from pycluster.supervisor.report.report import NodeReport
@@ -18,6 +19,8 @@ if TYPE_CHECKING:
 
 HISTORY_BYTES_MAX = 1024 * 1024
 """How much of the history `status` reads: several changes for each of a thousand nodes."""
+LOSS_SHOWN_MS = 24 * 3_600_000
+"""For how long `status` mentions a loss."""
 ANSWER_S = 6.0
 """How long to wait for the bus, which waits less for another host."""
 
@@ -102,13 +105,22 @@ def with_past(nodes: Sequence[NodeReport], passages: Iterable[Passage]) -> tuple
     names = {node.node_id: node.name for node in nodes}
     last_lead: dict[str, Passage] = {}
     last_death: dict[str, Passage] = {}
+    losses: dict[str, list[Passage]] = {}
+    since_unix_ms = clock.unix_ms() - LOSS_SHOWN_MS
     for each in passages:
         before, after = _names_in(each, names)
         named = attrs.evolve(each, before=before, after=after)
         last_lead[after] = named
+        # A loss is the shard's, and stays with it when another node takes over.
+        losses[after] = [] if before is None else losses.pop(before, [])
+        if before is not None and each.lost_bytes and each.unix_ms >= since_unix_ms:
+            losses[after].append(named)
         if before is not None and each.command:
             last_death[before] = named
-    return tuple(_with_past(node, last_lead.get(node.name), last_death.get(node.name)) for node in nodes)
+    return tuple(
+        _with_past(node, last_lead.get(node.name), last_death.get(node.name), losses.get(node.name, ()))
+        for node in nodes
+    )
 
 
 def _names_in(passage: Passage, names: dict[str, str]) -> tuple[str | None, str]:
@@ -117,10 +129,15 @@ def _names_in(passage: Passage, names: dict[str, str]) -> tuple[str | None, str]
     return before, names.get(passage.after_id) or passage.after_at or passage.after
 
 
-def _with_past(node: NodeReport, lead: Passage | None, death: Passage | None) -> NodeReport:
+def _with_past(
+    node: NodeReport, lead: Passage | None, death: Passage | None, losses: Sequence[Passage]
+) -> NodeReport:
     # Another node may have had this one's port before.
     if node.role == "primary" and lead is not None and _plain_port_of(lead) == node.plain_port:
         node = attrs.evolve(node, leads_since_unix_ms=lead.unix_ms, leads_because=why(lead))
+        if losses:
+            lost_bytes = sum(each.lost_bytes or 0 for each in losses)
+            node = attrs.evolve(node, lost_bytes=lost_bytes, lost_unix_ms=losses[-1].unix_ms)
     if death is not None:
         node = attrs.evolve(node, died_in=death.command.upper(), died_unix_ms=death.unix_ms)
     return node
@@ -140,5 +157,16 @@ def why(passage: Passage) -> str:
 
 def describe_death(node: NodeReport) -> str:
     """The command in which a node died last, and when."""
-    when = datetime.fromtimestamp((node.died_unix_ms or 0) / 1_000).astimezone().isoformat(" ", "seconds")
-    return f"{node.name} died in the command {node.died_in} at {when}"
+    return f"{node.name} died in the command {node.died_in} at {_when(node.died_unix_ms)}"
+
+
+def describe_loss(node: NodeReport) -> str:
+    """What a primary's shard has lost lately, and when."""
+    return (
+        f"{node.name} lacks {node.lost_bytes} B of writes that were lost when a primary was replaced, "
+        f"last at {_when(node.lost_unix_ms)}; `history` says more"
+    )
+
+
+def _when(unix_ms: int | None) -> str:
+    return datetime.fromtimestamp((unix_ms or 0) / 1_000).astimezone().isoformat(" ", "seconds")

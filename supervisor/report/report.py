@@ -58,6 +58,8 @@ class NodeReport:
     leads, and why. ``died_in`` is the command in which a process of the node last died, and ``died_unix_ms``
     when. ``plain_port`` is the one in front of the node's shard, and ``databases`` what a primary has there;
     it is 0 in a node of the shards with slots. ``trouble`` is that of its process, or what it could not run.
+    ``lost_bytes`` is what a primary's shard has lost in the changes of owner of the last day, the last of it
+    at ``lost_unix_ms``.
     ``used_bytes`` is what counts towards ``maxmemory_bytes``, which is 0 without a limit.
     """
 
@@ -84,6 +86,8 @@ class NodeReport:
     maxclients: int = 0
     leads_since_unix_ms: int | None = None
     leads_because: str = ""
+    lost_bytes: int = 0
+    lost_unix_ms: int | None = None
     died_in: str = ""
     died_unix_ms: int | None = None
     plain_port: int = 0

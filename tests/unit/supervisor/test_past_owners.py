@@ -53,6 +53,14 @@ def test_who_took_over_is_shown_with_the_reason_and_the_command_of_the_death() -
     assert "7001 died in the command DEBUG at " in text
 
 
+def test_a_loss_is_mentioned_for_a_day_whoever_leads_since() -> None:
+    lost = attrs.evolve(STARTED, unix_ms=clock.unix_ms(), reason="hung", before="7001", lost_bytes=11_231)
+    handed = attrs.evolve(lost, reason="handed over", after="7000", lost_bytes=0)
+    assert "7000 lacks 11231 B of writes that were lost" in _text(STARTED, lost, handed)
+    assert "lost" not in _text(STARTED, attrs.evolve(lost, unix_ms=lost.unix_ms - 25 * 3_600_000), handed)
+    assert "lost" not in _text(STARTED, handed)
+
+
 def test_who_took_over_between_hosts_is_named_as_in_the_table() -> None:
     leader = attrs.evolve(PRIMARY, node_id="e" * 40)
     took_over = attrs.evolve(
