@@ -52,6 +52,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanize }} primaries have been replaced in 15 minutes"
+      - alert: PyclusterWritesLost
+        expr: increase(pycluster_lost_bytes_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "about {{ $value | humanize1024 }}B of writes were lost when a primary was replaced"
       - alert: PyclusterDiskFails
         expr: redis_rdb_last_bgsave_status == 0 or redis_aof_last_write_status == 0
         for: 1m

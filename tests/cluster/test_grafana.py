@@ -98,6 +98,7 @@ FAULTS = {
     "PyclusterBusDown": ('pycluster_bus_up{instance="a"}', "0x10"),
     "PyclusterReplicaBehind": ('pycluster_replica_lag_seconds{instance="a",replica="b"}', "60x10"),
     "PyclusterManyFailovers": ('pycluster_failovers_total{reason="exited"}', "0+2x10"),
+    "PyclusterWritesLost": ('pycluster_lost_bytes_total{instance="a"}', "0x4 11231x5"),
     "PyclusterDiskFails": ('redis_aof_last_write_status{instance="a"}', "0x10"),
     "PyclusterCertificateExpires": ('redis_tls_server_cert_expires_in_seconds{instance="a"}', "3600x10"),
 }
@@ -109,6 +110,7 @@ def test_each_fault_has_its_alert_and_a_healthy_cluster_none(tmp_path: Path) -> 
         "redis_up": 1,
         "redis_cluster_slots_ok": 16384,
         "pycluster_bus_up": 1,
+        "pycluster_lost_bytes_total": 11231,
         "redis_aof_last_write_status": 1,
     }
     tests: list[dict[str, Any]] = [
