@@ -23,7 +23,7 @@ resources:
     # Nearly half of it is for data: a copy that is sent all data has the old one as well until it is complete.
     memory: 1Gi
 
-# What the data may take, such as 2gb. Empty: as much as the memory of a pod allows.
+# What the data may take, such as 400mb; less than the limit above. Empty: as much as the memory of a pod allows.
 maxmemory: ""
 # What happens then: noeviction refuses writes, so that no job of a queue is lost; for a cache, choose allkeys-lru.
 maxmemoryPolicy: noeviction

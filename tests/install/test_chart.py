@@ -61,6 +61,11 @@ def references(found: Any) -> list[tuple[str, str]]:
         ("persistance.size=1Gi", "persistance"),
         ("persistence.sizes=1Gi", "sizes"),
         ("replicas=three", "/replicas"),
+        ("maxmemoryPolicy=allkeys-lur", "maxmemoryPolicy"),
+        ("resources.limits.memory=4GB", "/resources/limits/memory"),
+        ("backup.resources.requests.cpu=1core", "/backup/resources/requests/cpu"),
+        ("maxmemory=20gb", "maxmemory: 20gb do not fit into resources.limits.memory, which is 1Gi"),
+        ("maxmemory=2GB,resources.limits.memory=2.1G", "maxmemory: 2GB do not fit"),
         ("persistence.enabled=false", "persistence: a pod needs a volume"),
         (
             "extraConfig=maxmemory-policy allkeys-lru",
@@ -72,6 +77,18 @@ def references(found: Any) -> list[tuple[str, str]]:
 )
 def test_wrong_values_are_refused_with_the_reason(values: str, reason: str) -> None:
     assert reason in refusal("--set", values)
+
+
+@pytest.mark.parametrize("limit", ["2.2G", "3e9", "3000000000", "null"])
+def test_a_maxmemory_below_the_limit_is_accepted(limit: str) -> None:
+    assert render("--set", f"maxmemory=2gb,resources.limits.memory={limit}")
+
+
+def test_the_policies_of_the_schema_are_those_of_the_engine() -> None:
+    settings = (ROOT / "docs" / "settings.md").read_text().splitlines()
+    row = next(line for line in settings if line.startswith("| `maxmemory-policy` |"))
+    schema = yaml.safe_load((CHART / "values.schema.json").read_text())
+    assert set(schema["properties"]["maxmemoryPolicy"]["enum"]) == set(row.split("|")[4].strip().split(", "))
 
 
 def test_alert_rules_and_versions_are_those_of_the_project(everything: Objects) -> None:

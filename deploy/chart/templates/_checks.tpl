@@ -15,6 +15,15 @@
 {{- if and .Values.tls.certManager.enabled (not .Values.tls.enabled) -}}
   {{- fail "tls.certManager needs tls.enabled" -}}
 {{- end -}}
+{{- $limit := dig "limits" "memory" "" (.Values.resources | default dict) -}}
+{{- if and .Values.maxmemory $limit -}}
+  {{- $ofRedis := dict "k" 1e3 "m" 1e6 "g" 1e9 "kb" 1024 "mb" 1048576 "gb" 1073741824 -}}
+  {{- $ofKubernetes := dict "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "E" 1e18 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 "Pi" 1125899906842624 "Ei" 1152921504606846976 -}}
+  {{- $wanted := include "pycluster.bytes" (list (lower .Values.maxmemory) $ofRedis) | float64 -}}
+  {{- if ge $wanted (include "pycluster.bytes" (list (toString $limit) $ofKubernetes) | float64) -}}
+    {{- fail (printf "maxmemory: %s do not fit into resources.limits.memory, which is %v: raise that, or leave maxmemory empty" .Values.maxmemory $limit) -}}
+  {{- end -}}
+{{- end -}}
 {{- $elsewhere := dict "maxmemory" "maxmemory" "maxmemory-policy" "maxmemoryPolicy" "user" "auth.aclConfig" "requirepass" "auth.aclUsers.default.password" "plain-port" "service.port" "nodes" "cluster.shards" "replicas" "replicas" -}}
 {{- range $setting, $value := $elsewhere -}}
   {{- if regexMatch (printf "(?mi)^\\s*%s\\s" $setting) $.Values.extraConfig -}}
@@ -39,4 +48,10 @@
     {{- fail (printf "persistence.size: the volumes have %s, and Kubernetes changes them only like this, while the pods go on:\nfor n in $(seq 0 %d); do kubectl -n %s patch pvc data-%s-$n -p '{\"spec\":{\"resources\":{\"requests\":{\"storage\":\"%s\"}}}}'; done\nkubectl -n %s delete statefulset %s --cascade=orphan\nThen give this command again." $size (sub $before 1) $.Release.Namespace $name (toString $.Values.persistence.size) $.Release.Namespace $name) -}}
   {{- end -}}
 {{- end -}}
+{{- end -}}
+
+{{/* The bytes of a size; takes a list of its text, and of the bytes of each unit. */}}
+{{- define "pycluster.bytes" -}}
+{{- $unit := regexFind "[A-Za-z]*$" (first .) -}}
+{{- mulf (trimSuffix $unit (first .)) (get (last .) $unit | default 1) -}}
 {{- end -}}
