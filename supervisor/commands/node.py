@@ -61,6 +61,7 @@ _FOREGROUND_VALUES = {
     help="Directory for its files.  [default: the current one]",
 )
 @click.option("--log-format", type=click.Choice(logs.LOG_FORMATS), default="text", show_default=True)
+@click.option("--only-check", "is_check", is_flag=True, hidden=True)
 @click.argument("options", nargs=-1, type=click.UNPROCESSED, metavar="[--NAME VALUE]...")
 def node(
     *,
@@ -69,6 +70,7 @@ def node(
     bind: str,
     path: Path | None,
     log_format: logs.LogFormat,
+    is_check: bool,
     options: tuple[str, ...],
 ) -> None:
     """Run a single node in the foreground, without a cluster.
@@ -77,7 +79,6 @@ def node(
     directory, if there are any, and runs until SIGTERM or Ctrl-C. With --cluster-enabled yes it is a cluster
     of its own, without slots, which CLUSTER MEET has join another.
     """
-    outlive_the_terminal()
     settings = with_whole_sizes(take_from_environment() | parse_options(options))
     primary = _take_primary(settings)
     level = settings.get("loglevel", "notice").lower()
@@ -85,6 +86,11 @@ def node(
     for name in PATH_SETTINGS:
         if given := settings.get(name, "").strip("\"'"):
             settings[name] = str(Path(given).absolute())
+    if is_check:
+        _check_process_options(settings, level)
+        check_settings({name: value for name, value in settings.items() if name != "cluster-enabled"})
+        return
+    outlive_the_terminal()
     if settings.get("cluster-enabled", "no").lower() == "yes":
         if memcached_port:
             raise InputError(

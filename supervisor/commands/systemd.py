@@ -9,6 +9,9 @@ from pathlib import Path
 
 import click
 
+from pycluster.runtime.secret_settings import SECRET_SETTINGS
+from pycluster.runtime.user_lines import USERS
+from pycluster.supervisor.commands.option_words import parse_options, read_words
 from pycluster.supervisor.errors import InputError
 
 # The commands that serve until they are told to end; only those that can say when they serve do so.
@@ -55,6 +58,8 @@ def systemd(*, user: str, command: tuple[str, ...]) -> None:
     if name not in NOTIFYING:
         raise InputError(f"systemd can run {', '.join(NOTIFYING)}, not {name!r}")
     check(name, options)
+    for note in (*notes_on_program(Path(sys.prefix)), *notes_on_secrets(name, options)):
+        click.echo(note, err=True)
     click.echo(
         UNIT.format(
             description=f"pycluster {name} in {_escaped(str(Path.cwd()))}",
@@ -69,19 +74,60 @@ def systemd(*, user: str, command: tuple[str, ...]) -> None:
 
 def check(name: str, options: list[str]) -> None:
     """Have the command read its options, without running it; raises what it raises if one is wrong."""
-    from pycluster.supervisor.cli import COMMANDS
-
-    module, attribute = COMMANDS[name]
-    command: click.Command = getattr(importlib.import_module(module), attribute)
+    command = _command(name)
     with command.make_context(name, list(options)) as context:
         if context.params.get("detach"):
             raise InputError("systemd looks after it in the foreground: leave out --detach")
+        if parse_options(context.params.get("options", ())).get("daemonize", "").lower() == "yes":
+            raise InputError("systemd looks after it in the foreground: leave out --daemonize yes")
+        if "is_check" in context.params:
+            context.params["is_check"] = True
+            command.invoke(context)
+
+
+def notes_on_program(environment: Path) -> list[str]:
+    """A warning if this environment lies in a cache, as those of `uvx` and `pipx run` do."""
+    # Both mark their caches by this file. uv puts one into each environment too, which says nothing.
+    if not any(os.access(folder / "CACHEDIR.TAG", os.F_OK) for folder in environment.resolve().parents):
+        return []
+    return [
+        f"the unit starts pycluster from {environment}, which is in a cache and goes when that is cleaned: "
+        "install it, as by `uv tool install`, and make the unit with that"
+    ]
+
+
+def notes_on_secrets(name: str, options: list[str]) -> list[str]:
+    """A warning for each option with a password: every user of the machine can read a unit."""
+    notes = []
+    flags = [
+        word.lstrip("-")
+        for each in _command(name).params
+        if getattr(each, "is_flag", False)
+        for word in each.opts
+    ]
+    for option in read_words(options, flags=flags):
+        if option.name in SECRET_SETTINGS and any(option.values):
+            other = "use a key without one" if name == "witness" else f"use --{option.name}-file FILE"
+        elif option.name == USERS and re.search(r"(^|[\s\"'])>", " ".join(option.values)):
+            other = "use #DIGEST instead of >PASSWORD, or --aclfile FILE"
+        else:
+            continue
+        notes.append(f"the password of --{option.name} is in the unit, where every user can read it: {other}")
+    return notes
 
 
 def own_program() -> list[str]:
     """The words that start this installation, wherever the unit runs."""
     installed = Path(sys.executable).with_name("pycluster")
     return [str(installed)] if os.access(installed, os.X_OK) else [sys.executable, "-m", "pycluster"]
+
+
+def _command(name: str) -> click.Command:
+    from pycluster.supervisor.cli import COMMANDS
+
+    module, attribute = COMMANDS[name]
+    command: click.Command = getattr(importlib.import_module(module), attribute)
+    return command
 
 
 def _escaped(text: str) -> str:

@@ -49,7 +49,7 @@ from pycluster.supervisor.plan.up_options import (
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.settings.memcached_ports import read_memcached_ports
 from pycluster.supervisor.settings.memory import read_cache, read_plain_ports, split_closed
-from pycluster.supervisor.settings.settings import MAXCLIENTS_DEFAULT, with_whole_sizes
+from pycluster.supervisor.settings.settings import MAXCLIENTS_DEFAULT, check_settings, with_whole_sizes
 from pycluster.supervisor.settings.tls_settings import client_files, with_absolute_files
 from pycluster.supervisor.tree.audience import Audience
 from pycluster.supervisor.wording import few
@@ -148,6 +148,7 @@ from pycluster.supervisor.wording import few
 )
 @click.option("--lifeline", type=int, hidden=True)
 @click.option("--successor", "is_successor", is_flag=True, hidden=True)
+@click.option("--only-check", "is_check", is_flag=True, hidden=True)
 @click.argument("options", nargs=-1, type=click.UNPROCESSED, metavar="[--NAME VALUE]...")
 def up(
     *,
@@ -185,6 +186,7 @@ def up(
     rebuild_state: bool,
     lifeline: int | None,
     is_successor: bool,
+    is_check: bool,
     options: tuple[str, ...],
 ) -> None:
     """Start a cluster and look after it until Ctrl-C.
@@ -195,8 +197,6 @@ def up(
     at once: --save "900 1 300 10"); it applies to all nodes.
     """
     started_ms = clock.monotonic_ms()
-    outlive_the_terminal()
-    keep_from_others()
     settings = take_from_environment() | parse_options(options)
     process = ProcessOptions.take_from(settings)
     detach = detach or process.detach
@@ -242,6 +242,11 @@ def up(
             primaries=primaries,
         ),
     )
+    if is_check:
+        _check(ClusterDirectory(path), up_options, BackupOptions(backup_dir, backup_every, backup_keep))
+        return
+    outlive_the_terminal()
+    keep_from_others()
     for note in process.notes:
         click.echo(note, err=True)
     check_open_files()
@@ -297,6 +302,22 @@ def up(
             serve(claimed, audience, lifeline=lifeline, on_serving=on_serving, own_pid_file=process.pid_file)
     finally:
         claimed.lock.release()
+
+
+def _check(directory: ClusterDirectory, up_options: UpOptions, backups: BackupOptions) -> None:
+    """Raises InputError for options that a start would refuse; changes nothing, and asks no other host."""
+    directory.check_socket_paths()
+    # The cluster may be another user's.
+    is_closed = os.access(directory.path, os.F_OK) and not os.access(directory.path, os.X_OK)
+    config = None if is_closed else directory.load()
+    if config is not None:
+        up_options.applied_to(directory, config)
+    elif is_closed or up_options.hosts.join:
+        check_settings(up_options.settings)
+    else:
+        up_options.new_config()
+    if backups.are_given and not is_closed:
+        backups.applied_to(directory)
 
 
 def _prints_to(log_file: Path) -> bool:
