@@ -5,13 +5,10 @@ from contextlib import suppress
 import attrs
 import trio
 
-from pycluster.node.replication.handshake import LATER, LOGIN, HandshakeError, NotYetError, pack
+from pycluster.node.replication.handshake import LATER, HandshakeError, NotYetError
 from pycluster.node.replication.link_stream import LinkStream, SecuringEngine, open_link
+from pycluster.node.replication.member_link import ask_as_member
 from pycluster.node.replication.replication import PrimaryAddress
-from pycluster.runtime.member_login import IMPOSTOR, Words, new_login
-
-RECEIVE_BYTES = 4_096
-LINE_BYTES_MAX = 4_096
 
 
 @attrs.frozen(kw_only=True)
@@ -39,17 +36,7 @@ async def open_import_link(
     with trio.fail_after(silence_max_s):
         stream = await open_link(engine, node.host, node.port, is_member=True, unix_path=node.unix_path)
         try:
-            login, received = new_login(secret), b""
-            words: Words | None = login.question
-            while words is not None:
-                await stream.send_all(pack(words))
-                line, received = await _line(stream, received)
-                words = login.feed(line[1:] if line.startswith("+") else "")
-            if not login.is_let_in:
-                refusal = f"it answers {LOGIN} with {line!r:.80}"
-                raise HandshakeError(refusal if line.startswith("-") else IMPOSTOR)
-            await stream.send_all(pack(("CLUSTER", "IMPORTLINK", str(number))))
-            line, received = await _line(stream, received)
+            line, received = await ask_as_member(stream, secret, ("CLUSTER", "IMPORTLINK", str(number)))
             if line.startswith(LATER):
                 raise NotYetError(line[1:])
             if line != "+OK":
@@ -59,16 +46,3 @@ async def open_import_link(
                 stream.socket.close()
             raise
     return stream, received
-
-
-async def _line(stream: LinkStream, received: bytes) -> tuple[str, bytes]:
-    """The next line, and the bytes after it."""
-    while b"\r\n" not in received:
-        data = await stream.receive_some(RECEIVE_BYTES)
-        if not data:
-            raise HandshakeError("it closed the connection")
-        if len(received) > LINE_BYTES_MAX:
-            raise HandshakeError("it answers with an endless line")
-        received += data
-    line, _, rest = received.partition(b"\r\n")
-    return line.decode("utf-8", "replace"), rest
