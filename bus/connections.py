@@ -89,7 +89,9 @@ class Bus:
         )
         self._has_supervisor = has_supervisor
         self.gives_way = trio.Event()
-        self._nodes = NodeLinks(self.runner, self.conversations, self.pubsub, self.gives_way)
+        self._nodes = NodeLinks(
+            self.runner, self.conversations, self.pubsub, self.gives_way, self._questions.tried
+        )
         self.successor: GiveWay | None = None
         """The program that replaces this one after ``gives_way``."""
         self._connections_count = 0

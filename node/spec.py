@@ -27,6 +27,7 @@ class NodeSpec:
         directory: The node's folder, which exists.
         bus_socket: The bus's Unix socket.
         settings: Redis's option names and values, for the engine.
+        user_versions: Those of the users in ``settings`` that all hosts have, by their names in the charter.
         secret: The cluster's, by which its processes let each other in; empty: they use the users' passwords.
         cpu: The core that the supervisor has pinned the process to; None if it has not.
         log_format: ``text`` or ``json``.
@@ -46,6 +47,7 @@ class NodeSpec:
     directory: Path = attrs.field(validator=instance_of(Path))
     bus_socket: Path = attrs.field(validator=instance_of(Path))
     settings: Mapping[str, str] = attrs.field(factory=dict)
+    user_versions: Mapping[str, int] = attrs.field(factory=dict)
     secret: str = attrs.field(default="", validator=instance_of(str), repr=False)
     cpu: int | None = attrs.field(default=None, validator=optional(ge(0)))
     log_format: LogFormat = attrs.field(default="text", validator=in_(LOG_FORMATS))

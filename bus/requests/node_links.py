@@ -10,9 +10,11 @@ import trio
 from pycluster.bus.pubsub.hub import PubSubHub
 from pycluster.bus.requests.conversations import Conversations
 from pycluster.bus.requests.run_requests import hand_over, move
+from pycluster.bus.requests.user_news import TriedChanges
 from pycluster.bus.runner.runner import DECISION_S, HostRunner
 from pycluster.cluster.care.health import HelloRefusedError
 from pycluster.cluster.charter.charter import Run
+from pycluster.cluster.charter.common_settings import CommonSettings
 from pycluster.cluster.messages.local import HelloRefused, MessageError, NodeHello, NodeStatus, encode
 from pycluster.cluster.messages.pubsub import FromNode
 from pycluster.cluster.messages.requests import RequestEnded
@@ -54,11 +56,18 @@ class NodeLinks:
         conversations: Where nodes' requests are answered.
         pubsub: Tracks subscriptions.
         page_lost: Set if the file with the host's lease was deleted: only the next bus makes another.
+        tried: The changes of settings that this host takes part in.
     """
 
     def __init__(
-        self, runner: HostRunner, conversations: Conversations, pubsub: PubSubHub, page_lost: trio.Event
+        self,
+        runner: HostRunner,
+        conversations: Conversations,
+        pubsub: PubSubHub,
+        page_lost: trio.Event,
+        tried: TriedChanges,
     ) -> None:
+        self._tried = tried
         self._runner = runner
         self._conversations = conversations
         self._pubsub = pubsub
@@ -180,7 +189,15 @@ class NodeLinks:
     ) -> None:
         """Send the first published view of ``since_version`` or later whole, and then all changes."""
         sent: ClusterView | None = None
+        told: CommonSettings | None = None
         while True:
+            # Users come first: with a view, the node may get data that former passwords must not open.
+            if (charter := self._runner.host.charter).common is not told:
+                news = self._tried.news(told, charter, link.run.node_id, now_ms=clock.boottime_ms())
+                told = charter.common
+                if news is not None:
+                    await frames.send(encode(news))
+                    continue
             published = self._runner.published
             if sent is None:
                 is_due = published.view.version >= since_version

@@ -11,6 +11,7 @@ from pycluster.bus.peers.stream import PeerStream, reason_of
 from pycluster.bus.requests.forwarding import AskedFor
 from pycluster.bus.requests.host_restart import HostRestarts
 from pycluster.bus.requests.settings_handler import ask_about_settings
+from pycluster.bus.requests.user_news import TriedChanges
 from pycluster.cluster.charter.charter import HostId
 from pycluster.cluster.messages.local import MessageError, decode, encode
 from pycluster.cluster.messages.questions import (
@@ -21,9 +22,10 @@ from pycluster.cluster.messages.questions import (
     RestartHost,
     RestartQuestion,
 )
-from pycluster.cluster.messages.settings import SettingsAnswer, SettingsQuestion
+from pycluster.cluster.messages.settings import SettingsAnswer, SettingsQuestion, TrySettings
 from pycluster.files.history import HISTORY_NAME, last_lines, newest_lines
 from pycluster.files.restarts import RESTARTS_NAME
+from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError
 
 log = logging.getLogger(__name__)
@@ -49,6 +51,7 @@ class QuestionHandler:
         self._directory = directory
         self._has_supervisor = has_supervisor
         self._restarts = HostRestarts(directory)
+        self.tried = TriedChanges()
 
     async def answer(
         self, question: HostQuestion, call: Callable[[HostId], Awaitable[PeerStream]] | None
@@ -58,6 +61,8 @@ class QuestionHandler:
         ``call`` connects to another host; None: this one has to answer itself.
         """
         if question.host_id == self._host_id:
+            if isinstance(question, TrySettings):
+                self.tried.note(question.change, now_ms=clock.boottime_ms())
             if isinstance(question, SettingsQuestion):
                 is_asked = self._has_supervisor
                 return await ask_about_settings(self._directory, question) if is_asked else SettingsAnswer()

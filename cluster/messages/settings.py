@@ -5,7 +5,7 @@ from attrs.validators import instance_of
 
 from pycluster.cluster.charter.changes import Change
 from pycluster.cluster.charter.charter import HostId
-from pycluster.cluster.charter.common_settings import CommonSettings
+from pycluster.cluster.charter.common_settings import CommonSetting, CommonSettings
 from pycluster.cluster.charter.setting_changes import ChangeSettings
 from pycluster.cluster.messages.local import VERSION_WITH_SETTINGS, message_class
 from pycluster.cluster.view import is_counter, is_hex_id
@@ -82,3 +82,17 @@ class SettingsNews:
     """The settings that all nodes have from now on."""
 
     common: CommonSettings
+
+
+@message_class
+@attrs.frozen(kw_only=True)
+class UserNews:
+    """The users among these settings, which a node is sent before any view of a charter that has them.
+
+    ``is_late``: the host was not there when they changed, or the node was not. ``has_absent_copy``: a node
+    of the same shard is on a host that is out, and so does not hear of them.
+    """
+
+    users: tuple[CommonSetting, ...]
+    is_late: bool = attrs.field(validator=instance_of(bool))
+    has_absent_copy: bool = attrs.field(default=False, validator=instance_of(bool))

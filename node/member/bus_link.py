@@ -48,6 +48,7 @@ from pycluster.cluster.messages.runs import (
     NodeData,
     RunData,
 )
+from pycluster.cluster.messages.settings import UserNews
 from pycluster.cluster.view import NODE_COUNT_MAX, ClusterView, NodeId, ShardId
 from pycluster.node.commands.cluster_replies import LinkCounters
 from pycluster.runtime.frames import FrameError, FrameStream
@@ -133,6 +134,7 @@ class BusLink:
         pubsub: The node's part in pub/sub across nodes.
         copy: The node's copy of its shard.
         wait_ready: Returns when a change of the view may be applied.
+        handle_users: Takes news of users, which come before the views that they belong to.
     """
 
     def __init__(
@@ -143,7 +145,9 @@ class BusLink:
         pubsub: LinkedPubSub,
         copy: LinkedCopy,
         wait_ready: Callable[[TopologyUpdate], Awaitable[None]] = _at_once,
+        handle_users: Callable[[UserNews], None] = lambda _news: None,
     ) -> None:
+        self._handle_users = handle_users
         self._wait_ready = wait_ready
         self._socket_path = socket_path
         self._member = member
@@ -391,7 +395,11 @@ class BusLink:
                 raise _LinkLostError("it closed the connection")
             self._received_count += 1
             try:
-                return decode(frame)
+                message = decode(frame)
             except UnknownMessageError as exc:
                 # A bus of a later version may send messages that this node does not know.
                 log.debug("passed over an %s from the bus", exc)
+                continue
+            if not isinstance(message, UserNews):
+                return message
+            self._handle_users(message)

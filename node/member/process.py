@@ -24,6 +24,7 @@ from pycluster.node.commands.server_import import OwnersLink
 from pycluster.node.commands.slots import SlotCommands
 from pycluster.node.kept_settings import KeptSettings
 from pycluster.node.member.bus_link import BusLink
+from pycluster.node.member.common_users import CommonUsers, close_clients
 from pycluster.node.member.member import Member
 from pycluster.node.member.parting import Parting
 from pycluster.node.member.peer_links import PeerLinks, link_path
@@ -38,6 +39,7 @@ from pycluster.node.process.listening import ListenError, listen, listen_on_this
 from pycluster.node.process.restart_file import RestartFile
 from pycluster.node.process.turns import Turns
 from pycluster.node.replication.data_origin import DataOrigin, left_shards
+from pycluster.node.replication.lease_wait import has_lease
 from pycluster.node.replication.replication import PrimaryLink
 from pycluster.node.replication.shard_copy import ShardCopy
 from pycluster.node.replication.slot_export import SlotExport
@@ -96,7 +98,8 @@ async def serve_member(
         ConfigFileError: a line of the file that CONFIG REWRITE writes is wrong.
     """
     engine, baseline = open_member(spec)
-    replication = PrimaryLink(engine, spec.port, clock.new_rng(), run_id=spec.run_id)
+    is_leased = partial(has_lease, spec.bus_socket.parent)
+    replication = PrimaryLink(engine, spec.port, clock.new_rng(), run_id=spec.run_id, has_lease=is_leased)
     turns = Turns()
     plain_port = PlainPort(engine, turns, spec.plain_sockets, spec.memcached_ports)
     stored = loading.find(engine, spec.directory, is_member=True, left=left_shards(spec.directory))
@@ -131,6 +134,7 @@ async def serve_member(
         peers = PeerLinks(engine, link_path(spec.bus_socket.parent, spec.port), clock.new_rng())
         pubsub = PubSubLink(engine, peers)
         beside.append(peers.run)
+    users = CommonUsers(engine, spec.user_versions, partial(close_clients, engine, spec))
     link = BusLink(
         spec.bus_socket,
         member,
@@ -138,8 +142,9 @@ async def serve_member(
         pubsub or NoPubSubLink(),
         copy,
         *(() if export is None else (export.wait_taken,)),
+        handle_users=users.handle,
     )
-    beside.append(link.run)
+    beside += [users.run, link.run]
 
     def standing() -> Standing:
         return member.standing(link.counters)

@@ -10,6 +10,7 @@ import os
 import random
 from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -25,6 +26,7 @@ from pycluster.node.replication.handshake import (
     NotYetError,
     SyncStart,
 )
+from pycluster.node.replication.lease_wait import NO_LEASE, wait_for_lease
 from pycluster.node.replication.link_stream import LinkStream, SecuringEngine, open_link
 from pycluster.node.replication.link_trouble import LinkTrouble
 from pycluster.node.replication.not_run import NotRun
@@ -58,6 +60,11 @@ class PrimaryAddress:
     port: int
     is_member: bool = attrs.field(default=False, eq=False)
     unix_path: Path | None = attrs.field(default=None, eq=False)
+
+    @property
+    def is_of_another_host(self) -> bool:
+        """Whether it is a node of the cluster without a socket here; hosts may share an address."""
+        return self.is_member and not (self.unix_path is not None and self.unix_path.exists())
 
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
@@ -128,6 +135,7 @@ class PrimaryLink:
         rng: For the jitter between attempts.
         on_change: Called when the link goes up or down, and when replicas or exported slots make progress.
         run_id: The run of a cluster's node; empty outside a cluster.
+        has_lease: Whether the node's host has a lease, without which no link with another host begins.
     """
 
     def __init__(
@@ -137,7 +145,9 @@ class PrimaryLink:
         rng: random.Random,
         on_change: Callable[[], None] = lambda: None,
         run_id: str = "",
+        has_lease: Callable[[], bool] = lambda: True,
     ) -> None:
+        self._has_lease = has_lease
         self._run_id = run_id
         self._engine = engine
         self._listening_port = listening_port
@@ -248,9 +258,12 @@ class PrimaryLink:
 
     async def _keep_following(self, primary: PrimaryAddress) -> None:
         delay_ms = RETRY_FIRST_MS
+        may_follow = self._has_lease if primary.is_of_another_host else lambda: True
+        say_why = partial(self._trouble.note, f"cannot follow {primary}: {NO_LEASE}", logging.INFO)
         while True:
             started_ms = clock.monotonic_ms()
             try:
+                await wait_for_lease(may_follow, say_why)
                 introduction = self._introduction(primary)
                 secret = self._engine.secret if primary.is_member else ""
                 stream, start = await connect(
@@ -260,6 +273,10 @@ class PrimaryLink:
                     secret=secret,
                     engine=self._engine,
                 )
+                if not may_follow():
+                    # The host was cut off while this link began.
+                    await stream.aclose()
+                    raise NotYetError(NO_LEASE)
                 if self._hand_over is not None:
                     self._hand_over.decided.set()
                 reason = await self._follow(stream, start, primary)

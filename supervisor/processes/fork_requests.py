@@ -4,6 +4,7 @@ import os
 from typing import Any
 
 from pycluster.bus.spec import rules_of, tls_of
+from pycluster.runtime.user_lines import COMMON_USER
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -32,6 +33,9 @@ def node_request(
             "directory": str(directory.node_directory(plan)),
             "bus_socket": str(directory.bus_socket),
             "settings": settings_of(config, plan),
+            "user_versions": {
+                name: each.version for name, each in config.common.items() if name.startswith(COMMON_USER)
+            },
             "secret": config.secret,
             "log_format": config.log_format,
             "plain_port": plan.plain_port,

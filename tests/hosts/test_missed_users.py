@@ -1,0 +1,88 @@
+"""Users and passwords of a host that was away while they changed."""
+
+import socket
+
+from hosts.machines import PORT, Host, wait_for_copies
+from support.waiting import WAIT_TIMEOUT_S, wait_until
+
+from pycluster.chaos.namespaces import Lan
+
+USERS = ("--user", "bob on >b ~* +@all", "--user", "cy on >c ~* +@all")
+
+
+class Session:
+    """One connection with a host's node, which is not made again."""
+
+    def __init__(self, host: Host, login: str) -> None:
+        address = (host.machine.address, PORT)
+        self._socket = host.machine.run(lambda: socket.create_connection(address, WAIT_TIMEOUT_S))
+        self.is_let_in = self.ask(f"AUTH {login}") == "+OK"
+
+    def __del__(self) -> None:
+        self._socket.close()
+
+    def ask(self, command: str) -> str:
+        """The last line of the answer; empty if the connection is closed."""
+        try:
+            self._socket.sendall(f"{command}\r\n".encode())
+            return self._socket.recv(4_096).decode().strip().rpartition("\n")[2]
+        except ConnectionError:
+            return ""
+
+    def read(self, key: str) -> str:
+        """What the node's copy of a key says, or the error."""
+        self.ask("READONLY")
+        return self.ask(f"GET {key}")
+
+
+def test_what_was_revoked_opens_no_later_data_on_a_host_that_was_away(
+    lan: Lan, hosts: tuple[Host, ...]
+) -> None:
+    first, second, _third = hosts
+    first.up("--nodes", "1", "--replicas", "0", "--requirepass", "one", *USERS)
+    second.join(first)
+    wait_for_copies(first, 1)
+    # On hosts that are there, sessions outlive a password.
+    earlier = [Session(host, "one") for host in (first, second)]
+    first.line.succeed("up", "--requirepass", "two")
+    assert [each.ask("PING") for each in earlier] == ["+PONG"] * 2
+
+    second.line.succeed("down")
+    wait_until(lambda: first.line.run("acl", "delete", "bob").returncode == 0, "it counts as off")
+    first.line.succeed("acl", "set", "default", "resetpass", ">three")
+    assert Session(first, "three").ask("SET key later") == "+OK"
+    with lan.cut_off(second.machine):
+        second.line.succeed("up", "--detach")
+        revoked, unchanged = [Session(second, "two"), Session(second, "bob b")], Session(second, "cy c")
+        assert all(each.is_let_in for each in revoked), "it cannot know"
+        # The nodes need no supervisor to catch up.
+        second.line.kill_supervisor()
+    wait_until(lambda: _has_caught_up(unchanged, revoked), "it has the data")
+    wait_until(lambda: Session(second, "three").is_let_in, "the present password counts")
+    assert [each.ask("PING") for each in revoked] == ["", ""]
+    assert not any(Session(second, login).is_let_in for login in ("two", "bob b"))
+    assert earlier[0].ask("PING") == "+PONG"
+
+
+def _has_caught_up(unchanged: Session, revoked: list[Session]) -> bool:
+    has_data = unchanged.read("key") == "later"
+    assert not has_data or "later" not in [each.read("key") for each in revoked]
+    return has_data
+
+
+def test_a_host_that_was_cut_off_closes_the_sessions_of_users_that_have_changed(
+    lan: Lan, hosts: tuple[Host, ...]
+) -> None:
+    first, second, _third = hosts
+    first.up("--nodes", "1", "--replicas", "0", "--cluster-node-timeout", "1000", *USERS)
+    second.join(first)
+    wait_for_copies(first, 1)
+    with lan.cut_off(second.machine):
+        wait_until(lambda: first.charter.hosts_by_id[second.host_id].is_out, "it is missed")
+        first.line.succeed("acl", "set", "bob", "resetpass", ">other")
+        assert first.set("key", "later") == ""
+        revoked, unchanged = Session(second, "bob b"), Session(second, "cy c")
+        assert revoked.is_let_in
+    wait_until(lambda: _has_caught_up(unchanged, [revoked]), "it has the data")
+    assert revoked.ask("PING") == ""
+    assert Session(second, "bob other").is_let_in
