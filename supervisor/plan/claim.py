@@ -48,6 +48,7 @@ from pycluster.supervisor.plan.policies import describe_kept, describe_policies
 from pycluster.supervisor.plan.ports import check_bus_port, check_page_ports, check_ports
 from pycluster.supervisor.plan.secrets import without_weak_secrets
 from pycluster.supervisor.plan.side_effects import keeping_jobs, keeping_jobs_of_hosts, primaries_elsewhere
+from pycluster.supervisor.plan.start_users import without_changes_of_users
 from pycluster.supervisor.plan.up_options import UpOptions
 from pycluster.supervisor.processes.process import stop_all
 from pycluster.supervisor.renewal.successor import STOPPED_MEANWHILE
@@ -128,13 +129,18 @@ def _claim_present(
     up_options, kept = keeping_jobs(directory, before, config, up_options)
     if before.cache or config.cache:
         _check_shares(directory, before, _changed(directory, before, up_options) if kept else config)
-    if may_be_up and up_options.settings and adoption.living_supervisor(directory) is not None:
+    is_start = adoption.living_supervisor(directory) is None
+    if may_be_up and up_options.settings and not is_start:
         before = _with_all_hosts(directory, before, up_options)
     up_options = _without_overruled_password(before, up_options)
+    overruled = _overruled(before, up_options)
+    if is_start and USERS in up_options.settings and has_other_hosts(directory):
+        settings, notes = without_changes_of_users(directory.path, before, up_options.settings)
+        up_options, overruled = attrs.evolve(up_options, settings=settings), [*overruled, *notes]
     config = _changed(directory, before, up_options)
     if config.settings.get("maxclients") != before.settings.get("maxclients"):
         _check_clients(directory, config)
-    _say([*_overruled(config, up_options), *describe_kept(kept)])
+    _say([*overruled, *describe_kept(kept)])
     lock = _prepare(directory, config, is_new=before.settings != config.settings)
     if lock is None:
         if is_successor:

@@ -11,6 +11,7 @@ import attrs
 from pycluster.bus.spec import NODE_TIMEOUT_MS
 from pycluster.runtime import clock
 from pycluster.runtime.bind import PORT_MAX, is_loopback
+from pycluster.runtime.user_lines import USERS, each_line, user_name, with_password
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, file_error
@@ -133,7 +134,17 @@ class Guest:
                 raise InputError(
                     f"--{name} has to be the same on all hosts: the cluster has --{name} {there}"
                 )
-        return {**{name: value for name, value in shared.items() if name not in OF_ONE_HOST}, **up_options}
+        settings = {name: value for name, value in shared.items() if name not in OF_ONE_HOST} | {**up_options}
+        if USERS in up_options:
+            # The cluster's users are there on each host, whichever this one names.
+            named = each_line(up_options[USERS])
+            names = {user_name(line) for line in named}
+            kept = [line for line in each_line(shared.get(USERS, "")) if user_name(line) not in names]
+            lines = "\n".join(kept)
+            if "requirepass" in up_options:
+                lines = with_password(lines, up_options["requirepass"])
+            settings[USERS] = "\n".join([*each_line(lines), *named])
+        return settings
 
     def with_certificate(self, config: ClusterConfig) -> ClusterConfig:
         """This host's part of the cluster, with a certificate of its own if the others have made theirs."""

@@ -52,7 +52,8 @@ def test_what_was_revoked_opens_no_later_data_on_a_host_that_was_away(
     first.line.succeed("acl", "set", "default", "resetpass", ">three")
     assert Session(first, "three").ask("SET key later") == "+OK"
     with lan.cut_off(second.machine):
-        second.line.succeed("up", "--detach")
+        started = second.line.run("up", "--detach", *USERS[:2])
+        assert (started.returncode, "cy stays until" in started.stderr) == (0, True), started.stderr
         revoked, unchanged = [Session(second, "two"), Session(second, "bob b")], Session(second, "cy c")
         assert all(each.is_let_in for each in revoked), "it cannot know"
         # The nodes need no supervisor to catch up.

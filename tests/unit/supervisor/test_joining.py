@@ -184,3 +184,9 @@ def test_a_host_that_replaces_the_coordinator_joins_when_there_is_another(
         ("10.0.0.1", "ClusterQuestion"),
         ("10.0.0.3", "JoinRequest"),
     ]
+
+
+def test_a_host_that_joins_has_the_clusters_users_beside_those_that_it_names() -> None:
+    joining = guest()
+    joining = attrs.evolve(joining, cluster=attrs.evolve(joining.cluster, settings={"user": "bob on\ncy on"}))
+    assert joining.settings({"user": "bob off\neve on"})["user"] == "cy on\nbob off\neve on"

@@ -1,0 +1,66 @@
+"""The users that an `up` does not change though its options differ, and what it says of them."""
+
+import shlex
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from pycluster.runtime.user_lines import DEFAULT_USER, USERS, each_line, plain_name, user_name, users_among
+from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.settings.settings import hash_passwords
+from pycluster.supervisor.wording import listed
+
+
+def without_changes_of_users(
+    path: Path, before: ClusterConfig, given: Mapping[str, str]
+) -> tuple[dict[str, str], list[str]]:
+    """The settings for the start of one of several hosts, and lines for the user.
+
+    A start cannot ask the other hosts. So the users that there are stay as they are; new ones are added here.
+    """
+    if USERS not in given or before.settings.get("aclfile"):
+        return dict(given), []
+    present, named = _lines_by_name(before.settings), _lines_by_name(hash_passwords(given))
+    common = users_among(before.common)
+    own = {name: line for name, line in named.items() if name not in common}
+    new = [name for name in own if name not in {*present, DEFAULT_USER}]
+    notes = [
+        f"the user {name} stays as it is, as there are other hosts: `{_acl(path, 'set', [name])}` changes it"
+        for name, line in own.items()
+        if name not in new and line != present.get(name)
+    ]
+    if left_out := [name for name in _named_before(before) if name not in named]:
+        notes.append(f"a start removes no user, as there are other hosts: {_staying(path, left_out)}")
+    settings = {name: value for name, value in given.items() if name != USERS}
+    if new:
+        notes.append(
+            f"only this host gets {listed(new)}: `{_acl(path, 'set', new[:1])}` gives all hosts a user"
+        )
+        # The default user's line is kept in any case, with the password that these options may have.
+        kept = [line for name, line in _lines_by_name(before.given).items() if name != DEFAULT_USER]
+        settings[USERS] = "\n".join([*kept, *(own[name] for name in new)])
+    return settings, notes
+
+
+def notes_on_file(path: Path, config: ClusterConfig, given: Mapping[str, str]) -> list[str]:
+    """A line if settings from a configuration file name no users, while an earlier `up` has given some."""
+    names = [] if USERS in given else _named_before(config)
+    return [f"a file without `user` lines removes no user: {_staying(path, names)}"] if names else []
+
+
+def _named_before(config: ClusterConfig) -> list[str]:
+    """The users that `up` has given and that are still there, but for the default one."""
+    present = _lines_by_name(config.settings)
+    return [name for name in _lines_by_name(config.given) if name in present and name != DEFAULT_USER]
+
+
+def _lines_by_name(settings: Mapping[str, str]) -> dict[str, str]:
+    return {plain_name(user_name(line)): line for line in each_line(settings.get(USERS, ""))}
+
+
+def _staying(path: Path, names: Sequence[str]) -> str:
+    return f"{listed(names)} {'stays' if len(names) == 1 else 'stay'} until `{_acl(path, 'delete', names)}`"
+
+
+def _acl(path: Path, action: str, names: Sequence[str]) -> str:
+    return command_words(f"acl {action} {shlex.join(names)}", path)

@@ -1,0 +1,31 @@
+"""What the start of one of several hosts does with the users in its options."""
+
+from pathlib import Path
+
+from pycluster.supervisor.directory.cluster_config import CommonValue
+from pycluster.supervisor.plan.start_users import without_changes_of_users
+from pycluster.supervisor.plan.up_options import UpOptions
+
+LINES = "bob on >b +@all\ncy on >c +@all"
+CONFIG = UpOptions(nodes=1, replicas=0, settings={"user": LINES}).new_config()
+PATH = Path("here")
+
+
+def test_the_same_words_as_always_are_no_news() -> None:
+    assert without_changes_of_users(PATH, CONFIG, {"user": LINES, "hz": "20"}) == ({"hz": "20"}, [])
+
+
+def test_no_user_is_changed_or_removed() -> None:
+    settings, [changed, left_out] = without_changes_of_users(PATH, CONFIG, {"user": "bob on >other"})
+    assert settings == {}
+    assert "bob stays as it is" in changed
+    assert "cy stays until `pycluster acl delete cy --dir here`" in left_out
+    assert without_changes_of_users(PATH, CONFIG, {"user": ""})[0] == {}
+
+
+def test_a_new_user_is_added_here_and_a_deleted_one_is_not() -> None:
+    config = CONFIG.with_common_values({"user bob": CommonValue(value="", version=3)})
+    settings, [note] = without_changes_of_users(PATH, config, {"user": f"{LINES}\neve on nopass"})
+    assert note.startswith("only this host gets eve")
+    lines = config.with_settings(settings).settings["user"].split("\n")
+    assert [line.split(" ")[0] for line in lines] == ["cy", "eve"]
