@@ -23,6 +23,9 @@ if TYPE_CHECKING:
 # Options of the command itself that take several words, as settings do.
 SEVERAL_WORDS = frozenset({"bind"})
 
+HAS_FILES = "pycluster.has_files"
+"""Is in the ``meta`` of a command's context if its options have been read from files."""
+
 
 class SettingsCommand(click.Command):
     """A command whose last argument gets all options that are not its own, as pairs of ``--name`` and value.
@@ -105,6 +108,7 @@ def _with_files(
     # Only few commands take files.
     from pycluster.supervisor.commands.config_file import read_config_file
 
+    ctx.meta[HAS_FILES] = True
     typed = [option for option in given if option not in files]
     names = {option.name for option in typed}
     found: list[GivenOption] = []

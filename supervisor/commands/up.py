@@ -28,7 +28,7 @@ from pycluster.supervisor.commands.options import (
     tls_options,
 )
 from pycluster.supervisor.commands.process_options import ProcessOptions
-from pycluster.supervisor.commands.settings_command import SettingsCommand
+from pycluster.supervisor.commands.settings_command import HAS_FILES, SettingsCommand
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.state import replicas_of_all
@@ -39,6 +39,7 @@ from pycluster.supervisor.plan.exposure import notes_on_exposure, notes_on_memca
 from pycluster.supervisor.plan.host_options import HostOptions, read_secret
 from pycluster.supervisor.plan.machine import check_open_files, notes_on_memory, notes_on_owner
 from pycluster.supervisor.plan.ports import console_url, read_console_port
+from pycluster.supervisor.plan.start_users import notes_on_file
 from pycluster.supervisor.plan.up_options import (
     ACK_REPLICAS_MAX,
     NODES_DEFAULT,
@@ -279,6 +280,8 @@ def up(
             notes += notes_on_password(config)
         if for_memcached.ports or settings.keys() & {"requirepass", "aclfile", USERS}:
             notes += notes_on_memcached(config)
+        if HAS_FILES in click.get_current_context().meta:
+            notes += notes_on_file(path, config, settings)
         for note in notes:
             click.echo(note, err=True)
     if claimed is None:

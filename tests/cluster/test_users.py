@@ -133,3 +133,15 @@ def test_a_busy_node_gets_changed_users_as_soon_as_it_answers(command_line: Comm
     wait_until(lambda: node.acl_users() == ["ada", "default"], "the node has heard of its users")
     again = command_line.run(*change)
     assert (again.returncode, "up already" in again.stderr) == (0, True)
+
+
+def test_a_file_without_users_says_who_stays(up: Up, command_line: CommandLine, tmp_path: Path) -> None:
+    port, file = up(nodes=1), tmp_path / "cluster.conf"
+    file.write_text("user bob on >b\nuser cy on >c\n")
+    assert "until" not in command_line.run("up", "--config", str(file)).stderr
+    file.write_text("# nobody\n")
+    said = command_line.run("up", "--config", str(file)).stderr
+    assert "bob and cy stay until `pycluster acl delete bob cy --dir " in said
+    command_line.succeed("acl", "delete", "bob", "cy")
+    assert "until" not in command_line.run("up", "--config", str(file)).stderr
+    assert _node(port).acl_users() == ["default"]
