@@ -20,7 +20,7 @@ from pycluster.supervisor.directory.state import load_charter
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.look.common_settings import look_at_settings
 from pycluster.supervisor.plan.common_change import why_not_common
-from pycluster.supervisor.plan.common_request import HalfWayError, change_all
+from pycluster.supervisor.plan.common_request import HalfWayError, SilentHostsError, change_all
 from pycluster.supervisor.plan.joining import SAME_EVERYWHERE
 from pycluster.supervisor.settings.settings import with_other_parts
 from pycluster.supervisor.settings.user_rules import changed_user
@@ -37,7 +37,8 @@ def give_all(directory: ClusterDirectory, config: ClusterConfig, given: Mapping[
     Blocks. Returns lines for the user. What is not changed here is this host's own affair.
 
     Raises:
-        SupervisorError: a value that all hosts have in common cannot be changed; nothing has.
+        SupervisorError: a value that all hosts have in common cannot be changed, or users while a host is
+            silent; nothing has.
     """
     charter = load_charter(directory)
     others = {name: value for name, value in given.items() if name not in (USERS, "requirepass")}
@@ -55,7 +56,8 @@ def give_all(directory: ClusterDirectory, config: ClusterConfig, given: Mapping[
     except HalfWayError:
         raise
     except SupervisorError as exc:
-        if config.common.keys() & {*settings, *users}:
+        # A host that comes back would never hear of the change, and accept what it revokes for ever.
+        if config.common.keys() & {*settings, *users} or (users and isinstance(exc, SilentHostsError)):
             raise
         reason = str(exc).removesuffix(". Nothing has changed")
         return [f"only this host gets {listed([*settings, *users])}, as not all can: {reason}"]

@@ -36,6 +36,10 @@ class HalfWayError(SupervisorError):
     """The cluster has decided for the change, or may yet do so, and not all nodes follow."""
 
 
+class SilentHostsError(SupervisorError):
+    """Hosts do not answer, and do not count as away either; nothing has changed."""
+
+
 class _OvertakenError(SupervisorError):
     """Somebody else has changed settings since the change was thought out."""
 
@@ -105,10 +109,10 @@ def error_of_trial(charter: Charter, tried: Mapping[HostId, SettingsAnswer]) -> 
     names = listed([f"host {name_of(host)}" for host in silent])
     missing = {host.host_id for host in charter.hosts if host.is_out or host in silent}
     if 2 * len(missing.intersection(charter.voters)) >= len(charter.voters):
-        return SupervisorError(
+        return SilentHostsError(
             f"too few of the hosts that decide are there: no answer from {names}. Nothing has changed"
         )
-    return SupervisorError(
+    return SilentHostsError(
         f"no answer from {names}. Nothing has changed: try again in some seconds, when the others "
         "have agreed on who is away"
     )

@@ -14,7 +14,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig, CommonV
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.plan import common_options
-from pycluster.supervisor.plan.common_request import HalfWayError
+from pycluster.supervisor.plan.common_request import HalfWayError, SilentHostsError
 from pycluster.supervisor.plan.up_options import UpOptions
 
 
@@ -91,6 +91,17 @@ def test_a_host_that_cannot_follow_leaves_a_change_to_this_one(
     # What all hosts have in common is the same on all, or stays.
     with pytest.raises(SupervisorError):
         give(config_with({"hz": "10"}), hz="20")
+
+
+def test_a_password_does_not_change_here_alone_because_a_host_is_silent(
+    monkeypatch: pytest.MonkeyPatch, asked: Any
+) -> None:
+    def silent(*_: object) -> list[str]:
+        raise SilentHostsError("no answer from host two")
+
+    monkeypatch.setattr(common_options, "change_all", silent)
+    with pytest.raises(SilentHostsError):
+        give(config_with(requirepass="old"), requirepass="new")
 
 
 def test_a_change_that_has_been_decided_is_no_affair_of_this_host(
