@@ -98,7 +98,7 @@ async def serve_member(
         ConfigFileError: a line of the file that CONFIG REWRITE writes is wrong.
     """
     engine, baseline = open_member(spec)
-    is_leased = partial(has_lease, spec.bus_socket.parent)
+    is_leased = partial(has_lease, spec.bus_socket.parent, engine.users_text)
     replication = PrimaryLink(engine, spec.port, clock.new_rng(), run_id=spec.run_id, has_lease=is_leased)
     turns = Turns()
     plain_port = PlainPort(engine, turns, spec.plain_sockets, spec.memcached_ports)

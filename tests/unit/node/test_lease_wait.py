@@ -1,0 +1,21 @@
+"""When a replica may begin to follow a primary on another host."""
+
+from contextlib import closing
+from pathlib import Path
+
+from pycluster.files.lease_page import PAGE_NAME, LeasePage
+from pycluster.node.replication.lease_wait import has_lease
+from pycluster.runtime import clock
+
+OPEN = b"user default on nopass ~* &* +@all\n"
+GUARDED = b"user default on #0123 ~* &* +@all\n"
+
+
+def test_only_a_node_with_users_or_a_password_needs_a_lease(tmp_path: Path) -> None:
+    assert has_lease(tmp_path, lambda: GUARDED), "a cluster's only host has no page"
+    with closing(LeasePage(tmp_path / PAGE_NAME)) as page:
+        assert has_lease(tmp_path, lambda: OPEN)
+        assert not has_lease(tmp_path, lambda: GUARDED)
+        assert not has_lease(tmp_path, lambda: OPEN + b"user ada on nopass\n")
+        page.write(clock.boottime_ms() + 60_000)
+        assert has_lease(tmp_path, lambda: GUARDED)
