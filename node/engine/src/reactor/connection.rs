@@ -142,7 +142,8 @@ impl Reactor {
 
     fn close(&mut self, core: &mut Core, mut client: Box<Client>) {
         if client.session.waiting == Waiting::Script && self.watch_socket(&mut client, UNWATCHED).is_ok() {
-            // Its script is under way, and has to come to an end first.
+            // Its script is under way, and has to come to an end first: it is touched again then.
+            client.touched = false;
             client.session.flags.insert(SessionFlags::KILLED);
             return core.server.clients.put(client);
         }

@@ -68,6 +68,17 @@ fn a_transaction_with_a_long_script_is_answered_and_replicated_as_one() {
 }
 
 #[test]
+fn a_client_that_is_killed_during_its_script_goes_when_that_is_over() {
+    let (mut host, mut first, mut second) = impatient();
+    step(&mut host, &mut first, "EVAL \"for i = 1, 3000000 do end redis.call('SET', 'k', 1)\" 0");
+    let key = host.core.server.scripts.busy_client().unwrap();
+    host.core.server.clients.kill(key);
+    host.turn();
+    assert!(first.received().ends_with("<closed>"));
+    assert_eq!(host.run(&mut second, "GET k"), "$1\r\n1\r\n");
+}
+
+#[test]
 fn a_script_goes_on_when_its_client_has_gone() {
     let (mut host, mut first, mut second) = impatient();
     step(&mut host, &mut first, "EVAL \"for i = 1, 3000000 do end redis.call('SET', 'k', 1)\" 0");
