@@ -555,6 +555,12 @@ class Engine:
         Raises EngineError with all that is wrong; then nothing has changed.
         """
 
+    def close_clients_of(self, user: bytes) -> None:
+        """Close the connections of a user, also while a script is busy; raises EngineError."""
+
+    def close_replica_links(self) -> None:
+        """Close the links of all replicas, which then connect again; raises EngineError."""
+
     @property
     def passed_over_rules(self) -> list[str]:
         """Rules of the users loaded last that change nothing: about commands that only other servers have."""

@@ -24,7 +24,7 @@ from pycluster.node.commands.server_import import OwnersLink
 from pycluster.node.commands.slots import SlotCommands
 from pycluster.node.kept_settings import KeptSettings
 from pycluster.node.member.bus_link import BusLink
-from pycluster.node.member.common_users import CommonUsers, close_clients
+from pycluster.node.member.common_users import CommonUsers
 from pycluster.node.member.member import Member
 from pycluster.node.member.parting import Parting
 from pycluster.node.member.peer_links import PeerLinks, link_path
@@ -134,7 +134,7 @@ async def serve_member(
         peers = PeerLinks(engine, link_path(spec.bus_socket.parent, spec.port), clock.new_rng())
         pubsub = PubSubLink(engine, peers)
         beside.append(peers.run)
-    users = CommonUsers(engine, spec.user_versions, partial(close_clients, engine, spec))
+    users = CommonUsers(engine, spec.user_versions)
     link = BusLink(
         spec.bus_socket,
         member,
@@ -144,7 +144,7 @@ async def serve_member(
         *(() if export is None else (export.wait_taken,)),
         handle_users=users.handle,
     )
-    beside += [users.run, link.run]
+    beside.append(link.run)
 
     def standing() -> Standing:
         return member.standing(link.counters)

@@ -205,6 +205,14 @@ impl Engine {
         self.core().load_users(text, path).map_err(to_py_err)
     }
 
+    fn close_clients_of(&mut self, user: &[u8]) -> PyResult<()> {
+        self.core().close_clients_of(user).map_err(to_py_err)
+    }
+
+    fn close_replica_links(&mut self) -> PyResult<()> {
+        self.core().close_replica_links().map_err(to_py_err)
+    }
+
     #[getter]
     fn passed_over_rules(&mut self) -> Vec<String> {
         self.core().core_mut().server.access.users.passed_over().iter().map(str::to_owned).collect()

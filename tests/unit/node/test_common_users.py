@@ -1,15 +1,14 @@
 """What a node makes of the bus's news of users."""
 
+import socket
 from collections.abc import Iterator
+from contextlib import suppress
 
 import pytest
-import trio
-import trio.testing
 
 from pycluster.cluster.charter.common_settings import CommonSetting
 from pycluster.cluster.messages.settings import UserNews
 from pycluster.node._engine import Engine
-from pycluster.node.member import common_users
 from pycluster.node.member.common_users import CommonUsers
 
 
@@ -29,12 +28,8 @@ def _users(engine: Engine) -> dict[str, str]:
     return {line.split(" ")[1]: line for line in engine.users_text().decode().splitlines()}
 
 
-async def _never(_which: tuple[str, ...]) -> str:
-    raise AssertionError
-
-
 def test_only_changes_that_were_missed_are_made_by_the_node(engine: Engine) -> None:
-    users, before = CommonUsers(engine, {"user ada": 5}, _never), _users(engine)
+    users, before = CommonUsers(engine, {"user ada": 5}), _users(engine)
     users.handle(_news(5, ada="off"))
     users.handle(_news(6, is_late=False, ada="off"))
     # As from a bus that has started again.
@@ -46,25 +41,31 @@ def test_only_changes_that_were_missed_are_made_by_the_node(engine: Engine) -> N
     assert "~it's" in after["eve"]
 
 
-async def test_the_default_user_has_no_rights_until_its_sessions_are_closed(
-    engine: Engine, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(common_users, "RETRY_S", 0)
-    problems = ["", "-BUSY", ""]
-    asked: list[tuple[str, ...]] = []
+def _answer(engine: Engine, client: socket.socket, line: bytes = b"") -> bytes:
+    """What a client is sent next; empty if its connection is closed."""
+    client.sendall(line)
+    client.setblocking(False)
+    while True:
+        engine.turn(budget_us=0)
+        with suppress(BlockingIOError):
+            return client.recv(1_000)
 
-    async def close_clients(which: tuple[str, ...]) -> str:
-        assert " off " in _users(engine)["default"]
-        assert "+" not in _users(engine)["default"]
-        asked.append(which)
-        return problems.pop(0)
 
-    users = CommonUsers(engine, {}, close_clients)
-    users.handle(_news(1, has_absent_copy=True, default="on nopass +get"))
-    users.handle(_news(2, is_late=False, default="on nopass +ping"))
-    async with trio.open_nursery() as tasks:
-        tasks.start_soon(users.run)
-        await trio.testing.wait_all_tasks_blocked()
-        tasks.cancel_scope.cancel()
-    assert asked == [("TYPE", "replica"), ("USER", "default"), ("USER", "default")]
+def test_sessions_of_the_default_user_end_with_a_change_that_was_missed(engine: Engine) -> None:
+    address = ("127.0.0.1", engine.listen("127.0.0.1", 0))
+    with socket.create_connection(address) as nameless, socket.create_connection(address) as ada:
+        assert _answer(engine, nameless, b"PING\r\n") == b"+PONG\r\n"
+        assert _answer(engine, ada, b"AUTH ada any\r\n") == b"+OK\r\n"
+        CommonUsers(engine, {}).handle(_news(1, default="on >new +ping"))
+        assert _answer(engine, nameless) == b""
+        assert _answer(engine, ada, b"AUTH default new\r\n") == b"+OK\r\n"
     assert _users(engine)["default"].endswith("+ping")
+
+
+def test_replicas_connect_again_when_users_change_while_one_is_on_an_absent_host(engine: Engine) -> None:
+    with socket.create_connection(("127.0.0.1", engine.listen("127.0.0.1", 0))) as replica:
+        assert _answer(engine, replica, b"PSYNC ? -1\r\n")
+        CommonUsers(engine, {}).handle(_news(1, is_late=False, has_absent_copy=True, ada="off"))
+        while _answer(engine, replica):
+            pass
+    assert engine.replication()["replicas"] == []
