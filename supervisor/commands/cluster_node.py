@@ -10,10 +10,10 @@ from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.files import keep_from_others
 from pycluster.runtime.service_manager import say_ready
 from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.claiming.claim import Claim, claim
 from pycluster.supervisor.commands.up import serve
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.plan.claim import Claim, claim
 from pycluster.supervisor.plan.exposure import notes_on_exposure
 from pycluster.supervisor.plan.host_options import BUS_PORT_ABOVE, HostOptions
 from pycluster.supervisor.plan.up_options import UpOptions

@@ -21,6 +21,7 @@ from pycluster.runtime.service_manager import say_ready
 from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.advice import command_words, notes_on_writes
 from pycluster.supervisor.backups.options import BackupOptions, backup_options
+from pycluster.supervisor.claiming.claim import Claim, claim
 from pycluster.supervisor.commands.option_words import parse_options
 from pycluster.supervisor.commands.options import (
     YES_NO,
@@ -34,7 +35,6 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.state import replicas_of_all
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.look.host_notes import notes_on_settings
-from pycluster.supervisor.plan.claim import Claim, claim
 from pycluster.supervisor.plan.exposure import notes_on_exposure, notes_on_memcached, notes_on_password
 from pycluster.supervisor.plan.host_options import HostOptions, read_secret
 from pycluster.supervisor.plan.machine import check_open_files, notes_on_memory, notes_on_owner

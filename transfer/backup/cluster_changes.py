@@ -9,10 +9,10 @@ import attrs
 from pycluster.cluster.charter.setting_changes import ChangeSettings
 from pycluster.runtime.text import words_of
 from pycluster.runtime.user_lines import COMMON_USER, USERS, user_line, users_among
+from pycluster.supervisor.claiming.claim import claim
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.directory.state import has_other_hosts
 from pycluster.supervisor.links import control
-from pycluster.supervisor.plan.claim import claim
 from pycluster.supervisor.plan.common_request import change_all
 from pycluster.supervisor.plan.policies import check_none_begins_to_evict, ports_to_keep
 from pycluster.supervisor.plan.up_options import UpOptions

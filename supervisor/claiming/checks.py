@@ -1,0 +1,74 @@
+"""What `up` refuses before anything changes."""
+
+from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.state import (
+    has_other_hosts,
+)
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.plan.databases import check_databases
+from pycluster.supervisor.plan.ports import check_bus_port, check_page_ports, check_ports
+from pycluster.supervisor.plan.side_effects import primaries_elsewhere
+from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.wording import listed
+
+
+def checked_change(
+    directory: ClusterDirectory, before: ClusterConfig, up_options: UpOptions
+) -> ClusterConfig:
+    """The cluster with the given options; raises InputError if they can't be changed now."""
+    owners = {port: each.node_id for port, each in primaries_elsewhere(directory, before, up_options).items()}
+    config = up_options.applied_to(directory, before, owners).in_folder(directory.path)
+    if config.makes_certificates and not before.settings.get("tls-cert-file") and has_other_hosts(directory):
+        _check_tls_comes_in_steps(config)
+    if config.bind != before.bind and adoption.is_up(directory, before):
+        stop = command_words("down", directory.path)
+        raise InputError(f"this cluster listens on {before.bind}: it can only move after `{stop}`")
+    if not config.bus_port and has_other_hosts(directory):
+        raise InputError("the cluster's other hosts need the bus port of this one: --bus-port names it")
+    if config.bus_port != before.bus_port:
+        check_bus_port(config)
+    leaving = {plan.plain_port for plan in config.nodes if plan.is_leaving and plan not in before.nodes}
+    if leaving and has_other_hosts(directory):
+        ports = listed(sorted(map(str, leaving)))
+        raise InputError(f"port {ports}: other hosts have copies of the data, and go on serving it")
+    check_page_ports(before, config)
+    check_databases(directory, before, config)
+    return config
+
+
+def check_new_ports(directory: ClusterDirectory, config: ClusterConfig, *, plain_advice: str) -> None:
+    holder, advice = "", "; --port chooses others"
+    if adoption.deleted(directory):
+        stop = command_words("down", directory.path)
+        holder, advice = " by a cluster whose files were deleted here", f"; `{stop}` stops it"
+    check_ports(directory, config, holder=holder, advice=advice, plain_advice=plain_advice)
+    check_page_ports(None, config)
+
+
+def check_clients(directory: ClusterDirectory, config: ClusterConfig) -> None:
+    """Raises InputError if a living node could not accept so many clients; the next start accepts fewer."""
+    # Few starts need it, and each waits for its imports.
+    from pycluster.supervisor.plan.common_change import MAXCLIENTS, check_nodes
+
+    check_nodes(directory, config, [MAXCLIENTS])
+
+
+def check_memory_shares(directory: ClusterDirectory, before: ClusterConfig, config: ClusterConfig) -> None:
+    """Raises InputError if a living node would refuse writes with its new part of the memory."""
+    from pycluster.supervisor.plan.common_change import check_shares
+
+    check_shares(directory, before, config)
+
+
+def _check_tls_comes_in_steps(config: ClusterConfig) -> None:
+    """Raises InputError if this host would not understand the others any more, which have no certificates
+    yet."""
+    settings = config.settings
+    if "yes" in (settings.get("tls-cluster", "yes"), settings.get("tls-required", "yes")):
+        raise InputError(
+            "the other hosts would be cut off: `up --tls --tls-cluster no --tls-required no` on each host "
+            "comes first, then `up --tls-cluster yes` on each, and `up --tls-required yes` last"
+        )

@@ -1,0 +1,298 @@
+"""Becoming the supervisor of a directory: its lock, its cluster, and what a later `up` changes in it."""
+
+import contextlib
+from collections.abc import Collection, Iterator, Mapping
+from typing import TYPE_CHECKING
+
+import attrs
+
+from pycluster.runtime.user_lines import (
+    COMMON_USER,
+    DEFAULT_USER,
+    USERS,
+)
+from pycluster.supervisor.advice import advice_to_save, program
+from pycluster.supervisor.claiming.checks import (
+    check_clients,
+    check_memory_shares,
+    check_new_ports,
+    checked_change,
+)
+from pycluster.supervisor.claiming.notes import (
+    advice_for_others,
+    describe_config_changes,
+    describe_dropped,
+    describe_overruled,
+    say,
+    what_is_up,
+)
+from pycluster.supervisor.claiming.running import have_changed, with_all_hosts
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.change_turn import change_turn
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.own_certificate import make_certificate
+from pycluster.supervisor.directory.records import FileLock
+from pycluster.supervisor.directory.renewal_turn import wait_for_new_supervisor
+from pycluster.supervisor.directory.state import (
+    forgotten_nodes,
+    has_other_hosts,
+    prepare_state,
+    write_first_state,
+)
+from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.links import control
+from pycluster.supervisor.links.coming_supervisor import wait_answered
+from pycluster.supervisor.look.versions import check_living
+from pycluster.supervisor.plan.joining import Guest, move_in
+from pycluster.supervisor.plan.live_settings import (
+    Outcome,
+    added_copies,
+    change_running,
+    drop_kept,
+)
+from pycluster.supervisor.plan.policies import describe_kept
+from pycluster.supervisor.plan.ports import check_ports
+from pycluster.supervisor.plan.secrets import without_weak_secrets
+from pycluster.supervisor.plan.side_effects import keeping_jobs, keeping_jobs_of_hosts
+from pycluster.supervisor.plan.start_users import without_changes_of_users
+from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.processes.process import stop_all
+from pycluster.supervisor.renewal.successor import STOPPED_MEANWHILE
+from pycluster.supervisor.settings.tls_settings import check_tls
+from pycluster.supervisor.settings.users import lets_in
+from pycluster.supervisor.wording import few
+
+if TYPE_CHECKING:
+    from pycluster.supervisor.plan.first_files import FirstFile
+
+
+@attrs.frozen(kw_only=True)
+class Claim:
+    """A cluster that belongs to this process for as long as it has the ``lock``.
+
+    ``to_restart`` are living nodes that follow changed settings only after a restart; ``missed`` are the
+    names of settings that other nodes still lack, by node id. ``first_files`` are what living nodes write for
+    these settings. ``is_refused``: some don't take them.
+    """
+
+    directory: ClusterDirectory
+    config: ClusterConfig
+    lock: FileLock
+    to_restart: tuple[NodePlan, ...] = ()
+    missed: Mapping[str, Collection[str]] = attrs.field(factory=dict)
+    first_files: Mapping[NodePlan, "FirstFile"] = attrs.field(factory=dict)
+    is_refused: bool = False
+
+
+def claim(
+    directory: ClusterDirectory,
+    up_options: UpOptions,
+    *,
+    may_be_up: bool,
+    rebuild_state: bool = False,
+    is_successor: bool = False,
+) -> Claim | None:
+    """Become the directory's supervisor: of a new cluster, one on other hosts, or the present one.
+
+    Returns None if ``may_be_up`` is set, and a running supervisor has taken over the given settings, or had
+    them all. Waits while another `up` changes the cluster.
+    ``is_successor``: bus and nodes were left to this process, which starts none if all have ended since.
+
+    Raises:
+        InputError: the options are not possible here, or a supervisor is running already.
+        SupervisorError: the directory cannot be used, or the supervisor cannot change the settings.
+    """
+    directory.check_socket_paths()
+    if not is_successor:
+        wait_for_new_supervisor(directory)
+    if directory.load() is None:
+        directory.check_vacant()
+        guest = up_options.arrive()
+        return _found(directory, up_options) if guest is None else _join(directory, up_options, guest)
+    # Who has the turn may be waiting for this very successor.
+    turn = contextlib.nullcontext() if is_successor else change_turn(directory, _say_waiting)
+    with turn:
+        return _claim_present(
+            directory, up_options, may_be_up=may_be_up, rebuild_state=rebuild_state, is_successor=is_successor
+        )
+
+
+def _claim_present(
+    directory: ClusterDirectory,
+    up_options: UpOptions,
+    *,
+    may_be_up: bool,
+    rebuild_state: bool,
+    is_successor: bool,
+) -> Claim | None:
+    """The same for the cluster that the directory has."""
+    before = directory.load()
+    if before is None:
+        raise InputError(f"the cluster in {directory.path} has just been deleted")
+    config = checked_change(directory, before, up_options)
+    up_options, kept = keeping_jobs(directory, before, config, up_options)
+    if before.cache or config.cache:
+        check_memory_shares(
+            directory, before, checked_change(directory, before, up_options) if kept else config
+        )
+    is_start = adoption.living_supervisor(directory) is None
+    if may_be_up and up_options.settings and not is_start:
+        before = with_all_hosts(directory, before, up_options)
+    up_options = _without_overruled_password(before, up_options)
+    overruled = describe_overruled(before, up_options)
+    if is_start and USERS in up_options.settings and has_other_hosts(directory):
+        settings, notes = without_changes_of_users(directory.path, before, up_options.settings)
+        up_options, overruled = attrs.evolve(up_options, settings=settings), [*overruled, *notes]
+    config = checked_change(directory, before, up_options)
+    if config.settings.get("maxclients") != before.settings.get("maxclients"):
+        check_clients(directory, config)
+    say([*overruled, *describe_kept(kept)])
+    lock = _prepare(directory, config, is_new=before.settings != config.settings)
+    if lock is None:
+        if is_successor:
+            raise SupervisorError("another `up` or `down` has begun here while the supervisor was replaced")
+        if not may_be_up:
+            raise _already_up(directory)
+        wait_answered(directory)
+        have_changed(directory, before, config, up_options)
+        return None
+    with _released_unless_done(lock):
+        if is_successor and not adoption.is_up(directory, before):
+            raise SupervisorError(STOPPED_MEANWHILE)
+        check_living(directory, before)
+        if adoption.living_bus(directory) is None:
+            prepare_state(directory, config, rebuild=rebuild_state)
+        if forgotten := forgotten_nodes(directory, config):
+            before, config = before.with_nodes(forgotten), config.with_nodes(forgotten)
+            directory.write(before)
+            say([f"cluster.json is an old copy: {few([plan.name for plan in forgotten])} had joined since"])
+        return _resume(directory, before, config, lock, up_options)
+
+
+def _found(directory: ClusterDirectory, up_options: UpOptions) -> Claim:
+    """Lay out a new cluster."""
+    config = up_options.new_config().in_folder(directory.path)
+    check_new_ports(directory, config, plain_advice="; {option} chooses another")
+    lock = _prepare(directory, config, is_new=True)
+    if lock is None:
+        raise _already_up(directory)
+    with _released_unless_done(lock):
+        write_first_state(directory, config, has_slots=up_options.has_slots)
+        directory.create(config)
+        return Claim(directory=directory, config=config, lock=lock)
+
+
+def _join(directory: ClusterDirectory, up_options: UpOptions, guest: Guest) -> Claim:
+    """Make this host a part of a cluster that runs on others."""
+    config = up_options.config_of(guest).in_folder(directory.path)
+    config, notes = keeping_jobs_of_hosts(config, guest.cluster)
+    plain_advice = ", and each host of the cluster serves it as a plain port"
+    check_new_ports(directory, config, plain_advice=plain_advice)
+    lock = _prepare(directory, config, is_new=True)
+    if lock is None:
+        raise _already_up(directory)
+    with _released_unless_done(lock):
+        charter, config = guest.join(config)
+        config = config.with_common(charter.common)
+        move_in(directory, config, charter, guest.identity.host_id)
+        say(notes)
+        return Claim(directory=directory, config=config, lock=lock)
+
+
+def _prepare(directory: ClusterDirectory, config: ClusterConfig, *, is_new: bool) -> FileLock | None:
+    """Take the lock of the directory, which is made if necessary; None if a supervisor has it."""
+    has_files = not config.makes_certificates
+    say(check_tls(config.settings, has_hosts=bool(config.bus_port), is_new=is_new, has_files=has_files))
+    directory.make()
+    lock = FileLock(directory.lock_file)
+    if not lock.acquire():
+        return None
+    if control.is_answered(directory.control_socket):
+        # Another process has deleted the lock file, as it looked like a remainder.
+        lock.release()
+        return None
+    with _released_unless_done(lock):
+        make_certificate(directory, config)
+    return lock
+
+
+@contextlib.contextmanager
+def _released_unless_done(lock: FileLock) -> Iterator[None]:
+    try:
+        yield
+    except SupervisorError:
+        lock.release()
+        raise
+
+
+def _resume(
+    directory: ClusterDirectory,
+    before: ClusterConfig,
+    config: ClusterConfig,
+    lock: FileLock,
+    up_options: UpOptions,
+) -> Claim:
+    """Continue with an existing cluster, of which some nodes may be alive."""
+    from pycluster.supervisor.plan.first_files import begin_first_files
+
+    if hidden := adoption.out_of_sight(directory, config):
+        raise InputError(f"{few(hidden)}: run by {adoption.OUT_OF_SIGHT}; `up` has to be run there")
+    if config.nodes != before.nodes and has_other_hosts(directory):
+        raise InputError(
+            "other hosts decide about nodes too: give --plain-port and --memcached-port when this one is up"
+        )
+    if before.open_plain_ports != config.open_plain_ports and up_options.closed_ports:
+        raise InputError("a plain port ends with its data, so it can be closed only while the cluster is up")
+    check_ports(directory, config)
+    config = without_weak_secrets(directory, before, config, takes_guests=up_options.hosts.takes_guests)
+    dropped = drop_kept(directory, before, up_options.given_to)
+    outcome = Outcome()
+    first_files: Mapping[NodePlan, FirstFile] = {}
+    if config != before or dropped:
+        directory.write(config)
+        if added_copies(before, config) < 0 and (bus := adoption.living_bus(directory)) is not None:
+            # The next bus follows these settings; nodes serve on meanwhile.
+            stop_all([bus])
+        outcome = change_running(directory, before, config, dropped=dropped)
+        # Nobody looks after the nodes yet, so the supervisor waits for these when it does.
+        first_files = begin_first_files(directory, before, config, dropped=dropped)
+        say([*describe_config_changes(before, config), *describe_dropped(dropped), *outcome.problems])
+        say(advice_for_others(directory, before, config))
+    if config.was_made_to_forget:
+        say([f"nothing is saved while it is up: {advice_to_save(directory.path)}"])
+    return Claim(
+        directory=directory,
+        config=config,
+        lock=lock,
+        to_restart=outcome.to_restart,
+        missed=outcome.missed,
+        first_files=first_files,
+        is_refused=outcome.is_refused,
+    )
+
+
+def _without_overruled_password(before: ClusterConfig, up_options: UpOptions) -> UpOptions:
+    """The options without a password for the default user if all hosts have that in common.
+
+    What starts a cluster gives it the same options as always, so there is only a note if it is another one.
+    """
+    password = up_options.settings.get("requirepass")
+    if password is None or COMMON_USER + DEFAULT_USER not in before.common:
+        return up_options
+    if not lets_in(before.settings, password):
+        text = (
+            "the user default is the same on all hosts, so a start does not change its password: "
+            f"`{program()} acl set {DEFAULT_USER} resetpass '>PASSWORD'` does"
+        )
+        say([text])
+    kept = {name: value for name, value in up_options.settings.items() if name != "requirepass"}
+    return attrs.evolve(up_options, settings=kept)
+
+
+def _say_waiting() -> None:
+    say(["another `up` is changing this cluster: waiting for its end"])
+
+
+def _already_up(directory: ClusterDirectory) -> InputError:
+    return InputError(what_is_up(directory))

@@ -1,0 +1,122 @@
+"""What `up` says of what it changes, and of what it does not."""
+
+from collections.abc import Mapping, Sequence
+
+import click
+
+from pycluster.bus.spec import rules_of
+from pycluster.runtime.user_lines import (
+    USERS,
+    each_line,
+    user_name,
+    users_among,
+)
+from pycluster.supervisor.advice import command_words, memcached_address, plain_url, program
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import describe_share, settings_of
+from pycluster.supervisor.directory.state import (
+    has_other_hosts,
+)
+from pycluster.supervisor.plan.live_settings import (
+    default_of,
+)
+from pycluster.supervisor.plan.policies import describe_policies
+from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.settings.settings import describe_changes
+
+
+def describe_config_changes(before: ClusterConfig, after: ClusterConfig) -> list[str]:
+    served, closed = plain_addresses(after), plain_addresses(before)
+    gone = [port for port in closed if port not in served]
+    own = tuple(f"port {port}: " for port in gone)
+    old, new = (
+        {name: value for name, value in _named(each).items() if not name.startswith(own)}
+        for each in (before, after)
+    )
+    # Only a cluster that gives up its own certificates drops settings for TLS.
+    lost = {name: default_of(name) if name.startswith("tls-") else "" for name in old if name not in new}
+    new = lost | _taken_back(before, after) | new
+    added = [f"{address} is served now" for port, address in served.items() if closed.get(port) != address]
+    ends = [
+        f"port {port} is closed{', and its data deleted' if port in before.plain_ports else ''}"
+        for port in gone
+    ]
+    return [
+        *describe_changes(old, new),
+        *describe_policies(before, after),
+        *added,
+        *ends,
+        *describe_share(before, after),
+    ]
+
+
+def plain_addresses(config: ClusterConfig) -> dict[int, str]:
+    """What clients that know nothing of clusters connect to, by port."""
+    has_tls = "tls-cert-file" in config.settings
+    memcached = {each.port: memcached_address(config.host, each) for each in config.open_to_memcached}
+    plain = {port: plain_url(config.host, port, tls=has_tls) for port in config.open_plain_ports}
+    return plain | memcached
+
+
+def advice_for_others(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> list[str]:
+    """Advice when this host begins to follow other rules than the rest of the cluster."""
+    if rules_of(before.settings) == rules_of(after.settings) or not has_other_hosts(directory):
+        return []
+    return ["give all hosts the same settings: a primary follows those of its host, and moves to others"]
+
+
+def describe_overruled(config: ClusterConfig, up_options: UpOptions) -> list[str]:
+    """A line for each option that changes nothing, as all hosts have another value in common."""
+    given = {**up_options.settings, **({} if up_options.cache is None else {"maxmemory": up_options.cache})}
+    stay = {name: config.common[name].value for name in given if name in config.common}
+    named = {user_name(line) for line in each_line(up_options.settings.get(USERS, ""))}
+    return [
+        f"{name} stays {value}, which all hosts have: `{program()} config unset {name}` ends that"
+        for name, value in stay.items()
+        if value != given[name]
+    ] + [
+        f"the user {name} stays as all hosts have it: `{program()} acl set {name}` changes it"
+        for name in sorted(named & users_among(config.common))
+    ]
+
+
+def describe_dropped(names: Mapping[str, str]) -> list[str]:
+    return [f"{name} is the cluster's again on {nodes}" for name, nodes in names.items()]
+
+
+def what_is_up(directory: ClusterDirectory) -> str:
+    supervisor = adoption.living_supervisor(directory)
+    who = f" (supervisor pid {supervisor.pid})" if supervisor else ""
+    look, stop = (command_words(command, directory.path) for command in ("status", "down"))
+    return f"this cluster is up already{who}: `{look}` shows it, `{stop}` stops it"
+
+
+def say(lines: Sequence[str]) -> None:
+    for line in lines:
+        click.echo(line, err=True)
+
+
+def _named(config: ClusterConfig) -> dict[str, str]:
+    """All that a later `up` may change, by the names of its options."""
+    places = {"bind": config.bind, "announce-host": config.announce_host}
+    ports = {"bus-port": config.bus_port, "metrics-port": config.metrics_port}
+    ports["console-port"] = config.console_port
+    named = {name: str(port) if port else "" for name, port in ports.items()}
+    places["tls-name"] = " ".join(config.tls_names)
+    memory = {"cache": config.cache}
+    for port, settings in config.port_settings.items():
+        memory |= {f"port {port}: {name}": value for name, value in settings.items()}
+    return {**config.settings, **memory, "log-format": config.log_format, **places, **named}
+
+
+def _taken_back(before: ClusterConfig, after: ClusterConfig) -> dict[str, str]:
+    """What nodes behind plain ports have in place of settings that these had of their own."""
+    values = {}
+    for plan in after.staying_nodes:
+        port, settings = plan.plain_port, settings_of(after, plan)
+        for name in before.port_settings.get(port, {}).keys() - after.port_settings.get(port, {}).keys():
+            value = settings.get(name) or default_of(name)
+            values[f"port {port}: {name}"] = "" if (name, value) == ("maxmemory", "0") else value
+    return values

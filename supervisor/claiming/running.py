@@ -1,0 +1,130 @@
+"""An `up` on a cluster that is up: its supervisor makes the changes."""
+
+from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.claiming.notes import (
+    advice_for_others,
+    describe_config_changes,
+    describe_dropped,
+    plain_addresses,
+    say,
+    what_is_up,
+)
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.state import (
+    has_other_hosts,
+)
+from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.links import control
+from pycluster.supervisor.links.coming_supervisor import wait_answered, wait_up
+from pycluster.supervisor.look.versions import check_living
+from pycluster.supervisor.plan.live_settings import (
+    drop_kept,
+)
+from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.settings.memcached_ports import MemcachedPort
+from pycluster.supervisor.settings.tls_settings import FILES, client_files
+from pycluster.supervisor.wording import few
+
+
+def have_changed(
+    directory: ClusterDirectory, before: ClusterConfig, config: ClusterConfig, up_options: UpOptions
+) -> None:
+    """Have the running supervisor change the settings; raises SupervisorError if that fails."""
+    from pycluster.supervisor.plan.first_files import write_first_files
+
+    dropped = drop_kept(directory, before, up_options.given_to)
+    # Files that the settings name may have been replaced.
+    renewed = [name for name in FILES if name in up_options.settings]
+    is_new = config != before or dropped or renewed
+    if not (is_new or up_options.gives_settings):
+        _say_up(directory)
+        return
+    check_living(directory, before)
+    request = {
+        "t": "Configure",
+        "settings": up_options.settings,
+        "log_format": config.log_format,
+        "plain_ports": up_options.plain_ports,
+        "closed_ports": up_options.closed_ports,
+        "cache": up_options.cache,
+        "port_settings": {str(port): dict(own) for port, own in up_options.port_settings.items()},
+        "memcached_ports": MemcachedPort.write_all(up_options.memcached_ports),
+        "bus_port": config.bus_port,
+        "bus_secret": config.bus_secret,
+        "announce_host": config.announce_host,
+        "metrics_port": config.metrics_port,
+        "console_port": config.console_port,
+        "console_bind": config.console_bind,
+        "makes_certificates": up_options.makes_certificates,
+        "tls_names": up_options.tls_names,
+    }
+    reply = control.request(directory.control_socket, {**request, "dropped": [*dropped, *renewed]})
+    _check_memory(directory, config)
+    is_told = bool(is_new or reply["problems"])
+    if is_told:
+        changes = [*describe_config_changes(before, config), *describe_dropped(dropped), *reply["problems"]]
+        say(changes or (["the nodes have read their certificate again"] if renewed else []))
+        say(advice_for_others(directory, before, config))
+        if config.makes_certificates and not before.makes_certificates:
+            say(_how_to_connect(directory, config))
+    unwritten = write_first_files(directory, before, config, given=up_options.settings, dropped=dropped)
+    if unwritten:
+        raise SupervisorError(few(unwritten))
+    if not is_told:
+        if unwritten is None:
+            # No node had missed anything before, either.
+            _say_up(directory)
+        else:
+            say(["the nodes have written the files that they lacked"])
+    if reply.get("has_failed"):
+        raise SupervisorError("not all nodes follow these settings")
+
+
+def with_all_hosts(
+    directory: ClusterDirectory, before: ClusterConfig, up_options: UpOptions
+) -> ClusterConfig:
+    """The cluster that is up, after all hosts have what they can have in common of these options."""
+    if not (before.common or has_other_hosts(directory)):
+        return before
+    from pycluster.supervisor.plan.common_options import give_all
+
+    wait_answered(directory)
+    say(give_all(directory, before, up_options.settings))
+    return directory.load() or before
+
+
+def _how_to_connect(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+    """The lines that `up` shows at a start, for clients that have to do otherwise from now on."""
+    from pycluster.supervisor.report.connecting import Credentials, how_to_connect
+
+    report = control.request_report(directory.control_socket)
+    needed = Credentials(
+        needs_password=bool(config.settings.get("requirepass")),
+        tls_files=client_files(config.settings),
+        metrics_port=config.metrics_port,
+    )
+    return how_to_connect(report, needed).splitlines()
+
+
+def _check_memory(directory: ClusterDirectory, wanted: ClusterConfig) -> None:
+    """Raises InputError if the supervisor is of an earlier version, which ignores options about memory,
+    memcached and certificates."""
+    after = directory.load()
+    if after and any(
+        one != other
+        for one, other in (
+            (after.cache, wanted.cache),
+            (after.port_settings, wanted.port_settings),
+            (plain_addresses(after), plain_addresses(wanted)),
+            (after.certificate_names, wanted.certificate_names),
+        )
+    ):
+        renew = command_words("restart --rolling", directory.path)
+        raise InputError(f"an earlier version looks after this cluster: `{renew}` brings it to this one")
+
+
+def _say_up(directory: ClusterDirectory) -> None:
+    """Say that all is as wanted, when it is: another `up` may have started the cluster just now."""
+    wait_up(directory)
+    say([what_is_up(directory)])
