@@ -1,6 +1,7 @@
 """``pycluster import``: copies a running Redis or Valkey into a cluster, while both serve.
 
-``backup`` and ``restore`` have a folder of their own.
+``backup`` and ``restore`` have a folder of their own. ``stream``, ``translate`` and ``vocabulary`` are in
+``translation``.
 
 ``stream`` reads what a source sends after the handshake. The engine's ``RdbSplitter`` cuts the snapshot
 into keys with their DUMP payloads, without decoding them, and the offset in the live stream is counted

@@ -17,10 +17,10 @@ from pycluster.transfer.heads import Heads
 from pycluster.transfer.progress import Progress, State
 from pycluster.transfer.sink import Sink
 from pycluster.transfer.source import Batch, Source
-from pycluster.transfer.stream import StreamCommand
 from pycluster.transfer.survey import Survey, check_evictions, check_followed, survey
-from pycluster.transfer.translate import Translator
-from pycluster.transfer.vocabulary import Vocabulary
+from pycluster.transfer.translation.stream import StreamCommand
+from pycluster.transfer.translation.translate import Translator
+from pycluster.transfer.translation.vocabulary import Vocabulary
 
 LAG_BYTES_SMALL = 256 * 1024
 """Keys are compared when no source is further ahead than this, which is applied in a few milliseconds."""

@@ -8,11 +8,11 @@ from pycluster.client.errors import OutOfMemoryError
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import pack
-from pycluster.transfer.commands import CommandTable
 from pycluster.transfer.copying import FULL
 from pycluster.transfer.errors import TargetError
-from pycluster.transfer.translate import Action, AskKeys, Flush, Send, Translator, Whole
-from pycluster.transfer.vocabulary import Vocabulary, keys_in, unexplained
+from pycluster.transfer.translation.commands import CommandTable
+from pycluster.transfer.translation.translate import Action, AskKeys, Flush, Send, Translator, Whole
+from pycluster.transfer.translation.vocabulary import Vocabulary, keys_in, unexplained
 
 BATCH_COMMANDS_MAX = 1_000
 BATCH_BYTES_MAX = 4 * 1024 * 1024

@@ -15,7 +15,7 @@ from pycluster.node.replication.handshake import NOTHING_YET, HandshakeError, In
 from pycluster.node.replication.link_stream import LinkStream, SecuringEngine
 from pycluster.node.replication.replication import PrimaryAddress, connect, reason_of
 from pycluster.transfer.errors import SourceError
-from pycluster.transfer.stream import KeyRecord, SourceStream, StreamCommand
+from pycluster.transfer.translation.stream import KeyRecord, SourceStream, StreamCommand
 
 RECEIVE_BYTES = 256 * 1024
 BATCHES_AHEAD_MAX = 8

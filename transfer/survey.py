@@ -8,7 +8,7 @@ from pycluster.client import Address, AsyncCluster, ClusterError
 from pycluster.runtime.text import lines_of
 from pycluster.transfer.errors import SourceError, TargetError
 from pycluster.transfer.holding import CLOSE_THEM, Holding, slots_text
-from pycluster.transfer.translate import not_database_0
+from pycluster.transfer.translation.translate import not_database_0
 
 
 @attrs.frozen(kw_only=True)

@@ -24,11 +24,11 @@ from support.waiting import in_time, wait_until
 
 from pycluster.client import AsyncCluster
 from pycluster.supervisor.testing.local_cluster import LocalCluster
-from pycluster.transfer.commands import CommandTable
 from pycluster.transfer.comparison import Proof
 from pycluster.transfer.errors import ProofError
 from pycluster.transfer.progress import PlainProgress
 from pycluster.transfer.run import Import, ImportPlan
+from pycluster.transfer.translation.commands import CommandTable
 
 SERVERS = [
     pytest.param(lambda: str(oracle_binary()), id="valkey"),

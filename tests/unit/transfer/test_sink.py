@@ -8,11 +8,11 @@ import pytest
 from pycluster.client import ResponseError
 from pycluster.client.errors import error_from_reply
 from pycluster.transfer.changes import Changes
-from pycluster.transfer.commands import CommandTable
 from pycluster.transfer.errors import TargetError
 from pycluster.transfer.sink import FAILED_BATCHES_MAX, Sink
-from pycluster.transfer.translate import Send, Translator
-from pycluster.transfer.vocabulary import Vocabulary
+from pycluster.transfer.translation.commands import CommandTable
+from pycluster.transfer.translation.translate import Send, Translator
+from pycluster.transfer.translation.vocabulary import Vocabulary
 
 
 class RefusingCluster:

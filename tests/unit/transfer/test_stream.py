@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from pycluster.node.replication.handshake import SyncStart
 from pycluster.transfer.errors import SourceError
-from pycluster.transfer.stream import KeyRecord, SourceStream, StreamCommand, encoded_bytes
+from pycluster.transfer.translation.stream import KeyRecord, SourceStream, StreamCommand, encoded_bytes
 
 ID = "a" * 40
 MARK = b"m" * 40

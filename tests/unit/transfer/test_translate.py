@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 
 from pycluster.transfer.changes import Changes
-from pycluster.transfer.commands import CommandInfo, CommandTable
 from pycluster.transfer.errors import SourceError
-from pycluster.transfer.stream import KeyRecord, StreamCommand
-from pycluster.transfer.translate import AskKeys, Flush, Send, Translator, Whole
+from pycluster.transfer.translation.commands import CommandInfo, CommandTable
+from pycluster.transfer.translation.stream import KeyRecord, StreamCommand
+from pycluster.transfer.translation.translate import AskKeys, Flush, Send, Translator, Whole
 
 
 def entry(

@@ -5,8 +5,8 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Protocol
 
 from pycluster.client import AsyncCluster, ResponseError
-from pycluster.transfer.commands import CommandInfo, CommandTable, infos
 from pycluster.transfer.errors import SourceError
+from pycluster.transfer.translation.commands import CommandInfo, CommandTable, infos
 
 TIMEOUT_S = 60.0
 """Whatever cuts a link also cuts this connection, and it is made again."""

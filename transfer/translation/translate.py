@@ -6,10 +6,10 @@ import attrs
 
 from pycluster.cluster.slots import key_slot
 from pycluster.transfer.changes import Changes
-from pycluster.transfer.commands import CommandTable, cut
 from pycluster.transfer.errors import SourceError
-from pycluster.transfer.stream import KeyRecord, StreamCommand
-from pycluster.transfer.vocabulary import Words, unexplained
+from pycluster.transfer.translation.commands import CommandTable, cut
+from pycluster.transfer.translation.stream import KeyRecord, StreamCommand
+from pycluster.transfer.translation.vocabulary import Words, unexplained
 
 WHOLE_COMMANDS_MAX = 1_000
 """A longer transaction is carried out command by command."""

@@ -6,7 +6,7 @@ from typing import Any, Self
 
 import attrs
 
-from pycluster.transfer.key_specs import KeySpec, read_specs
+from pycluster.transfer.translation.key_specs import KeySpec, read_specs
 
 # Commands that can be split into one for each key.
 _CUTS = {b"DEL": 1, b"UNLINK": 1, b"TOUCH": 1, b"MSET": 2, b"MSETNX": 2}
