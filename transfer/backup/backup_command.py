@@ -21,7 +21,6 @@ from pycluster.supervisor.progress import make_progress
 from pycluster.transfer.ends import End, connected, end_of_url, ends_by_port
 
 if TYPE_CHECKING:
-    from pycluster.supervisor.directory.cluster_config import ClusterConfig
     from pycluster.transfer.backup.manifest import Manifest
     from pycluster.transfer.backup.writing import BackupWriter
 
@@ -88,9 +87,11 @@ def backup(*, place: str, path: Path, source: str | None, password_file: str | N
 def _cluster(path: Path) -> tuple[dict[int, End], dict[str, Any], Mapping[int, Mapping[str, Any]]]:
     """Whom to ask, by plain port (0: the nodes with slots), what the cluster's directory tells, and what it
     tells of each plain port."""
+    from pycluster.transfer.backup.kept_settings import lasting_settings
+
     _directory, config = open_running_cluster(path)
     facts = {
-        "settings": _lasting_settings(config),
+        "settings": lasting_settings(config),
         "cache": config.cache,
         "source": f"cluster {config.cluster_id:.8}",
     }
@@ -102,18 +103,6 @@ def _cluster(path: Path) -> tuple[dict[int, End], dict[str, Any], Mapping[int, M
         for port in config.plain_ports
     }
     return ends_by_port(path), facts, own
-
-
-def _lasting_settings(config: "ClusterConfig") -> Mapping[str, str]:
-    """Settings that were given, and mean the same elsewhere."""
-    from pycluster.supervisor.settings.settings import SECRETS
-
-    bound = ("tls", "file", "dir", "socket", "port", "path", "announce")
-    return {
-        name: value
-        for name, value in config.settings.items()
-        if name not in (*config.defaulted, *SECRETS) and not any(word in name for word in bound)
-    }
 
 
 def _take(

@@ -1,10 +1,7 @@
 """Users and settings of a backup, given to the cluster of a directory as a later ``up`` would."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
-from types import MappingProxyType
-
-import attrs
 
 from pycluster.cluster.charter.setting_changes import ChangeSettings
 from pycluster.runtime.text import words_of
@@ -15,32 +12,8 @@ from pycluster.supervisor.directory.state import has_other_hosts
 from pycluster.supervisor.links import control
 from pycluster.supervisor.plan.common_request import change_all
 from pycluster.supervisor.plan.policies import check_none_begins_to_evict, ports_to_keep
-from pycluster.supervisor.plan.up_options import UpOptions
 from pycluster.supervisor.settings.user_rules import changed_user
-from pycluster.transfer.backup.manifest import DataSet, Manifest
-
-
-@attrs.frozen(kw_only=True)
-class Settings:
-    """Settings as ``up`` takes them: of all nodes, the memory that these share, and those of plain ports.
-
-    ``restored_ports`` get data of the backup, so its policy is theirs as well.
-    """
-
-    shared: Mapping[str, str] = attrs.field(factory=dict)
-    cache: str | None = None
-    by_port: Mapping[int, Mapping[str, str]] = attrs.field(factory=dict)
-    restored_ports: tuple[int, ...] = ()
-
-    @property
-    def names(self) -> list[str]:
-        """What there is, for people."""
-        own = [f"{name} of port {port}" for port, settings in self.by_port.items() for name in settings]
-        return [*self.shared, *(["cache"] if self.cache else []), *own]
-
-    def options(self, users: Mapping[str, str] = MappingProxyType({})) -> UpOptions:
-        """The options of an ``up`` that gives these."""
-        return UpOptions(settings={**self.shared, **users}, cache=self.cache, port_settings=self.by_port)
+from pycluster.transfer.backup.kept_settings import Settings
 
 
 def check_change(path: Path, settings: Settings) -> None:
@@ -76,26 +49,6 @@ def give_users(path: Path, users: Sequence[str]) -> list[str]:
         line = changed_user(config.settings, name, ["reset", *rules])
         given[COMMON_USER + name] = line.partition(" ")[2]
     return change_all(directory, lambda common: ChangeSettings(since=common.version, given=given))
-
-
-def differing_settings(path: Path, manifest: Manifest, data: Iterable[DataSet]) -> Settings:
-    """Those of a backup that the cluster lacks, or has with another value; ``data`` is what goes there."""
-    _directory, config = open_cluster(path)
-    by_port = {
-        each.plain_port: _differing(each.settings, config.port_settings.get(each.plain_port, {}))
-        for each in data
-        if each.plain_port
-    }
-    return Settings(
-        shared=_differing(manifest.settings, config.settings),
-        cache=manifest.cache if manifest.cache not in ("", config.cache) else None,
-        by_port={port: settings for port, settings in by_port.items() if settings},
-        restored_ports=tuple(by_port),
-    )
-
-
-def _differing(wanted: Mapping[str, str], there: Mapping[str, str]) -> dict[str, str]:
-    return {name: value for name, value in wanted.items() if there.get(name) != value}
 
 
 def change_cluster(path: Path, settings: Settings, users: Sequence[str]) -> None:

@@ -11,6 +11,7 @@ from pycluster.client import Cluster, ClusterError
 from pycluster.runtime import clock
 from pycluster.runtime.key_patterns import matcher
 from pycluster.runtime.user_lines import user_name
+from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.wording import few, listed
 from pycluster.transfer.backup.belongings import (
@@ -21,14 +22,13 @@ from pycluster.transfer.backup.belongings import (
     wanted_users,
 )
 from pycluster.transfer.backup.cluster_changes import (
-    Settings,
     change_cluster,
     check_change,
-    differing_settings,
     give_users,
     has_common_users,
     has_user_file,
 )
+from pycluster.transfer.backup.kept_settings import Settings, differing_settings
 from pycluster.transfer.backup.manifest import DataSet
 from pycluster.transfer.backup.origins import users_of
 from pycluster.transfer.backup.reading import Backup
@@ -227,7 +227,8 @@ class RestoreRun:
         if self._plan.path is None or self._plan.pattern is not None:
             return Settings()
         data = [data for data, _end in self._plan.places]
-        differing = differing_settings(self._plan.path, self._backup.manifest, data)
+        _directory, config = open_cluster(self._plan.path)
+        differing = differing_settings(config, self._backup.manifest, data)
         if differing.names and not self._plan.settings:
             self._say(f"the cluster keeps its own {listed(differing.names)}: --settings takes the backup's")
             return Settings()

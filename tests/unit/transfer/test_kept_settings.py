@@ -1,0 +1,51 @@
+"""Settings on their way from a cluster into a backup, and from there into another cluster."""
+
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, CommonValue
+from pycluster.supervisor.settings.settings import STOP_WRITES
+from pycluster.transfer.backup.kept_settings import Settings, differing_settings, lasting_settings
+from pycluster.transfer.backup.manifest import DataSet, Manifest
+
+
+def cluster(given: dict[str, str], common: dict[str, str] | None = None) -> ClusterConfig:
+    """One that `up` and `config set` have given these settings."""
+    config = ClusterConfig.new(
+        host="127.0.0.1", port=7000, nodes=1, replicas=0, settings=given, log_format="text"
+    )
+    values = {name: CommonValue(value=value, version=1) for name, value in (common or {}).items()}
+    return config.with_common_values(values)
+
+
+def wanted(source: ClusterConfig, target: ClusterConfig, *data: DataSet) -> Settings:
+    settings = lasting_settings(source)
+    manifest = Manifest(release="", unix_ms=0, source="", data=data, settings=settings, cache=source.cache)
+    return differing_settings(target, manifest, data)
+
+
+def restored(source: ClusterConfig, target: ClusterConfig) -> ClusterConfig:
+    options = wanted(source, target).options()
+    return options.with_memory(target).with_settings(options.settings)
+
+
+def test_what_config_set_gives_in_place_of_a_default_is_kept() -> None:
+    assert lasting_settings(cluster({})) == {}
+    assert lasting_settings(cluster({}, {"save": "900 1"})) == {"save": "900 1", STOP_WRITES: "yes"}
+    assert lasting_settings(cluster({}, {STOP_WRITES: "yes"})) == {STOP_WRITES: "yes"}
+
+
+def test_only_secrets_and_what_belongs_to_one_host_are_left_out() -> None:
+    kept = {"rdb-del-sync-files": "yes", "import-mode": "no", "max-new-tls-connections-per-cycle": "2"}
+    names = ("requirepass", "tls-key-file-pass", "aclfile", "cluster-config-file", "availability-zone")
+    assert lasting_settings(cluster(kept | dict.fromkeys(names, "x"))) == kept
+
+
+def test_a_setting_that_both_have_does_not_change_along_with_another() -> None:
+    saving = cluster({"save": "900 1", STOP_WRITES: "no"})
+    assert restored(saving, cluster({})).settings == saving.settings
+    policy = {"maxmemory-policy": "noeviction"}
+    cache = cluster(policy).with_cache("64mb", keeps_policy=True)
+    assert restored(cache, cluster(policy)).settings == cache.settings
+
+
+def test_a_maxmemory_that_has_overruled_the_cache_is_restored_without_it() -> None:
+    settings = wanted(cluster({}, {"maxmemory": "80mb"}).with_cache("64mb"), cluster({}))
+    assert (settings.shared, settings.cache) == ({"maxmemory": "80mb"}, None)
