@@ -4,9 +4,9 @@ import re
 from collections.abc import Callable
 
 
-def matcher(pattern: bytes) -> Callable[[bytes], object]:
-    """A function that is true for the keys that a pattern of KEYS matches."""
-    return re.compile(_translated(pattern), re.DOTALL).fullmatch
+def matcher(pattern: bytes, *others: bytes) -> Callable[[bytes], object]:
+    """A function that is true for the keys that any of these patterns of KEYS matches."""
+    return re.compile(b"|".join(map(_translated, (pattern, *others))), re.DOTALL).fullmatch
 
 
 def _translated(pattern: bytes) -> bytes:

@@ -14,12 +14,13 @@ from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.transfer.ends import End, end_of_cluster, end_of_url, why_unreachable
+from pycluster.transfer.options import OnePlaceCommand
 
 PAUSE_S_DEFAULT = 10.0
 PAUSE_S_MAX = 600.0
 
 
-@click.command("import")
+@click.command("import", cls=OnePlaceCommand)
 @click.argument("source", metavar="redis://[USER:PASSWORD@]HOST:PORT")
 @click.option(
     "--password-file",

@@ -161,6 +161,9 @@ def test_a_single_server_is_backed_up_and_restored_by_pattern(tmp_path: Path) ->
         assert new.dbsize() == 0
         succeed("restore", *there, "--match", "[hz]*")
         assert sorted(new.keys()) == sorted(old.keys("[hz]*"))
+        new.flushall()
+        succeed("restore", *there, "--match", "h*", "--match", "z*")
+        assert sorted(new.keys()) == sorted(old.keys("[hz]*"))
         refused = run("restore", *there)
         assert refused.returncode == 2
         assert "--missing adds what it lacks" in refused.stderr

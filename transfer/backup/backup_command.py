@@ -19,6 +19,7 @@ from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
 from pycluster.supervisor.progress import make_progress
 from pycluster.transfer.ends import End, connected, end_of_url, ends_by_port
+from pycluster.transfer.options import OnePlaceCommand
 
 if TYPE_CHECKING:
     from pycluster.transfer.backup.manifest import Manifest
@@ -29,7 +30,7 @@ TIMEOUT_S = 10.0
 """A server that begins to copy itself may be slow to answer."""
 
 
-@click.command()
+@click.command(cls=OnePlaceCommand)
 @click.argument("place", metavar="FOLDER|-", type=click.Path(allow_dash=True))
 @directory_option
 @click.option("--from", "source", metavar="URL", help="Back up this cluster or server: redis://HOST:PORT.")

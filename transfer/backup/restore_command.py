@@ -12,13 +12,14 @@ from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
 from pycluster.supervisor.progress import make_progress
 from pycluster.transfer.ends import end_of_url
+from pycluster.transfer.options import OnePlaceCommand
 
 if TYPE_CHECKING:
     from pycluster.transfer.backup.reading import Backup
     from pycluster.transfer.backup.restore_run import RestorePlan
 
 
-@click.command()
+@click.command(cls=OnePlaceCommand)
 @click.argument("place", metavar="FOLDER|FILE|-", type=click.Path(allow_dash=True))
 @directory_option
 @click.option("--to", "url", metavar="URL", help="Restore into this cluster or server: redis://HOST:PORT.")
@@ -28,8 +29,19 @@ if TYPE_CHECKING:
     help="File with the password for --to.  [default: what REDISCLI_AUTH says]",
 )
 @click.option("--plain-port", type=int, help="Restore behind this plain port of the cluster of --dir.")
-@click.option("--only", metavar="slots|PORT", help="Of a cluster with plain ports, restore only this data.")
-@click.option("--match", "pattern", metavar="PATTERN", help="Restore only keys like this, such as 'user:*'.")
+@click.option(
+    "--only",
+    metavar="slots|PORT",
+    multiple=True,
+    help="Of a cluster with plain ports, restore only this data; may be repeated.",
+)
+@click.option(
+    "--match",
+    "patterns",
+    metavar="PATTERN",
+    multiple=True,
+    help="Restore only keys like this, such as 'user:*'; may be repeated.",
+)
 @click.option("--replace", is_flag=True, help="Replace what the target has of the same name.")
 @click.option("--missing", is_flag=True, help="Add only what the target has not.")
 @click.option("--settings", is_flag=True, help="Give the cluster the settings of the backup, too.")
@@ -41,8 +53,8 @@ def restore(
     url: str | None,
     password_file: str | None,
     plain_port: int | None,
-    only: str | None,
-    pattern: str | None,
+    only: tuple[str, ...],
+    patterns: tuple[str, ...],
     replace: bool,
     missing: bool,
     settings: bool,
@@ -78,7 +90,7 @@ def restore(
             plan = RestorePlan(
                 places=places,
                 path=path if url is None else None,
-                pattern=pattern,
+                patterns=patterns,
                 replace=replace,
                 missing=missing,
                 settings=settings,

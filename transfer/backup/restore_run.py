@@ -50,7 +50,7 @@ class RestorePlan:
     Attributes:
         places: what goes where.
         path: the directory of the cluster that all goes to; None: it is known by its address alone.
-        pattern: only keys like this, and nothing else.
+        patterns: only keys like one of these, and no functions and users; none: everything.
         replace: what the target has of the same name is replaced.
         missing: what the target has of the same name stays.
         settings: the cluster gets those of the backup as well.
@@ -59,7 +59,7 @@ class RestorePlan:
 
     places: Sequence[tuple[DataSet, End]]
     path: Path | None = None
-    pattern: str | None = None
+    patterns: Sequence[str] = ()
     replace: bool = False
     missing: bool = False
     settings: bool = False
@@ -96,10 +96,9 @@ class RestoreRun:
         self._backup = backup
         self._places: list[Place] = []
         self._evicted = 0
+        patterns = [each.encode("utf-8", "surrogateescape") for each in plan.patterns]
         wish = Wish(
-            matches=None
-            if plan.pattern is None
-            else matcher(plan.pattern.encode("utf-8", "surrogateescape")),
+            matches=matcher(*patterns) if patterns else None,
             existing="replaced" if plan.replace else "kept",
             is_dry=plan.is_dry,
         )
@@ -121,7 +120,7 @@ class RestoreRun:
         plan = self._plan
         with ExitStack() as clients:
             places = self._places = [self._look(clients, data, end) for data, end in plan.places]
-            users = [] if plan.pattern is not None else self._wanted_users(places)
+            users = [] if plan.patterns else self._wanted_users(places)
             settings = self._wanted_settings()
             if plan.path is not None and (users or settings.names) and not plan.is_dry:
                 check_change(plan.path, settings)
@@ -199,9 +198,9 @@ class RestoreRun:
             if not plan.is_dry:
                 raise InputError(f"{reason}: --missing adds what it lacks, --replace replaces keys as well")
             self._say(f"{reason}, so --missing or --replace will be needed")
-        if plan.pattern is None and not plan.replace:
+        if not plan.patterns and not plan.replace:
             check_room(data, state)
-        functions = data.functions if plan.pattern is None else {}
+        functions = {} if plan.patterns else data.functions
         names = wanted_functions(client, functions, replace=plan.replace)
         return Place(data, end, client, state, names)
 
@@ -224,7 +223,7 @@ class RestoreRun:
 
     def _wanted_settings(self) -> Settings:
         """Settings that are to change; those that differ otherwise are named."""
-        if self._plan.path is None or self._plan.pattern is not None:
+        if self._plan.path is None or (self._plan.patterns and not self._plan.settings):
             return Settings()
         data = [data for data, _end in self._plan.places]
         _directory, config = open_cluster(self._plan.path)

@@ -13,14 +13,13 @@ from pycluster.transfer.backup.manifest import DataSet
 from pycluster.transfer.ends import End, ends_by_port
 
 
-def chosen(data: Iterable[DataSet], only: str | None) -> list[DataSet]:
-    """What of a backup is meant; raises InputError if it has no data of that name."""
+def chosen(data: Iterable[DataSet], only: Sequence[str]) -> list[DataSet]:
+    """What of a backup is meant, all without names; raises InputError if it has no data of one of them."""
     names = {each.name: each for each in data}
-    if only is None:
-        return list(names.values())
-    if only not in names:
-        raise InputError(f"the backup has no {only}: --only can be {listed(list(names))}")
-    return [names[only]]
+    for name in only:
+        if name not in names:
+            raise InputError(f"the backup has no {name}: --only can be {listed(list(names))}")
+    return [each for name, each in names.items() if not only or name in only]
 
 
 def places_in(path: Path, data: Sequence[DataSet], plain_port: int | None) -> list[tuple[DataSet, End]]:
@@ -64,5 +63,5 @@ def the_only(data: Sequence[DataSet], place: str) -> DataSet:
     """What goes to one place; raises InputError if that could be several."""
     if len(data) > 1:
         names = listed([each.name for each in data])
-        raise InputError(f"the backup has {names}: --only says which of them goes to {place}")
+        raise InputError(f"the backup has {names}: a single --only says which of them goes to {place}")
     return data[0]

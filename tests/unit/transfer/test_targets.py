@@ -1,7 +1,10 @@
 """What `restore` says when a cluster has no place for a backup's data."""
 
+import pytest
+
+from pycluster.supervisor.errors import InputError
 from pycluster.transfer.backup.manifest import DataSet, Part
-from pycluster.transfer.backup.targets import why_homeless
+from pycluster.transfer.backup.targets import chosen, why_homeless
 
 JOBS = DataSet(plain_port=6379, parts=(Part(file="port-6379.rdb", keys=2),))
 CACHE = DataSet(plain_port=11211, parts=(Part(file="port-11211.rdb", keys=1),), is_memcached=True)
@@ -25,3 +28,12 @@ def test_data_without_keys_and_functions_needs_no_place() -> None:
         False,
         True,
     ]
+
+
+def test_parts_that_are_named_add_up() -> None:
+    slots = DataSet(parts=())
+    data = [slots, JOBS, CACHE]
+    assert chosen(data, ()) == data
+    assert chosen(data, ("6379", "slots", "6379")) == [slots, JOBS]
+    with pytest.raises(InputError, match="the backup has no 1:"):
+        chosen(data, ("1", "slots"))
