@@ -381,10 +381,19 @@ def test_settings_come_back_with_shared_memory_and_those_of_plain_ports(command_
     command_line.succeed("up", "--maxmemory", "80mb", "--plain-port", f"{port},maxmemory=30mb")
     kept = command_line.succeed("restore", folder)
     assert f"the cluster keeps its own cache and maxmemory of port {port}" in kept
+    before = command_line.config
+    dry = command_line.succeed("restore", folder, "--settings", "--dry-run")
+    assert f"maxmemory of port {port} would be 20mb, is 30mb\n" in dry
+    assert command_line.config == before
     command_line.succeed("restore", folder, "--settings")
     config = json.loads((command_line.path / "cluster.json").read_text())
     assert config["cache"] == "64mb"
     assert config["port_settings"] == {str(port): {"maxmemory": "20mb"}}
+    command_line.succeed("config", "set", "save", "900 1")
+    command_line.succeed("backup", f"{folder}2")
+    command_line.succeed("config", "set", "save", "")
+    command_line.succeed("restore", f"{folder}2", "--settings", "--match", "none")
+    assert command_line.config.settings["save"] == "900 1"
 
 
 def test_a_supervisor_takes_backups_and_tells_of_those_that_fail(command_line: CommandLine) -> None:

@@ -87,5 +87,26 @@ def differing_settings(config: ClusterConfig, manifest: Manifest, data: Iterable
     )
 
 
+def describe_wanted(config: ClusterConfig, settings: Settings) -> list[str]:
+    """A line for each setting that would change, also along with another one."""
+    options = settings.options()
+    before, after = _named(config), _named(options.with_memory(config).with_settings(options.settings))
+    # What all hosts have in common hides what this one is given, and would be changed too.
+    after |= settings.shared
+    return [
+        f"{name} would be {after.get(name) or 'none'}"
+        + (f", is {before[name] or 'none'}" if name in before else "")
+        for name in after | before
+        if before.get(name) != after.get(name)
+    ]
+
+
+def _named(config: ClusterConfig) -> dict[str, str]:
+    ports = config.port_settings.items()
+    own = {f"{name} of port {port}": value for port, settings in ports for name, value in settings.items()}
+    shown = {name: value for name, value in config.settings.items() if name not in SECRETS}
+    return {**shown, "cache": config.cache, **own}
+
+
 def _differing(wanted: Mapping[str, str], there: Mapping[str, str]) -> dict[str, str]:
     return {name: value for name, value in wanted.items() if there.get(name) != value}

@@ -28,7 +28,7 @@ from pycluster.transfer.backup.cluster_changes import (
     has_common_users,
     has_user_file,
 )
-from pycluster.transfer.backup.kept_settings import Settings, differing_settings
+from pycluster.transfer.backup.kept_settings import Settings, describe_wanted, differing_settings
 from pycluster.transfer.backup.manifest import DataSet
 from pycluster.transfer.backup.origins import users_of
 from pycluster.transfer.backup.reading import Backup
@@ -122,7 +122,7 @@ class RestoreRun:
             places = self._places = [self._look(clients, data, end) for data, end in plan.places]
             users = [] if plan.patterns else self._wanted_users(places)
             settings = self._wanted_settings()
-            if plan.path is not None and (users or settings.names) and not plan.is_dry:
+            if plan.path is not None and (settings.names or (users and not plan.is_dry)):
                 check_change(plan.path, settings)
             for each in places:
                 if plan.is_dry:
@@ -231,6 +231,9 @@ class RestoreRun:
         if differing.names and not self._plan.settings:
             self._say(f"the cluster keeps its own {listed(differing.names)}: --settings takes the backup's")
             return Settings()
+        if self._plan.settings and self._plan.is_dry:
+            for line in describe_wanted(config, differing) or ["no setting would change"]:
+                self._say(line)
         return differing
 
     def _change(self, client: Cluster[bytes], users: Sequence[str], settings: Settings) -> None:

@@ -2,7 +2,12 @@
 
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, CommonValue
 from pycluster.supervisor.settings.settings import STOP_WRITES
-from pycluster.transfer.backup.kept_settings import Settings, differing_settings, lasting_settings
+from pycluster.transfer.backup.kept_settings import (
+    Settings,
+    describe_wanted,
+    differing_settings,
+    lasting_settings,
+)
 from pycluster.transfer.backup.manifest import DataSet, Manifest
 
 
@@ -49,3 +54,16 @@ def test_a_setting_that_both_have_does_not_change_along_with_another() -> None:
 def test_a_maxmemory_that_has_overruled_the_cache_is_restored_without_it() -> None:
     settings = wanted(cluster({}, {"maxmemory": "80mb"}).with_cache("64mb"), cluster({}))
     assert (settings.shared, settings.cache) == ({"maxmemory": "80mb"}, None)
+
+
+def test_a_dry_run_names_each_change_with_both_values() -> None:
+    target = cluster({}, {"timeout": "5"}).with_cache("64mb")
+    port = DataSet(plain_port=6379, parts=(), settings={"maxmemory": "20mb"})
+    settings = wanted(cluster({"timeout": "77", "maxmemory": "80mb"}, {}), target, port)
+    assert sorted(describe_wanted(target, settings)) == [
+        "cache would be none, is 64mb",
+        "maxmemory of port 6379 would be 20mb",
+        "maxmemory would be 80mb",
+        "timeout would be 77, is 5",
+    ]
+    assert describe_wanted(target, wanted(target, target)) == []
