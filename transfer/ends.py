@@ -19,8 +19,9 @@ def end_of_url(text: str, password: str | None) -> End:
     """Read a URL or HOST:PORT as addresses and settings, with this password if it has none.
 
     Raises:
-        UsageError, ValueError: it names no server.
+        UsageError: it names no server, or a database.
     """
+    from pycluster.client.errors import UsageError
     from pycluster.client.url import parse_url
 
     parsed = parse_url(text if "://" in text else f"redis://{text}")
@@ -32,7 +33,7 @@ def end_of_url(text: str, password: str | None) -> End:
     if settings.get("password") is None and password is not None:
         settings["password"] = password
     if parsed.settings.get("database"):
-        raise ValueError("databases cannot be chosen: all of a server are copied, and a cluster has one")
+        raise UsageError("databases cannot be chosen: all of a server are copied, and a cluster has one")
     return list(parsed.seeds), settings
 
 

@@ -1,8 +1,12 @@
 """Command lines of import, backup and restore that are refused before anything is asked."""
 
+from pathlib import Path
+
 import click
 import pytest
+from support.ports import free_port
 
+from pycluster.supervisor.errors import InputError
 from pycluster.transfer.backup.backup_command import backup
 from pycluster.transfer.backup.restore_command import restore
 from pycluster.transfer.cli import import_command
@@ -23,3 +27,11 @@ def test_a_second_source_or_target_is_refused(command: click.Command, option: st
     command.make_context(command.name, ["place", option, "1"])
     with pytest.raises(click.UsageError, match=f"{option} can be given only once"):
         command.make_context(command.name, ["place", option, "1", f"{option}=2"])
+
+
+@pytest.mark.parametrize("end", ["/3", "?db=3", "/x", "x"])
+def test_a_url_that_cannot_be_backed_up_is_wrong_input(end: str, tmp_path: Path) -> None:
+    words = [str(tmp_path / "backup"), "--from", f"redis://127.0.0.1:{free_port()}{end}"]
+    with pytest.raises(InputError):
+        backup.invoke(backup.make_context("backup", words))
+    assert list(tmp_path.iterdir()) == []
