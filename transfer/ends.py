@@ -1,7 +1,7 @@
 """The servers that a command of this folder is about: a URL's, or those of the cluster in a directory."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -10,6 +10,8 @@ from pycluster.supervisor.directory.opening import open_cluster
 if TYPE_CHECKING:
     from pycluster.client import Cluster
     from pycluster.supervisor.directory.layout import ClusterDirectory
+
+URL_WITH_AUTHORITY = "rediss://HOST:PORT?ssl_ca_certs=FILE"
 
 End = tuple[list[tuple[str, int]], dict[str, Any]]
 """Where to ask first, and the settings of a client."""
@@ -81,6 +83,8 @@ def why_unreachable(side: str, error: Any, settings: dict[str, Any]) -> str:
         how = "wrong user name or password" if "password" in settings else "it asks for a password"
         return f"the {side} refuses the login: {how}; the form is redis://[USER:PASSWORD@]HOST:PORT"
     reasons = "; ".join(str(cause) for _address, cause in error.causes)
+    if "CERTIFICATE_VERIFY_FAILED" in reasons and "ssl_ca_certs" not in settings:
+        reasons += f"; {URL_WITH_AUTHORITY} names the authority, which is tls/ca.crt after `up --tls`"
     return f"the {side} cannot be reached: {reasons}"
 
 
@@ -96,7 +100,8 @@ def connected(side: str, end: End, **more: Any) -> Iterator["Cluster[bytes]"]:
     from pycluster.transfer.errors import TransferError
 
     ((host, port), *others), settings = end
-    with Cluster(host, port, seeds=others, **{**settings, **more}) as client:
+    # Not the client's own `with`, which would connect before its error can be reworded.
+    with closing(Cluster(host, port, seeds=others, **{**settings, **more})) as client:
         try:
             client.connect()
         except NoNodeReachableError as exc:

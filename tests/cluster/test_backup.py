@@ -396,6 +396,21 @@ def test_settings_come_back_with_shared_memory_and_those_of_plain_ports(command_
     assert command_line.config.settings["save"] == "900 1"
 
 
+def test_a_url_names_the_authority_of_a_cluster_with_tls(command_line: CommandLine, tmp_path: Path) -> None:
+    port = free_port()
+    command_line.succeed("up", "--detach", "--nodes", "1", "--replicas", "0", "--port", str(port), "--tls")
+    folder, url = str(tmp_path / "backup"), f"rediss://127.0.0.1:{port}"
+    with redis.Redis(port=port) as client:
+        client.set("key", 1)
+        refused = run("backup", folder, "--from", url)
+        assert (refused.returncode, "?ssl_ca_certs=FILE names the authority" in refused.stderr) == (1, True)
+        url += f"?ssl_ca_certs={command_line.path}/tls/ca.crt"
+        succeed("backup", folder, "--from", url)
+        client.delete("key")
+        succeed("restore", folder, "--to", url)
+        assert client.get("key") == b"1"
+
+
 def test_a_supervisor_takes_backups_and_tells_of_those_that_fail(command_line: CommandLine) -> None:
     folder = command_line.path.with_name("backups")
     place = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()))

@@ -18,7 +18,7 @@ from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
 from pycluster.supervisor.progress import make_progress
-from pycluster.transfer.ends import End, connected, end_of_url, ends_by_port
+from pycluster.transfer.ends import URL_WITH_AUTHORITY, End, connected, end_of_url, ends_by_port
 from pycluster.transfer.options import OnePlaceCommand
 
 if TYPE_CHECKING:
@@ -33,7 +33,12 @@ TIMEOUT_S = 10.0
 @click.command(cls=OnePlaceCommand)
 @click.argument("place", metavar="FOLDER|-", type=click.Path(allow_dash=True))
 @directory_option
-@click.option("--from", "source", metavar="URL", help="Back up this cluster or server: redis://HOST:PORT.")
+@click.option(
+    "--from",
+    "source",
+    metavar="URL",
+    help=f"Back up this cluster or server: redis://HOST:PORT, or with TLS {URL_WITH_AUTHORITY}.",
+)
 @click.option(
     "--password-file",
     type=click.Path(dir_okay=False),

@@ -11,7 +11,7 @@ from pycluster.runtime.secret_settings import client_password
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
 from pycluster.supervisor.progress import make_progress
-from pycluster.transfer.ends import end_of_url
+from pycluster.transfer.ends import URL_WITH_AUTHORITY, end_of_url
 from pycluster.transfer.options import OnePlaceCommand
 
 if TYPE_CHECKING:
@@ -22,7 +22,12 @@ if TYPE_CHECKING:
 @click.command(cls=OnePlaceCommand)
 @click.argument("place", metavar="FOLDER|FILE|-", type=click.Path(allow_dash=True))
 @directory_option
-@click.option("--to", "url", metavar="URL", help="Restore into this cluster or server: redis://HOST:PORT.")
+@click.option(
+    "--to",
+    "url",
+    metavar="URL",
+    help=f"Restore into this cluster or server: redis://HOST:PORT, or with TLS {URL_WITH_AUTHORITY}.",
+)
 @click.option(
     "--password-file",
     type=click.Path(dir_okay=False),
