@@ -15,6 +15,15 @@ from pycluster.transfer.backup.writing import SUMS_NAME
 PIECE_BYTES = 1024 * 1024
 SPOOL_FOLDER_DEFAULT = "/var/tmp"
 """For large files; ``/tmp`` may be memory. ``TMPDIR`` names another one."""
+_HEAD_BYTES = 16
+_COMPRESSORS = {
+    b"\x1f\x8b": "gzip",
+    b"\x28\xb5\x2f\xfd": "zstd",
+    b"\xfd7zXZ": "xz",
+    b"BZh": "bzip2",
+    b"\x04\x22\x4d\x18": "lz4",
+}
+"""Programs by how their files begin."""
 
 
 class Files(Protocol):
@@ -129,11 +138,26 @@ def _open_archive(file: IO[bytes]) -> zipfile.ZipFile:
         return zipfile.ZipFile(file)
     except zipfile.BadZipFile as exc:
         file.seek(0)
-        if file.read(4) == b"PK\x03\x04":
-            raise BackupError("it is cut off: its end is missing") from exc
-        raise BackupError(
-            "it is no backup, or compressed: unpack it first (`zstd -d | ... restore -`)"
-        ) from exc
+        raise BackupError(_why_no_archive(file.read(_HEAD_BYTES))) from exc
+
+
+def _why_no_archive(head: bytes) -> str:
+    """What a file is that begins like this."""
+    if not head:
+        return "it is empty"
+    if b"PK\x03\x04".startswith(head[:4]):
+        return "it is cut off: its end is missing"
+    if head.startswith((b"REDIS", b"VALKEY")):
+        return (
+            "it is a single dump file: name the backup's folder, or have a server load the file "
+            "and `import` from that"
+        )
+    if head.startswith(b'{\n  "format"'):
+        return f"it is only a {MANIFEST_NAME}: name the folder that it is in"
+    for magic, program in _COMPRESSORS.items():
+        if head.startswith(magic):
+            return f"it is compressed by {program}: unpack it first (`{program} -dc | pycluster restore -`)"
+    return "it is no backup: that is a folder, or the zip archive that `backup -` writes"
 
 
 def _parse_sums(text: bytes) -> Mapping[str, str]:

@@ -1,7 +1,9 @@
 """The files of a backup: whole under their name, or refused."""
 
+import gzip
 import io
 import json
+import lzma
 import resource
 import zipfile
 from pathlib import Path
@@ -73,6 +75,27 @@ def test_a_stream_that_is_cut_off_is_refused(archive: Path) -> None:
         check("-", archive.read_bytes()[:-30])
     with pytest.raises(BackupError, match="unpack it first"):
         check("-", b"\x28\xb5\x2f\xfd compressed")
+
+
+@pytest.mark.parametrize(
+    ("content", "cause"),
+    [
+        (b"", "it is empty$"),
+        (b"PK", "cut off"),
+        (b"REDIS0011", "a single dump file"),
+        (b"VALKEY080", "a single dump file"),
+        (MANIFEST.to_bytes(), "name the folder"),
+        (gzip.compress(CONTENT, mtime=0), "`gzip -dc"),
+        (lzma.compress(CONTENT, preset=0), "`xz -dc"),
+        (CONTENT, "it is no backup: "),
+    ],
+    ids=["empty", "begun", "redis", "valkey", "manifest", "gzip", "xz", "other"],
+)
+def test_what_is_no_backup_is_called_what_it_is(content: bytes, cause: str, tmp_path: Path) -> None:
+    (tmp_path / "file").write_bytes(content)
+    for place in ("-", str(tmp_path / "file")):
+        with pytest.raises(BackupError, match=cause):
+            check(place, content)
 
 
 def test_a_stream_that_cannot_be_kept_names_the_place(
