@@ -19,6 +19,11 @@ def listed(names: Sequence[str]) -> str:
     return f"{', '.join(names[:-1])} and {names[-1]}"
 
 
+def counted(count: int, noun: str) -> str:
+    """``1 key``, ``2 keys``."""
+    return f"{count} {noun}{'' if count == 1 else 's'}"
+
+
 def by_reason(problems: Iterable[tuple[str, str]], between: str) -> list[str]:
     """Lines from names and what is wrong with each: those with the same problem share a line."""
     names: dict[str, list[str]] = {}

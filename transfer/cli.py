@@ -13,6 +13,7 @@ from pycluster.runtime.secret_settings import client_password, read_password
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.wording import counted
 from pycluster.transfer.ends import End, end_of_cluster, end_of_url, why_unreachable
 from pycluster.transfer.options import OnePlaceCommand
 
@@ -194,8 +195,9 @@ async def _run(ends: tuple[End, End], plan: Any) -> None:
     finally:
         progress.close()
     print(
-        f"both sides are equal: {proof.keys} keys, {proof.compared_values} values compared"
-        + (f", {proof.recopied_keys} keys copied again" if proof.recopied_keys else "")
+        f"both sides are equal: {counted(proof.keys, 'key')}, "
+        f"{counted(proof.compared_values, 'value')} compared"
+        + (f", {counted(proof.recopied_keys, 'key')} copied again" if proof.recopied_keys else "")
     )
     if plan.cut_over:
         print("the source's writes stay paused until its time is over: send its clients to the cluster now")

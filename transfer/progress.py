@@ -7,6 +7,7 @@ from typing import Any
 import attrs
 
 from pycluster.runtime import clock
+from pycluster.supervisor.wording import counted
 
 LINE_INTERVAL_MS = 5_000
 
@@ -118,11 +119,11 @@ def make_progress() -> Progress:
 
 def describe(state: State, bytes_per_s: float) -> str:
     """The state in one line."""
-    dirty = f", {state.dirty_keys} keys copied again" if state.dirty_keys else ""
+    dirty = f", {counted(state.dirty_keys, 'key')} copied again" if state.dirty_keys else ""
     if state.copying:
-        return f"{state.keys} of {state.keys_total} keys, {_shown_rate(bytes_per_s)}{dirty}"
-    behind = f"{state.commands} changes, {state.lag_bytes} bytes behind"
-    return f"{state.keys} keys, {state.compared} compared, {behind}{dirty}"
+        return f"{state.keys} of {counted(state.keys_total, 'key')}, {_shown_rate(bytes_per_s)}{dirty}"
+    behind = f"{counted(state.commands, 'change')}, {counted(state.lag_bytes, 'byte')} behind"
+    return f"{counted(state.keys, 'key')}, {state.compared} compared, {behind}{dirty}"
 
 
 def _shown_rate(bytes_per_s: float) -> str:

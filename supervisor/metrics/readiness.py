@@ -64,7 +64,8 @@ def lacks(nodes: Mapping[NodeId, NodeRecord], here: Collection[NodeId]) -> Itera
             yield f"node {node_id:.8} has not joined yet"
     for members in shards.values():
         if not any(map(_has_all, members)):
-            yield f"{' and '.join(str(node.port) for node in members)} lacks data, or does not serve yet"
+            problem = "lacks data, or does" if len(members) == 1 else "lack data, or do"
+            yield f"{' and '.join(str(node.port) for node in members)} {problem} not serve yet"
 
 
 def _has_all(node: NodeRecord) -> bool:

@@ -156,6 +156,7 @@ def test_a_single_server_is_backed_up_and_restored_by_pattern(tmp_path: Path) ->
             cwd=tmp_path,
         )
         assert command.wait(COMMAND_TIMEOUT_S) == 0, (tmp_path / "messages").read_text()
+        assert f"wrote {old.dbsize()} keys in " in (tmp_path / "messages").read_text()
         there = (str(archive), "--to", address(new))
         assert "keys would be restored" in succeed("restore", *there, "--dry-run")
         assert new.dbsize() == 0
@@ -405,7 +406,7 @@ def test_a_url_names_the_authority_of_a_cluster_with_tls(command_line: CommandLi
         refused = run("backup", folder, "--from", url)
         assert (refused.returncode, "?ssl_ca_certs=FILE names the authority" in refused.stderr) == (1, True)
         url += f"?ssl_ca_certs={command_line.path}/tls/ca.crt"
-        succeed("backup", folder, "--from", url)
+        assert "has 1 key in" in succeed("backup", folder, "--from", url)
         client.delete("key")
         succeed("restore", folder, "--to", url)
         assert client.get("key") == b"1"

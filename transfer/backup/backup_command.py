@@ -18,6 +18,7 @@ from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
 from pycluster.supervisor.progress import make_progress
+from pycluster.supervisor.wording import counted
 from pycluster.transfer.ends import URL_WITH_AUTHORITY, End, connected, end_of_url, ends_by_port
 from pycluster.transfer.options import OnePlaceCommand
 
@@ -84,10 +85,9 @@ def backup(*, place: str, path: Path, source: str | None, password_file: str | N
         raise
     keys = sum(data.keys for data in manifest.data)
     seconds = (clock.monotonic_ms() - began_ms) / 1_000
-    where = "standard output" if place == STREAM else place
-    click.echo(
-        f"{where} has {keys} keys in {size_bytes / 1e6:.1f} MB, after {seconds:.1f} s", err=place == STREAM
-    )
+    what = f"{counted(keys, 'key')} in {size_bytes / 1e6:.1f} MB"
+    done = f"wrote {what} to standard output" if place == STREAM else f"{place} has {what}"
+    click.echo(f"{done}, after {seconds:.1f} s", err=place == STREAM)
 
 
 def _cluster(path: Path) -> tuple[dict[int, End], dict[str, Any], Mapping[int, Mapping[str, Any]]]:

@@ -137,10 +137,7 @@ def _restore(backup: "Backup", plan: "RestorePlan") -> None:
             reason = "interrupted" if isinstance(exc, KeyboardInterrupt) else str(exc)
             done = "nothing was restored"
             if run.counts.restored and not plan.is_dry:
-                stay = (
-                    "are restored, and stay" if run.is_kept else "were restored, and some may be gone again"
-                )
-                done = f"{run.counts.restored} keys {stay}; --missing goes on with the others"
+                done = _how_far(run.counts.restored, is_kept=run.is_kept)
             if isinstance(exc, KeyboardInterrupt):
                 click.echo(f"{reason}: {done}", err=True)
                 raise
@@ -149,3 +146,12 @@ def _restore(backup: "Backup", plan: "RestorePlan") -> None:
         click.echo(line)
     if run.refusal:
         raise SupervisorError(run.refusal)
+
+
+def _how_far(restored: int, *, is_kept: bool) -> str:
+    if restored == 1:
+        done = "1 key is restored, and stays" if is_kept else "1 key was restored, and may be gone again"
+    else:
+        stay = "are restored, and stay" if is_kept else "were restored, and some may be gone again"
+        done = f"{restored} keys {stay}"
+    return f"{done}; --missing goes on with the others"

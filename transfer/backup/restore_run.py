@@ -13,7 +13,7 @@ from pycluster.runtime.key_patterns import matcher
 from pycluster.runtime.user_lines import user_name
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.wording import few, listed
+from pycluster.supervisor.wording import counted, few, listed
 from pycluster.transfer.backup.belongings import (
     load_functions,
     merged_users,
@@ -134,7 +134,8 @@ class RestoreRun:
         self._say(describe(self.counts, is_dry=plan.is_dry))
         if repeated := self._restoring.repeated:
             self._say(
-                f"a server of the target was replaced or restarted: {repeated} keys were restored again"
+                f"a server of the target was replaced or restarted: "
+                f"{counted(repeated, 'key')} {'was' if repeated == 1 else 'were'} restored again"
             )
         would = "would be " if plan.is_dry else ""
         if functions := [name for each in places for name in each.functions]:
@@ -279,11 +280,15 @@ def _state_when_up(end: End) -> State:
 
 def describe(counts: Counts, *, is_dry: bool) -> str:
     """What has become of the keys, or would."""
-    text = f"{counts.restored} keys {'would be ' if is_dry else ''}restored"
-    if counts.replaced:
+    text = f"{counted(counts.restored, 'key')} {'would be ' if is_dry else ''}restored"
+    if counts.replaced == 1:
+        text += f",{'' if counts.restored == 1 else ' 1 of them'} in place of another"
+    elif counts.replaced:
         text += f", {counts.replaced} of them in place of others"
-    if counts.kept:
+    if counts.kept == 1:
+        text += "; 1 was there already, and stays as it is"
+    elif counts.kept:
         text += f"; {counts.kept} were there already, and stay as they are"
     if counts.expired:
-        text += f"; {counts.expired} have expired"
+        text += f"; {counts.expired} {'has' if counts.expired == 1 else 'have'} expired"
     return text

@@ -37,3 +37,10 @@ def test_a_copy_beside_its_owner_is_not_waited_for():
 
 def test_a_node_that_has_yet_to_join_is_named():
     assert problems(OWNER) == ["node 00000000 has not joined yet"]
+
+
+def test_several_nodes_of_a_shard_are_named_together() -> None:
+    nodes = {
+        node.node_id: node for node in (attrs.evolve(OWNER, run_id=None), attrs.evolve(COPY, counts=False))
+    }
+    assert list(lacks(nodes, nodes)) == ["7000 and 7001 lack data, or do not serve yet"]
