@@ -1,6 +1,6 @@
 """What `up` says of what it changes, and of what it does not."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 import click
 
@@ -27,7 +27,9 @@ from pycluster.supervisor.plan.up_options import UpOptions
 from pycluster.supervisor.settings.settings import describe_changes
 
 
-def describe_config_changes(before: ClusterConfig, after: ClusterConfig) -> list[str]:
+def describe_config_changes(
+    before: ClusterConfig, after: ClusterConfig, unsaid: Collection[str] = ()
+) -> list[str]:
     served, closed = plain_addresses(after), plain_addresses(before)
     gone = [port for port in closed if port not in served]
     own = tuple(f"port {port}: " for port in gone)
@@ -44,7 +46,7 @@ def describe_config_changes(before: ClusterConfig, after: ClusterConfig) -> list
         for port in gone
     ]
     return [
-        *describe_changes(old, new),
+        *describe_changes(old, {name: value for name, value in new.items() if name not in unsaid}),
         *describe_policies(before, after),
         *added,
         *ends,

@@ -63,7 +63,11 @@ def have_changed(
     _check_memory(directory, config)
     is_told = bool(is_new or reply["problems"])
     if is_told:
-        changes = [*describe_config_changes(before, config), *describe_dropped(dropped), *reply["problems"]]
+        changes = [
+            *describe_config_changes(before, config, up_options.unsaid),
+            *describe_dropped(dropped),
+            *reply["problems"],
+        ]
         say(changes or (["the nodes have read their certificate again"] if renewed else []))
         say(advice_for_others(directory, before, config))
         if config.makes_certificates and not before.makes_certificates:

@@ -44,6 +44,7 @@ class UpOptions:
     share, and ``port_settings`` are what those behind plain ports get of their own. ``closed_ports`` are
     plain ports that are to end with their data. ``memcached_ports`` are empty if there are to be none.
     With ``makes_certificates``, hosts make what they need for TLS, also for ``tls_names``.
+    ``unsaid`` are settings whose change the caller tells of itself.
     """
 
     nodes: int | None = None
@@ -63,6 +64,7 @@ class UpOptions:
     console: tuple[str, int] | None = None
     makes_certificates: bool = False
     tls_names: tuple[str, ...] | None = None
+    unsaid: tuple[str, ...] = ()
 
     def new_config(self) -> ClusterConfig:
         """Make a new cluster with these options and our defaults; raises InputError if they are not

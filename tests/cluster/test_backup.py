@@ -108,7 +108,9 @@ def test_six_nodes_are_restored_into_others_while_clients_write(
         there = ("--dir", str(cluster.directory))
         with Writing(cluster, "new") as writing:
             # The writer is there first, and what it has written is newer than any backup.
-            output = succeed("restore", str(backup), *there, "--only", "slots", "--missing")
+            done = run("restore", str(backup), *there, "--only", "slots", "--missing")
+            assert (done.returncode, "has changed" in done.stderr) == (0, False), done.stderr
+            output = done.stdout
             assert "libraries of functions restored: greetings" in output
             assert "users restored: ada" in output
             succeed("restore", str(backup), *there, "--only", plain_port_of(source), "--plain-port", port)

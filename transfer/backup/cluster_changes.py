@@ -3,6 +3,8 @@
 from collections.abc import Sequence
 from pathlib import Path
 
+import attrs
+
 from pycluster.cluster.charter.setting_changes import ChangeSettings
 from pycluster.runtime.text import words_of
 from pycluster.runtime.user_lines import COMMON_USER, USERS, user_line, users_among
@@ -62,4 +64,5 @@ def change_cluster(path: Path, settings: Settings, users: Sequence[str]) -> None
     if users and not config.settings.get("aclfile"):
         wanted[USERS] = "\n".join(user_line(words_of(line)) for line in users)
     if wanted or settings.names:
-        claim(directory, settings.options(wanted), may_be_up=True)
+        # Restored users are named one by one.
+        claim(directory, attrs.evolve(settings.options(wanted), unsaid=(USERS,)), may_be_up=True)
