@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 
 import hiredis
 
-from pycluster.runtime.user_lines import COMMON_USER, users_among
+from pycluster.runtime.user_lines import COMMON_USER, USERS, users_among
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.adoption import bus_facts
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, CommonValue, NodePlan
@@ -132,8 +132,10 @@ def why_not_common(name: str) -> str:
         return "each host has its own: `up --aclfile FILE` names that of one"
     if name in _OF_CLUSTER:
         return _OF_CLUSTER[name]
+    if name in ("requirepass", USERS):
+        return f"`pycluster acl` changes users and passwords on all hosts, and so does `up --{name}`"
     if name in SECRETS:
-        return "`pycluster acl` changes users and passwords on all hosts, and `up` those of one"
+        return f"each host has its own: `up --{name} VALUE` changes that of one"
     if name.startswith(OF_ONE_HOST):
         return f"each host has its own: `up --{name} VALUE` changes that of one"
     if not facts_by_name()[name]["changes_live"]:
