@@ -42,7 +42,7 @@ impl Registry {
     }
 
     /// A command, its name in upper or lower case.
-    #[inline]
+    #[inline(always)]
     pub fn find(&self, name: &[u8]) -> Option<Entry> {
         if name.len() > NAME_BYTES_MAX {
             return None;

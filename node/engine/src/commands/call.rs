@@ -44,7 +44,7 @@ pub struct Call<'a> {
 
 impl<'a> Call<'a> {
     /// The key in argument `index`, hashed.
-    #[inline]
+    #[inline(always)]
     pub fn key(&self, index: usize) -> HashedKey<'a> {
         let bytes = self.args.get(index);
         match self.first_key {

@@ -26,7 +26,7 @@ impl Prepared {
 /// Look a request's row up, hash its first key, and start to load the memory in which the key is looked for.
 ///
 /// A pipeline's requests are prepared some at a time: their cache misses overlap instead of adding up.
-#[inline]
+#[inline(always)]
 pub fn prepare(core: &Core, session: &Session, args: Args<'_>) -> Prepared {
     let entry = core.server.command(session, args.get(0));
     let first_key = entry.and_then(|entry| entry.spec.first_key_index).filter(|index| *index < args.len());
@@ -39,7 +39,7 @@ pub fn prepare(core: &Core, session: &Session, args: Args<'_>) -> Prepared {
 }
 
 /// The second stage of [`prepare`], when what the first one asked for has come.
-#[inline]
+#[inline(always)]
 pub fn prefetch(core: &Core, session: &Session, args: Args<'_>, prepared: &Prepared) {
     if let Some(FirstKey { index, slot, hash }) = prepared.first_key {
         let key = HashedKey { bytes: args.get(index), slot, hash };

@@ -11,7 +11,7 @@ use crate::server::Core;
 const KEYSPACE: Flags = Flags::READONLY.union(Flags::WRITE).union(Flags::MAY_REPLICATE);
 
 /// Find the command's row and see that it has as many arguments as it takes.
-#[inline]
+#[inline(always)]
 pub(super) fn resolve(
     core: &Core,
     session: &Session,
@@ -27,7 +27,7 @@ pub(super) fn resolve(
 }
 
 /// The row of the subcommand, if there is one, which has to take as many arguments as there are.
-#[inline]
+#[inline(always)]
 pub(super) fn well_formed(entry: Option<Entry>, args: Args<'_>) -> Result<Entry, CommandError> {
     let Some(first) = entry else {
         return Err(unknown_command(args));

@@ -106,7 +106,7 @@ impl EntryTable {
     /// new.
     ///
     /// That is an access to a key that was there.
-    #[inline]
+    #[inline(always)]
     #[expect(clippy::too_many_arguments, reason = "they are the parts of a keyspace, each its own borrow")]
     pub fn set(
         &mut self,

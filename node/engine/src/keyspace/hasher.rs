@@ -27,7 +27,7 @@ impl KeyHasher {
     }
 
     /// A key with its slot and its hash.
-    #[inline]
+    #[inline(always)]
     pub fn hash_key<'a>(&self, bytes: &'a [u8]) -> HashedKey<'a> {
         self.hash_key_in_slot(bytes, key_slot(bytes))
     }

@@ -120,7 +120,7 @@ impl Lookahead {
     }
 
     /// Take over the request that the client's parser has completed; the parser gets a fresh one's state.
-    #[inline]
+    #[inline(always)]
     fn take(&mut self, client: &mut Client, start: usize, end: usize) {
         if self.len == self.requests.len() {
             self.requests.push(Request { parser: Parser::default(), start, end, prepared: None });

@@ -19,6 +19,32 @@ pub(super) fn no_bulk_header(bytes: &[u8]) -> Result<Option<(u64, usize)>, Proto
     }
 }
 
+/// The highest number that [`short_length`] reads.
+pub(super) const SHORT_LENGTH_MAX: usize = 9_999;
+
+/// Read the line at `start` if it is whole, and has this type byte and a plain number of up to four digits: the number, and
+/// the position after its line break.
+#[inline(always)]
+pub(super) fn short_length(bytes: &[u8], start: usize, kind: u8) -> Option<(usize, usize)> {
+    let digit = |byte: &u8| usize::from(byte - b'0');
+    let (number, digits) = match bytes.get(start..)?.strip_prefix(&[kind])? {
+        [a @ b'0'..=b'9', b'\r', b'\n', ..] => (digit(a), 1),
+        [a @ b'1'..=b'9', b @ b'0'..=b'9', rest @ ..] => {
+            let two = 10 * digit(a) + digit(b);
+            match rest {
+                [b'\r', b'\n', ..] => (two, 2),
+                [c @ b'0'..=b'9', b'\r', b'\n', ..] => (10 * two + digit(c), 3),
+                [c @ b'0'..=b'9', d @ b'0'..=b'9', b'\r', b'\n', ..] => {
+                    (100 * two + 10 * digit(c) + digit(d), 4)
+                }
+                _ => return None,
+            }
+        }
+        _ => return None,
+    };
+    Some((number, start + 1 + digits + 2))
+}
+
 /// Read the line at `start`, a type byte and an integer: the number (`None` if it is none) and the position after its
 /// line break, or `None` while the line is not whole.
 #[inline]

@@ -2,7 +2,7 @@
 
 use super::args::{Arg, Args};
 use super::inline::split_words;
-use super::length::{LINE_BYTES_MAX, no_bulk_header, read_length};
+use super::length::{LINE_BYTES_MAX, SHORT_LENGTH_MAX, no_bulk_header, read_length, short_length};
 use super::protocol_error::{
     BULK_COUNT_TOO_LONG, INLINE_TOO_LONG, INVALID_CRLF, MULTIBULK_COUNT_TOO_LONG, ProtocolError,
 };
@@ -58,6 +58,11 @@ pub enum Progress {
     Incomplete { keep: usize },
 }
 
+/// The most arguments of a command that is read in one go, and what it may take at most.
+const SHORT_ARGS_MAX: usize = 16;
+const SHORT_BYTES_MAX: u64 = (SHORT_ARGS_MAX * (SHORT_LENGTH_MAX + size_of::<Arg>())) as u64;
+const _: () = assert!((SHORT_LENGTH_MAX as u64) < LARGE_BULK_BYTES);
+
 /// Reads one connection's requests. The bytes stay with the caller: offsets are relative to the command's first byte.
 #[derive(Debug, Default)]
 pub struct Parser {
@@ -86,6 +91,10 @@ impl Parser {
     #[inline]
     pub fn advance(&mut self, bytes: &[u8], limits: &RequestLimits) -> Result<Progress, ProtocolError> {
         if self.remaining.is_none() {
+            if let Some(consumed) = self.take_short(bytes, limits) {
+                return Ok(Progress::Complete { consumed });
+            }
+            self.args.clear();
             match bytes.first() {
                 None => return Ok(Progress::Incomplete { keep: 0 }),
                 Some(b'*') => {}
@@ -118,7 +127,7 @@ impl Parser {
     }
 
     /// Make ready for the next command.
-    #[inline]
+    #[inline(always)]
     pub fn reset(&mut self) {
         self.args.clear();
         self.remaining = None;
@@ -173,6 +182,27 @@ impl Parser {
                 .filter_map(|arg| arg.owned.as_ref())
                 .map(|owned| owned.capacity())
                 .sum::<usize>()
+    }
+
+    /// Take a command that is there as a whole, with a few short arguments, as nearly all are: nothing has to be noted on
+    /// the way. Returns its length; `None`: it has to be read step by step, from its beginning.
+    #[inline(always)]
+    fn take_short(&mut self, bytes: &[u8], limits: &RequestLimits) -> Option<usize> {
+        let (count, mut at) = short_length(bytes, 0, b'*')?;
+        let limit_bytes = limits.bulk_bytes_max.min(limits.kept_bytes_max);
+        if count == 0 || count > SHORT_ARGS_MAX || limits.unauthenticated || limit_bytes < SHORT_BYTES_MAX {
+            return None;
+        }
+        for _ in 0..count {
+            let (length, start) = short_length(bytes, at, b'$')?;
+            at = start + length + 2;
+            if bytes.get(at - 2..at)? != b"\r\n" {
+                return None;
+            }
+            self.args.push(Arg { start: start as u32, length: length as u32, owned: None });
+        }
+        self.remaining = Some(0);
+        Some(at)
     }
 
     fn bulks(&mut self, bytes: &[u8], limits: &RequestLimits) -> Result<Progress, ProtocolError> {

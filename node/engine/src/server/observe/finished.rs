@@ -24,7 +24,7 @@ pub struct Finished<'a> {
 }
 
 /// Count a command, and note it where it stood out.
-#[inline]
+#[inline(always)]
 pub fn command_finished(server: &mut Server, session: &mut Session, command: &Finished<'_>) {
     session.last_command = Some(command.spec);
     session.commands_total += 1;
