@@ -144,11 +144,11 @@ class BusLink:
         rng: random.Random,
         pubsub: LinkedPubSub,
         copy: LinkedCopy,
-        wait_ready: Callable[[TopologyUpdate], Awaitable[None]] = _at_once,
+        wait_ready: Callable[[TopologyUpdate], Awaitable[None]] | None = None,
         handle_users: Callable[[UserNews], None] = lambda _news: None,
     ) -> None:
         self._handle_users = handle_users
-        self._wait_ready = wait_ready
+        self._wait_ready = wait_ready or _at_once
         self._socket_path = socket_path
         self._member = member
         self._pubsub = pubsub

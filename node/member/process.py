@@ -141,7 +141,7 @@ async def serve_member(
         clock.new_rng(),
         pubsub or NoPubSubLink(),
         copy,
-        *(() if export is None else (export.wait_taken,)),
+        wait_ready=None if export is None else export.wait_taken,
         handle_users=users.handle,
     )
     beside.append(link.run)

@@ -37,7 +37,7 @@ def test_only_changes_that_were_missed_are_made_by_the_node(engine: Engine) -> N
     assert _users(engine) == before
     users.handle(_news(7, ada="", eve='on nopass "~it\'s" (~a* +get)'))
     after = _users(engine)
-    assert (after.keys(), after["bob"]) == ({"bob", "default", "eve"}, before["bob"])
+    assert (set(after), after["bob"]) == ({"bob", "default", "eve"}, before["bob"])
     assert "~it's" in after["eve"]
 
 

@@ -19,6 +19,7 @@ from pycluster.supervisor.plan.common_change import check_change
 from pycluster.supervisor.plan.side_effects import keeping_jobs, keeping_jobs_of_hosts
 from pycluster.supervisor.plan.up_options import UpOptions
 from pycluster.transfer.backup import cluster_changes
+from pycluster.transfer.backup.kept_settings import Settings
 
 JOBS = 6379
 LRU = {POLICY: "allkeys-lru"}
@@ -107,4 +108,4 @@ def test_config_unset_uncovers_no_policy_that_evicts_jobs(tmp_path: Path) -> Non
 def test_the_policy_of_a_backup_is_not_for_other_ports(tmp_path: Path) -> None:
     ClusterDirectory(tmp_path).write(make(None, {}))
     with pytest.raises(InputError, match="port 6379 would begin to evict"):
-        cluster_changes.check_change(tmp_path, cluster_changes.Settings(shared=LRU))
+        cluster_changes.check_change(tmp_path, Settings(shared=LRU))
