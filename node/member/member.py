@@ -23,8 +23,10 @@ from pycluster.cluster.view import Announced, ClusterView, NodeId, NodeRecord, R
 from pycluster.files.lease_page import PAGE_NAME
 from pycluster.node.commands.cluster import Standing
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
+from pycluster.node.file_names import RECORD_NAME
 from pycluster.node.replication.import_link import Destination
 from pycluster.node.replication.replication import PrimaryAddress
+from pycluster.node.replication.unix_link import Neighbour
 from pycluster.node.spec import NodeSpec
 from pycluster.runtime.client_sockets import socket_path
 
@@ -353,12 +355,16 @@ class Member:
             self._replication.follow(self._address(primary))
 
     def _address(self, node: NodeRecord) -> PrimaryAddress:
-        """Where another node is reached. At this node's own address, a port and the socket beside it lead to
-        the same process."""
-        host = reachable_host(node)
-        is_here = host == reachable_host(self._me)
-        path = socket_path(self._spec.bus_socket.parent, node.port) if is_here else None
-        return PrimaryAddress(host, node.port, is_member=True, unix_path=path)
+        """Where another node is reached."""
+        host, spec = reachable_host(node), self._spec
+        if host != reachable_host(self._me):
+            return PrimaryAddress(host, node.port, is_member=True)
+        neighbour = Neighbour(
+            node_id=node.node_id,
+            record=spec.directory.parent / str(node.port) / RECORD_NAME,
+            socket_path=socket_path(spec.bus_socket.parent, node.port),
+        )
+        return PrimaryAddress(host, node.port, is_member=True, neighbour=neighbour)
 
     def _set_topology(self, topology: Topology) -> None:
         self._topology = topology

@@ -34,7 +34,7 @@ async def open_import_link(
         trio.TooSlowError: it was silent for ``silence_max_s``.
     """
     with trio.fail_after(silence_max_s):
-        stream = await open_link(engine, node.host, node.port, is_member=True, unix_path=node.unix_path)
+        stream = await open_link(engine, node.host, node.port, is_member=True, neighbour=node.neighbour)
         try:
             line, received = await ask_as_member(stream, secret, ("CLUSTER", "IMPORTLINK", str(number)))
             if line.startswith(LATER):

@@ -3,13 +3,12 @@
 The engine encrypts, as it takes the connection over after the handshake.
 """
 
-from pathlib import Path
 from socket import AF_UNIX
 from typing import TYPE_CHECKING, Protocol
 
 import trio
 
-from pycluster.node.replication.unix_link import open_unix_link
+from pycluster.node.replication.unix_link import Neighbour
 
 if TYPE_CHECKING:
     from pycluster.node._engine import TlsLink
@@ -84,9 +83,9 @@ class LinkStream(trio.abc.AsyncResource):
 
 
 async def open_link(
-    engine: SecuringEngine, host: str, port: int, *, is_member: bool, unix_path: Path | None = None
+    engine: SecuringEngine, host: str, port: int, *, is_member: bool, neighbour: Neighbour | None = None
 ) -> LinkStream:
-    """Connect to another server, with TLS if the settings say so, or at ``unix_path`` if that is possible.
+    """Connect to another server, with TLS if the settings say so, or to a neighbour's socket.
 
     Within a cluster that is ``tls-cluster``, but connections that stay on this host are not encrypted. For
     all other servers it is ``tls-replication``.
@@ -95,7 +94,7 @@ async def open_link(
         EngineError: the settings name no certificates.
         OSError: the server cannot be reached.
     """
-    if unix_path is not None and (stream := open_unix_link(unix_path)) is not None:
+    if neighbour is not None and (stream := neighbour.connect()) is not None:
         return LinkStream(stream)
     stream = await trio.open_tcp_stream(host, port)
     setting = "tls-cluster" if is_member else "tls-replication"

@@ -11,7 +11,6 @@ import random
 from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from functools import partial
-from pathlib import Path
 from typing import Any, Protocol
 
 import attrs
@@ -30,6 +29,7 @@ from pycluster.node.replication.lease_wait import NO_LEASE, wait_for_lease
 from pycluster.node.replication.link_stream import LinkStream, SecuringEngine, open_link
 from pycluster.node.replication.link_trouble import LinkTrouble
 from pycluster.node.replication.not_run import NotRun
+from pycluster.node.replication.unix_link import Neighbour
 from pycluster.runtime import clock, logs
 from pycluster.runtime.member_login import new_login
 
@@ -53,18 +53,18 @@ here."""
 
 @attrs.frozen
 class PrimaryAddress:
-    """The address of a primary. To one of the same cluster, the node proves that it knows the secret; one of
-    the same host may listen at ``unix_path`` too."""
+    """The address of a primary. To one of the same cluster, the node proves that it knows the secret; one at
+    the node's own address may be a ``neighbour``."""
 
     host: str
     port: int
     is_member: bool = attrs.field(default=False, eq=False)
-    unix_path: Path | None = attrs.field(default=None, eq=False)
+    neighbour: Neighbour | None = attrs.field(default=None, eq=False)
 
     @property
     def is_of_another_host(self) -> bool:
-        """Whether it is a node of the cluster without a socket here; hosts may share an address."""
-        return self.is_member and not (self.unix_path is not None and self.unix_path.exists())
+        """Whether it is a node of the cluster that has no process here."""
+        return self.is_member and (self.neighbour is None or self.neighbour.pid is None)
 
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
@@ -387,7 +387,7 @@ async def connect(
             LinkStream(await trio.open_tcp_stream(primary.host, primary.port))
             if engine is None
             else await open_link(
-                engine, primary.host, primary.port, is_member=primary.is_member, unix_path=primary.unix_path
+                engine, primary.host, primary.port, is_member=primary.is_member, neighbour=primary.neighbour
             )
         )
     if stream.is_over_unix and not introduction.announced_host:

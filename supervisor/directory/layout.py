@@ -13,6 +13,7 @@ from pathlib import Path
 
 import attrs
 
+from pycluster.node.file_names import RECORD_NAME
 from pycluster.runtime import clock
 from pycluster.runtime.files import take_from_others
 from pycluster.runtime.member_login import secrets_of
@@ -156,7 +157,7 @@ class ClusterDirectory:
 
     def node_file(self, plan: NodePlan) -> Path:
         """The node's id, and its present process."""
-        return self.node_directory(plan) / "node.json"
+        return self.node_directory(plan) / RECORD_NAME
 
     def node_log(self, plan: NodePlan) -> Path:
         """The log of the node."""

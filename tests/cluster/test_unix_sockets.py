@@ -65,16 +65,21 @@ def test_a_replica_follows_without_tcp_and_is_shown_by_its_address(cluster: Loca
         assert (shown["ip"], shown["port"]) == ("127.0.0.1", replica.port)
 
 
-def test_a_replica_follows_by_tcp_when_a_socket_is_gone(cluster: LocalCluster) -> None:
+def test_a_replica_follows_by_tcp_when_a_socket_is_gone_or_anothers(cluster: LocalCluster) -> None:
     primary, _ = sorted((node for node in cluster.status().nodes if not node.plain_port), key=by_role)
-    socket_path(cluster.directory, primary.port).unlink()
+    path = socket_path(cluster.directory, primary.port)
+    path.unlink()
     with redis.Redis(port=primary.port, password=PASSWORD, decode_responses=True) as client:
-        client.client_kill_filter(_type="replica")
-        client.set("key", "value")
-        assert client.wait(1, 30_000) == 1
-        assert [link["addr"].partition(":")[0] for link in client.client_list(_type="replica")] == [
-            "127.0.0.1"
-        ]
+
+        def connect_again() -> list[str]:
+            client.client_kill_filter(_type="replica")
+            client.set("key", "value")
+            assert client.wait(1, 30_000) == 1
+            return [link["addr"].partition(":")[0] for link in client.client_list(_type="replica")]
+
+        assert connect_again() == ["127.0.0.1"]
+        with socket.create_server(str(path), family=socket.AF_UNIX):
+            assert connect_again() == ["127.0.0.1"]
     cluster.restart(primary.port)
 
 
