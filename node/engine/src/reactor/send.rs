@@ -150,7 +150,8 @@ impl Reactor {
     /// Nobody reads a client's replies any more: drop those that could be sent. What it has sent is run all the same.
     #[cold]
     fn cut_off(client: &mut Client, sendable_bytes: usize) -> Result<(), Closed> {
-        if client.session.flags.intersects(SessionFlags::REPLICA | SessionFlags::PRIMARY) {
+        // A primary that has died leaves writes in the socket: its link ends when these have been read.
+        if client.session.flags.contains(SessionFlags::REPLICA) {
             return Err(Closed);
         }
         // If it reads nevertheless, it must not take later replies for those that it has missed.

@@ -253,6 +253,31 @@ mod tests {
     }
 
     #[test]
+    fn all_that_a_dead_primary_has_sent_is_run_though_it_takes_no_acknowledgement() {
+        const COUNT: usize = 6_000;
+        let mut host = Host::alone();
+        let handshake = Handshake {
+            replication_id: "a".repeat(40),
+            offset: 0,
+            full: false,
+            data_version: None,
+            version_since: 0,
+        };
+        let mut primary = host.follow(handshake, b"");
+        let mut bytes = Vec::new();
+        write_command(&mut bytes, [&b"REPLCONF"[..], b"GETACK", b"*"].into_iter());
+        (0..COUNT).for_each(|_| write_command(&mut bytes, [&b"INCR"[..], b"n"].into_iter()));
+        assert!(bytes.len() > super::READ_BYTES);
+        primary.send_bytes(&bytes);
+        drop(primary);
+        while host.core.server.clients.len() > 0 {
+            host.wait();
+        }
+        let mut client = host.connect();
+        assert_eq!(host.run(&mut client, "GET n"), format!("$4\r\n{COUNT}\r\n"));
+    }
+
+    #[test]
     fn a_command_that_cannot_be_run_ends_the_link_and_nothing_behind_it_is() {
         let words = |lines: &[&str]| {
             let mut bytes = Vec::new();
