@@ -137,10 +137,11 @@ def _claim_present(
             directory, before, checked_change(directory, before, up_options) if kept else config
         )
     is_start = adoption.living_supervisor(directory) is None
+    common = before.common
     if may_be_up and up_options.settings and not is_start:
         before = with_all_hosts(directory, before, up_options)
     up_options = _without_overruled_password(before, up_options)
-    overruled = describe_overruled(before, up_options)
+    overruled = describe_overruled(before, up_options, common)
     if is_start and USERS in up_options.settings and has_other_hosts(directory):
         settings, notes = without_changes_of_users(directory.path, before, up_options.settings)
         up_options, overruled = attrs.evolve(up_options, settings=settings), [*overruled, *notes]

@@ -13,7 +13,7 @@ from pycluster.runtime.user_lines import (
 )
 from pycluster.supervisor.advice import command_words, memcached_address, plain_url, program
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, CommonValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import describe_share, settings_of
 from pycluster.supervisor.directory.state import (
@@ -69,8 +69,12 @@ def advice_for_others(directory: ClusterDirectory, before: ClusterConfig, after:
     return ["give all hosts the same settings: a primary follows those of its host, and moves to others"]
 
 
-def describe_overruled(config: ClusterConfig, up_options: UpOptions) -> list[str]:
-    """A line for each option that changes nothing, as all hosts have another value in common."""
+def describe_overruled(
+    config: ClusterConfig, up_options: UpOptions, common_before: Mapping[str, CommonValue]
+) -> list[str]:
+    """A line for each option that changes nothing, as all hosts have another value in common; they had
+    ``common_before`` when this `up` began."""
+    kept = {name: each for name, each in config.common.items() if common_before.get(name) == each}
     given = {**up_options.settings, **({} if up_options.cache is None else {"maxmemory": up_options.cache})}
     stay = {name: config.common[name].value for name in given if name in config.common}
     named = {user_name(line) for line in each_line(up_options.settings.get(USERS, ""))}
@@ -80,7 +84,7 @@ def describe_overruled(config: ClusterConfig, up_options: UpOptions) -> list[str
         if value != given[name]
     ] + [
         f"the user {name} stays as all hosts have it: `{program()} acl set {name}` changes it"
-        for name in sorted(named & users_among(config.common))
+        for name in sorted(named & users_among(kept))
     ]
 
 
