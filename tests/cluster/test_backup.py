@@ -399,6 +399,29 @@ def test_settings_come_back_with_shared_memory_and_those_of_plain_ports(command_
     assert command_line.config.settings["save"] == "900 1"
 
 
+def test_settings_evict_only_what_may_be_evicted_and_that_is_a_failure(command_line: CommandLine) -> None:
+    port, folder = free_port(), str(command_line.path.with_name("backup"))
+    place = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()))
+    cache = f"{port},maxmemory=16mb,maxmemory-policy=allkeys-lru"
+    command_line.succeed("up", "--detach", *place, "--plain-port", cache)
+    with redis.Redis(port=port) as client:
+        client.set("page", 1)
+        command_line.succeed("backup", folder)
+        command_line.succeed("up", "--plain-port", f"{port},maxmemory=50mb,maxmemory-policy=noeviction")
+        client.delete("page")
+        for number in range(25):
+            client.set(f"job:{number}", bytes(1_000_000))
+        before = command_line.config
+        for how in (["--missing"], ["--replace", "--match", "none"], ["--missing", "--dry-run"]):
+            refused = command_line.run("restore", folder, "--settings", *how)
+            assert refused.returncode != 0
+            assert f"port {port} has data, and would begin to evict, by allkeys-lru" in refused.stderr
+        assert (client.dbsize(), command_line.config) == (25, before)
+        command_line.succeed("up", "--plain-port", f"{port},maxmemory-policy=allkeys-lru")
+        evicting = command_line.run("restore", folder, "--settings", "--missing")
+        assert (evicting.returncode, "it has evicted keys meanwhile" in evicting.stderr) == (1, True)
+
+
 def test_a_url_names_the_authority_of_a_cluster_with_tls(command_line: CommandLine, tmp_path: Path) -> None:
     port = free_port()
     command_line.succeed("up", "--detach", "--nodes", "1", "--replicas", "0", "--port", str(port), "--tls")

@@ -9,11 +9,13 @@ from pycluster.cluster.charter.setting_changes import ChangeSettings
 from pycluster.runtime.text import words_of
 from pycluster.runtime.user_lines import COMMON_USER, USERS, user_line, users_among
 from pycluster.supervisor.claiming.claim import claim
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.directory.state import has_other_hosts
 from pycluster.supervisor.links import control
 from pycluster.supervisor.plan.common_request import change_all
 from pycluster.supervisor.plan.policies import check_none_begins_to_evict, ports_to_keep
+from pycluster.supervisor.plan.side_effects import keeping_jobs
 from pycluster.supervisor.settings.user_rules import changed_user
 from pycluster.transfer.backup.kept_settings import Settings
 
@@ -25,6 +27,19 @@ def check_change(path: Path, settings: Settings) -> None:
     check_none_begins_to_evict(config, after, but=(*settings.restored_ports, *ports_to_keep(config, after)))
     with control.supervisor_needed(path, "its users and settings cannot change"):
         control.request(directory.control_socket, {"t": "Ping"})
+
+
+def before_and_after(path: Path, settings: Settings) -> tuple[ClusterConfig, ClusterConfig]:
+    """The cluster as it is, and as it will run with these settings; raises InputError."""
+    directory, config = open_cluster(path)
+    options = settings.options()
+    options, _kept = keeping_jobs(directory, config, options.applied_to(directory, config), options)
+    # What all hosts have in common hides what this one is given, and is changed too.
+    common = {
+        name: attrs.evolve(each, value=options.settings.get(name, each.value))
+        for name, each in config.common.items()
+    }
+    return config, options.applied_to(directory, config).with_common_values(common)
 
 
 def has_user_file(path: Path) -> bool:

@@ -22,12 +22,14 @@ from pycluster.transfer.backup.belongings import (
     wanted_users,
 )
 from pycluster.transfer.backup.cluster_changes import (
+    before_and_after,
     change_cluster,
     check_change,
     give_users,
     has_common_users,
     has_user_file,
 )
+from pycluster.transfer.backup.evictions import changes_eviction, why_exposed
 from pycluster.transfer.backup.kept_settings import Settings, describe_wanted, differing_settings
 from pycluster.transfer.backup.manifest import DataSet
 from pycluster.transfer.backup.origins import users_of
@@ -114,7 +116,8 @@ class RestoreRun:
         """Restore all that is wanted.
 
         Raises:
-            InputError: the target has data, and it was not said what is to come of that.
+            InputError: the target has data, and it was not said what is to come of that; or the
+                settings are not possible, or would have it evict what it keeps now.
             TransferError, ClusterError: it cannot be done, or has ended half way; ``counts`` says where.
         """
         plan = self._plan
@@ -124,13 +127,17 @@ class RestoreRun:
             settings = self._wanted_settings()
             if plan.path is not None and (settings.names or (users and not plan.is_dry)):
                 check_change(plan.path, settings)
+            watched = self._check_keys_stay(settings)
             for each in places:
                 if plan.is_dry:
                     self._restoring.restore(each.data, each.end)
                 else:
                     self._restore(each)
             if not plan.is_dry:
+                before = self._states(watched)
                 self._change(places[0].client, users, settings)
+                for port, state in self._states(watched).items():
+                    self._evicted += max(state.evicted_since(before[port]), 0)
         self._say(describe(self.counts, is_dry=plan.is_dry))
         if repeated := self._restoring.repeated:
             self._say(
@@ -236,6 +243,31 @@ class RestoreRun:
             for line in describe_wanted(config, differing) or ["no setting would change"]:
                 self._say(line)
         return differing
+
+    def _check_keys_stay(self, settings: Settings) -> list[int]:
+        """Raises InputError if settings would have a part of the cluster evict keys that it keeps now.
+
+        Also with ``replace``, which leaves all keys that the backup lacks. Returns the parts that get other
+        rules about their memory, by plain port; 0: the nodes with slots.
+        """
+        path = self._plan.path
+        if path is None or not settings.names:
+            return []
+        before, after = before_and_after(path, settings)
+        ports = [port for port in ends_by_port(path) if changes_eviction(before, after, port)]
+        for port, state in self._states(ports).items():
+            for policy in sorted(state.policies):
+                if state.keys and (reason := why_exposed(before, after, port, policy)):
+                    raise InputError(reason)
+        return ports
+
+    def _states(self, ports: Sequence[int]) -> dict[int, State]:
+        """What there is in these parts of the cluster; raises TransferError, ClusterError."""
+        if self._plan.path is None or not ports:
+            return {}
+        # Read anew, as settings and users may have changed how to get in.
+        ends = ends_by_port(self._plan.path)
+        return {port: _state_when_up(ends[port]) for port in ports}
 
     def _change(self, client: Cluster[bytes], users: Sequence[str], settings: Settings) -> None:
         """Set users and settings, after all else: who logs in may be another one then."""

@@ -39,6 +39,7 @@ class State:
         room_bytes: what its memory limit leaves; None: there is none.
         backlog_bytes: how much its replication backlogs grow at most, with what is written.
         memories: where its keys are. A server that restarts or begins to lead has another name after it.
+        policies: by which its primaries evict.
     """
 
     is_cluster: bool
@@ -46,6 +47,7 @@ class State:
     room_bytes: int | None
     backlog_bytes: int = 0
     memories: Mapping[str, Memory] = attrs.field(factory=dict)
+    policies: frozenset[str] = frozenset()
 
     def lost_slots(self, before: "State") -> int:
         """Slots whose keys were in a memory that is gone, as bits: the present one may lack some of them."""
@@ -75,6 +77,7 @@ def state_of(client: Cluster[bytes]) -> State:
         keys=sum(sum(keys_by_database(each).values()) for each in facts.values()),
         room_bytes=sum(room_bytes) if is_limited else None,
         backlog_bytes=sum(map(_backlog_left_bytes, facts.values())),
+        policies=frozenset(each.get("maxmemory_policy", "") for each in facts.values()),
         memories={
             # The second part changes when a replica is promoted, which may have less than its primary had.
             f"{each.get('run_id')} {each.get('master_replid')}": Memory(

@@ -1,0 +1,32 @@
+"""Which settings of a backup expose keys to eviction."""
+
+import pytest
+
+from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.transfer.backup.evictions import why_exposed
+
+POLICY, PROTECT = "maxmemory-policy", "eviction-protect"
+LRU = {POLICY: "allkeys-lru"}
+
+
+@pytest.mark.parametrize("port", [0, 6379])
+@pytest.mark.parametrize(
+    ("old", "running", "new", "is_exposed"),
+    [
+        ({}, "", LRU, True),
+        ({}, "", {POLICY: "volatile-ttl"}, True),
+        ({POLICY: "volatile-lru"}, "", LRU, True),
+        ({POLICY: "allkeys-lfu"}, "noeviction", LRU, True),
+        ({**LRU, PROTECT: "rq:* bull:*"}, "", {**LRU, PROTECT: "rq:*"}, True),
+        ({**LRU, PROTECT: "rq:*"}, "", {**LRU, PROTECT: "rq:* bull:*"}, False),
+        ({PROTECT: "rq:*"}, "", {PROTECT: "bull:*"}, False),
+        ({POLICY: "allkeys-lfu"}, "", LRU, False),
+        (LRU, "", {POLICY: "volatile-lru"}, False),
+        (LRU, "", {}, False),
+    ],
+)
+def test_keys_are_exposed_by_settings_that_evict_more_kinds_of_them(
+    port: int, old: dict[str, str], running: str, new: dict[str, str], is_exposed: bool
+) -> None:
+    before, after = (UpOptions(plain_ports=(6379,), settings=each).new_config() for each in (old, new))
+    assert bool(why_exposed(before, after, port, running)) == is_exposed
