@@ -422,6 +422,22 @@ def test_settings_evict_only_what_may_be_evicted_and_that_is_a_failure(command_l
         assert (evicting.returncode, "it has evicted keys meanwhile" in evicting.stderr) == (1, True)
 
 
+def test_too_little_memory_is_refused_by_a_dry_run_and_before_any_key(command_line: CommandLine) -> None:
+    port, folder = free_port(), str(command_line.path.with_name("backup"))
+    place = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()), "--cache", "200mb")
+    command_line.succeed("up", "--detach", *place, "--plain-port", f"{port},maxmemory=16mb")
+    with redis.Redis(port=port) as client:
+        client.set("page", 1)
+        command_line.succeed("backup", folder)
+        command_line.succeed("up", "--plain-port", f"{port},maxmemory=50mb")
+        client.delete("page")
+        client.set("job", bytes(20_000_000))
+        for how in (["--dry-run"], []):
+            refused = command_line.run("restore", folder, "--settings", "--missing", *how)
+            assert (refused.returncode != 0, "and nothing is evicted" in refused.stderr) == (True, True)
+        assert not client.exists("page")
+
+
 def test_a_url_names_the_authority_of_a_cluster_with_tls(command_line: CommandLine, tmp_path: Path) -> None:
     port = free_port()
     command_line.succeed("up", "--detach", "--nodes", "1", "--replicas", "0", "--port", str(port), "--tls")

@@ -8,11 +8,13 @@ import attrs
 from pycluster.cluster.charter.setting_changes import ChangeSettings
 from pycluster.runtime.text import words_of
 from pycluster.runtime.user_lines import COMMON_USER, USERS, user_line, users_among
+from pycluster.supervisor.claiming.checks import check_clients, check_memory_shares, checked_change
 from pycluster.supervisor.claiming.claim import claim
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.directory.state import has_other_hosts
 from pycluster.supervisor.links import control
+from pycluster.supervisor.plan.common_change import check_nodes
 from pycluster.supervisor.plan.common_request import change_all
 from pycluster.supervisor.plan.policies import check_none_begins_to_evict, ports_to_keep
 from pycluster.supervisor.plan.side_effects import keeping_jobs
@@ -23,8 +25,16 @@ from pycluster.transfer.backup.kept_settings import Settings
 def check_change(path: Path, settings: Settings) -> None:
     """See that the cluster can be changed, and take these; raises NotRunningError, InputError."""
     directory, config = open_cluster(path)
-    after = settings.options().applied_to(directory, config)
+    options = settings.options()
+    after = checked_change(directory, config, options)
     check_none_begins_to_evict(config, after, but=(*settings.restored_ports, *ports_to_keep(config, after)))
+    # `up` looks at these too, but only when the keys are restored, and never in a dry run.
+    options, _kept = keeping_jobs(directory, config, after, options)
+    check_memory_shares(directory, config, options.applied_to(directory, config))
+    if after.settings.get("maxclients") != config.settings.get("maxclients"):
+        check_clients(directory, after)
+    if common := {name: value for name, value in settings.shared.items() if name in config.common}:
+        check_nodes(directory, before_and_after(path, settings)[1], list(common))
     with control.supervisor_needed(path, "its users and settings cannot change"):
         control.request(directory.control_socket, {"t": "Ping"})
 

@@ -125,7 +125,7 @@ class RestoreRun:
             places = self._places = [self._look(clients, data, end) for data, end in plan.places]
             users = [] if plan.patterns else self._wanted_users(places)
             settings = self._wanted_settings()
-            if plan.path is not None and (settings.names or (users and not plan.is_dry)):
+            if plan.path is not None and (settings.names or users):
                 check_change(plan.path, settings)
             watched = self._check_keys_stay(settings)
             for each in places:
