@@ -436,6 +436,10 @@ def test_too_little_memory_is_refused_by_a_dry_run_and_before_any_key(command_li
             refused = command_line.run("restore", folder, "--settings", "--missing", *how)
             assert (refused.returncode != 0, "and nothing is evicted" in refused.stderr) == (True, True)
         assert not client.exists("page")
+    dry = command_line.succeed("restore", folder, "--dry-run", "--match", "none:*")
+    assert f"the target has data behind port {port} (keys: 1)" in dry
+    assert "no key of the backup matches 'none:*'" in dry
+    assert "matches" not in command_line.succeed("restore", folder, "--dry-run", "--match", "p*")
 
 
 def test_a_url_names_the_authority_of_a_cluster_with_tls(command_line: CommandLine, tmp_path: Path) -> None:

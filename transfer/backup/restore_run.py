@@ -139,6 +139,8 @@ class RestoreRun:
                 for port, state in self._states(watched).items():
                     self._evicted += max(state.evicted_since(before[port]), 0)
         self._say(describe(self.counts, is_dry=plan.is_dry))
+        if plan.patterns and self.counts.done == self.counts.others:
+            self._say(f"no key of the backup matches {listed([repr(each) for each in plan.patterns])}")
         if repeated := self._restoring.repeated:
             self._say(
                 f"a server of the target was replaced or restarted: "
@@ -202,7 +204,8 @@ class RestoreRun:
         state = state_of(client)
         check_fits(data, state)
         if state.keys and not (plan.replace or plan.missing):
-            reason = f"the target has data (keys: {state.keys})"
+            where = f" behind port {data.plain_port}" if data.plain_port and plan.path is not None else ""
+            reason = f"the target has data{where} (keys: {state.keys})"
             if not plan.is_dry:
                 raise InputError(f"{reason}: --missing adds what it lacks, --replace replaces keys as well")
             self._say(f"{reason}, so --missing or --replace will be needed")
