@@ -9,7 +9,7 @@ import logging
 from typing import Any, Final
 
 from pycluster.client.errors import ClusterError
-from pycluster.client.patterns.errors import LoadFailedError, UnreadableValueError
+from pycluster.client.patterns.errors import LoadFailedError, SerializationError, UnreadableValueError
 from pycluster.client.patterns.values.exceptions import built_again, is_simple, text_of
 
 log = logging.getLogger(__name__)
@@ -27,7 +27,10 @@ def describe(error: BaseException | None) -> bytes:
     """The message for those who wait; :data:`NOTHING` for a cancellation, and for errors of the cache itself.
 
     What would not come back as it is remains :data:`UNTOLD`: whoever catches it may need what is missing.
+    So does a value that cannot be stored: the next caller's would fail as well, and each would wait its turn.
     """
+    if isinstance(error, SerializationError):
+        return UNTOLD
     if not isinstance(error, Exception) or isinstance(error, ClusterError):
         return NOTHING
     said = (text_of(error) or "").encode()

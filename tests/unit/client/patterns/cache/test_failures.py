@@ -23,7 +23,7 @@ from pycluster.client.patterns.cache.failures import (
     raised_elsewhere,
     remembered,
 )
-from pycluster.client.patterns.errors import LoadFailedError, UnreadableValueError
+from pycluster.client.patterns.errors import LoadFailedError, SerializationError, UnreadableValueError
 
 
 class OwnWayError(Exception):
@@ -114,3 +114,9 @@ def test_a_message_can_neither_import_nor_make_anything_but_exceptions() -> None
 def test_cancellations_and_troubles_of_the_cache_say_nothing() -> None:
     assert describe(KeyboardInterrupt()) == describe(UsageError("no")) == describe(None) == NOTHING
     assert raised_elsewhere(NOTHING) is None
+
+
+def test_a_value_that_cannot_be_stored_releases_all_who_wait() -> None:
+    said = describe(SerializationError(object(), "it is no JSON"))
+    assert said == UNTOLD
+    assert isinstance(raised_elsewhere(said), LoadFailedError)
