@@ -180,8 +180,11 @@ class LoadingMany:
                     alone = []
                 if not ours:
                     return
-                # The longer it takes, the less a little more matters.
-                yield Pause(PAUSE_MIN_MS + (self.reading.monotonic_ms() - began_ms) // 5)
+                # The longer it takes, the less a little more matters; but patience ends on time.
+                waited_ms = self.reading.monotonic_ms() - began_ms
+                left_ms = 2 * self.wanted[next(iter(ours))].policy.load_timeout_ms - waited_ms
+                pause_ms = PAUSE_MIN_MS + waited_ms // 5
+                yield Pause(min(pause_ms, left_ms) if left_ms > 0 else pause_ms)
                 for flight in ours.values():
                     flight.looks += 1
                 seen = yield from self._look(ours)

@@ -207,10 +207,11 @@ class ReadThrough(Lookup):
         if self.monotonic_ms() >= until_ms:
             return 0
         try:
-            return (yield from self.load_locks.life_ms(claim.key, seen.load_lock))
+            life_ms = yield from self.load_locks.life_ms(claim.key, seen.load_lock)
         except ClusterError as exc:
             self.survive(exc, claim.key)
-            return DEAD_MS
+            life_ms = DEAD_MS
+        return max(0, min(life_ms, until_ms - self.monotonic_ms()))
 
     def _claim(self, claim: Claim, seen: Seen) -> Steps[bool]:
         """Store our load lock where we have looked; False if something else is there by now."""

@@ -124,3 +124,23 @@ def test_whoever_writes_last_the_cache_has_the_databases_value_or_none(
         assert found in (None, world.version)
         kept += found is not None
     assert kept > 5
+
+
+@pytest.mark.parametrize("is_many", [False, True], ids=["one", "many"])
+@pytest.mark.parametrize("timeout_ms", [250, 1_100, 1_300])
+def test_another_process_waits_for_twice_the_load_timeout(timeout_ms: int, is_many: bool) -> None:
+    policy = Policy.of(10, load_timeout=timeout_ms / 1_000)
+    world = World(random.Random(0), policy=policy, loads_end_ms=2**60)
+    world.call(0)
+    while not world.loads:
+        world.turn()
+    began_ms = world.now_ms
+    if is_many:
+        world.call_many(1, ["key"])
+    else:
+        world.call(1)
+    while world.loads < 2:
+        world.now_ms += 1
+        for task in list(world.tasks):
+            world.advance(task)
+    assert 0 <= world.now_ms - began_ms - 2 * timeout_ms < 70
