@@ -24,7 +24,7 @@ from pycluster.supervisor.plan.live_settings import (
 from pycluster.supervisor.plan.up_options import UpOptions
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 from pycluster.supervisor.settings.tls_settings import FILES, client_files
-from pycluster.supervisor.wording import few
+from pycluster.supervisor.wording import counted, few
 
 
 def have_changed(
@@ -69,6 +69,8 @@ def have_changed(
             *reply["problems"],
         ]
         say(changes or (["the nodes have read their certificate again"] if renewed else []))
+        if restarted := reply.get("restarted"):
+            say([f"{counted(restarted, 'node')} restarted for this: clients have to connect again"])
         say(advice_for_others(directory, before, config))
         if config.makes_certificates and not before.makes_certificates:
             say(_how_to_connect(directory, config))

@@ -390,7 +390,9 @@ class SupervisorRun:
             self._missed.note(outcome.missed)
             if not outcome.missed:
                 problems += await self._missed.hand_on()
-        return {"t": "Done", "problems": problems, "has_failed": outcome.is_refused or bool(failures)}
+        restarted = 0 if failures else len(outcome.to_restart)
+        has_failed = outcome.is_refused or bool(failures)
+        return {"t": "Done", "problems": problems, "has_failed": has_failed, "restarted": restarted}
 
     async def _share_anew(self, before: ClusterConfig) -> None:
         """Divide `--cache` again after nodes have joined or left; ``before`` is the earlier configuration."""

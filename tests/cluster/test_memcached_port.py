@@ -14,6 +14,7 @@ from support.command_line import CommandLine
 from support.waiting import wait_until
 
 from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.wording import counted
 
 
 def client_of(port: int) -> pymemcache.Client:
@@ -97,7 +98,11 @@ def test_a_port_leads_to_a_plain_ports_database(up: Callable[..., int], command_
         }
         assert first.get("from-memcached") == b"a"
         moved = command_line.run("up", "--memcached-port", f"{port}={plain_port}/2")
-        assert moved.stderr == f"memcached 127.0.0.1:{port} (database 2 of port {plain_port}) is served now\n"
+        copies = sum(plan.plain_port == plain_port for plan in command_line.config.nodes)
+        assert moved.stderr == (
+            f"memcached 127.0.0.1:{port} (database 2 of port {plain_port}) is served now\n"
+            f"{counted(copies, 'node')} restarted for this: clients have to connect again\n"
+        )
         assert client_of(port).get("elsewhere") == b"c"
         command_line.succeed("up", "--memcached-port", "0")
         assert second.get("elsewhere") == b"c"

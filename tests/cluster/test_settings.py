@@ -99,7 +99,8 @@ def test_a_running_cluster_takes_over_settings(up: Up, command_line: CommandLine
     assert rules_of(command_line.config.settings)["node_timeout_ms"] == 1_500
     assert adoption.bus_follows(command_line.directory, command_line.config)
     # One that is only read at the start.
-    command_line.succeed("up", "--tcp-backlog", "100")
+    told = command_line.run("up", "--tcp-backlog", "100")
+    assert (told.returncode, "restarted for this: clients have to connect again" in told.stderr) == (0, True)
     after = command_line.pids()
     assert not set(after.values()) & set(before.values())
     assert _node(port, password="secret").config_get("tcp-backlog") == {"tcp-backlog": "100"}
