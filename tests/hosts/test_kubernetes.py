@@ -28,17 +28,21 @@ def machines(lan: Lan) -> Iterator[Sequence[Machine]]:
         machine.kill_all()
 
 
+@pytest.fixture
+def place(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A folder for the volumes: one that is named for its test is too long for their Unix sockets."""
+    return tmp_path_factory.mktemp("pods")
+
+
 def client(pod: Container, password: str, port: int = PORT, **options: Any) -> Any:
     """A client that has come by a pod's plain port."""
     return pod.machine.run(lambda: connect(pod.machine.address, port, password=password, **options))
 
 
-def test_any_client_is_served_while_a_pod_stops_and_starts(
-    machines: Sequence[Machine], tmp_path: Path
-) -> None:
+def test_any_client_is_served_while_a_pod_stops_and_starts(machines: Sequence[Machine], place: Path) -> None:
     objects = render()
     password = values_of(objects, "pycluster")["default"]
-    pods = make_pods(objects, tmp_path, machines)
+    pods = make_pods(objects, place, machines)
     processes = start(pods)
     with pytest.raises(redis.AuthenticationError):
         client(pods[1], "")
@@ -52,10 +56,10 @@ def test_any_client_is_served_while_a_pod_stops_and_starts(
 
 
 def test_pods_with_certificates_go_on_when_all_have_moved_and_the_first_has_lost_its_volume(
-    machines: Sequence[Machine], tmp_path: Path
+    machines: Sequence[Machine], place: Path
 ) -> None:
     names = "DNS:pycluster.default.svc,DNS:*.pycluster-pods.default.svc"
-    files = Authority.make(tmp_path / "ca").certify("tls", hosts=names)
+    files = Authority.make(place / "ca").certify("tls", hosts=names)
     keys = {"tls.crt": "tls-cert-file", "tls.key": "tls-key-file", "ca.crt": "tls-ca-cert-file"}
     secret = {key: Path(files[setting]).read_text() for key, setting in keys.items()}
     values = (
@@ -71,16 +75,16 @@ def test_pods_with_certificates_go_on_when_all_have_moved_and_the_first_has_lost
         "ssl_check_hostname": False,
     }
     release = objects()
-    pods = make_pods(release, tmp_path / "pods", machines)
+    pods = make_pods(release, place / "pods", machines)
     processes = start(pods)
     assert client(pods[2], "secret", **tls).set("key", "value")
     with pytest.raises(redis.ResponseError, match="TLS connections only"):
         pods[2].machine.run(lambda: connect(pods[0].machine.address, NODE_PORT))
-    back_up_and_restore(objects, tmp_path / "pods", machines[3], client(pods[1], "secret", **tls))
+    back_up_and_restore(objects, place / "pods", machines[3], client(pods[1], "secret", **tls))
     wait_until(lambda: len(memory_in(directory(pods[1])).known.voters_before) == 3, "all of them vote")
     stop(*processes)
     shutil.rmtree(directory(pods[0]))
-    moved = make_pods(release, tmp_path / "pods", machines[1:])
+    moved = make_pods(release, place / "pods", machines[1:])
     start(moved)
     assert client(moved[0], "secret", **tls).get("key") == "value"
 
@@ -106,14 +110,14 @@ def directory(pod: Container) -> Path:
 
 
 def test_the_volume_of_the_manifest_before_the_chart_goes_on_with_another_password(
-    machines: Sequence[Machine], tmp_path: Path
+    machines: Sequence[Machine], place: Path
 ) -> None:
     own = "auth.usersExistingSecret=old,hosts.existingSecret=old,auth.aclUsers.default.passwordKey=password"
     objects = {
         **render("--set", f"replicas=1,cluster.enabled=true,{own}"),
         ("Secret", "old"): {"stringData": {"password": "new", "secret": "that of the buses"}},
     }
-    [pod] = make_pods(objects, tmp_path, machines)
+    [pod] = make_pods(objects, place, machines)
     place = '--dir /data/pycluster --bind "*" --announce-host $POD_HOST --bus-port 17000'
     settings = "--nodes 3 --replicas 0 --maxmemory 590mb --requirepass old --secret-file $SECRET_FILE"
     command = ["sh", "-c", f"exec pycluster up {place} {settings}"]
