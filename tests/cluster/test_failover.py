@@ -7,7 +7,6 @@ import signal
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
-import psutil
 import pytest
 import redis
 import trio
@@ -150,6 +149,18 @@ def test_a_replica_with_no_failover_leads_only_when_it_is_asked_to(
     assert client.get(key) == "value"
 
 
+def new_link(primary: redis.Redis, replica: redis.Redis) -> str:
+    """Have a replica connect again; its id at the primary. Over a Unix socket, all have the same address."""
+
+    def ids() -> set[str]:
+        return {each["id"] for each in primary.client_list(_type="replica")}
+
+    before = ids()
+    replica.client_kill_filter(_type="master")
+    wait_until(lambda: bool(ids() - before), "the replica's new link")
+    return (ids() - before).pop()
+
+
 def test_a_replica_whose_link_was_cut_does_not_take_over_and_each_write_is_confirmed(
     up: Up, command_line: CommandLine
 ) -> None:
@@ -158,11 +169,10 @@ def test_a_replica_whose_link_was_cut_does_not_take_over_and_each_write_is_confi
     wait_until(lambda: is_whole(command_line), "the first synchronisation")
     primary, cut = (redis.Redis(port=each, socket_timeout=20) for each in (port, port + 1))
     primary.config_set("repl-diskless-sync-delay", 10)
-    links = psutil.Process(command_line.pids()[str(port + 1)]).net_connections("tcp")
+    link_id = new_link(primary, cut)
+    wait_until(lambda: is_whole(command_line), "the copy on its new link")
     with primary.pipeline(transaction=False) as commands:
-        for each in links:
-            if each.raddr and each.raddr.port == port:
-                commands.execute_command("CLIENT", "KILL", "ADDR", f"127.0.0.1:{each.laddr.port}")
+        commands.execute_command("CLIENT", "KILL", "ID", link_id)
         # When it comes back, the backlog has no more of what it lacks: it waits for all data.
         for _ in range(20):
             commands.set("large", bytes(100_000))
