@@ -12,6 +12,7 @@ from pycluster.runtime.text import lines_of
 from pycluster.transfer.errors import SourceError
 
 CLOSE_THEM = "let the tool that moves keys finish, or if it has died, run `redis-cli --cluster fix`"
+_OTHER_PRIMARY = ("master", "master,nofailover")
 _OPEN = re.compile(r"\[(\d+)-([<>])-(\w+)\]")
 _OWNED = re.compile(r"(\d+)(?:-(\d+))?")
 
@@ -37,6 +38,7 @@ class Holding:
         leaving: of these, the MIGRATING ones, by the node that has a part of their keys.
         arriving: those that are IMPORTING.
         elsewhere: those that other nodes own, as far as it knows.
+        primaries: the other primaries that are not known to have failed, also those without slots.
     """
 
     node_id: str = ""
@@ -45,6 +47,7 @@ class Holding:
     leaving: Mapping[Peer, int] = attrs.field(factory=dict)
     arriving: int = 0
     elsewhere: Mapping[Peer, int] = attrs.field(factory=dict)
+    primaries: tuple[Peer, ...] = ()
 
     @classmethod
     def parse(cls, reply: bytes | str, asked: Address) -> Self:
@@ -71,6 +74,7 @@ class Holding:
             leaving=leaving,
             arriving=arriving,
             elsewhere=elsewhere,
+            primaries=tuple(peers[each[0]] for each in nodes if each[2] in _OTHER_PRIMARY),
         )
 
     @property

@@ -207,6 +207,18 @@ def test_a_backup_that_cannot_have_an_open_slot_says_what_helps(
     assert list(tmp_path.iterdir()) == []
 
 
+def test_a_backup_does_not_pass_over_keys_of_a_slot_that_only_its_owner_has_closed(
+    pair: Pair, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(taking, "ROUNDS_MAX", 2)
+    pair.open()
+    pair.move(KEYS[:6])
+    pair.old.execute_command("CLUSTER SETSLOT", SLOT, "STABLE")
+    with pytest.raises(SourceError, match=r"slots 3300 are open.*redis-cli --cluster fix"):
+        back_up(pair, tmp_path)
+    assert list(tmp_path.iterdir()) == []
+
+
 @pytest.mark.parametrize("pair", ["theirs"], indirect=True)
 def test_an_import_does_not_pass_over_keys_at_a_primary_without_slots(
     pair: Pair, target: LocalCluster

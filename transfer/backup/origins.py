@@ -15,11 +15,13 @@ from pycluster.runtime import clock
 from pycluster.supervisor.report.node_replies import info_fields
 from pycluster.transfer.backup.coverage import Look, Traffic
 from pycluster.transfer.errors import SourceError
-from pycluster.transfer.holding import Holding
+from pycluster.transfer.holding import Holding, Peer
 
 REPLICA_WAIT_MS = 1_000
 """How long a replica may take to have what its primary had when it was asked."""
 LOOK_S = 0.01
+KEYS_COMPARED_MAX = 1_000
+"""If a node imports more keys of a slot than these, they are not taken for copies of its owner's."""
 ALL_SLOTS = (1 << SLOT_COUNT) - 1
 """As bits; what a server without slots has, too."""
 SETTINGS = (
@@ -63,12 +65,35 @@ class Origin:
             return Traffic()
         return Traffic.of(info(self.client, primary, "commandstats", "server"))
 
+    def strays(self, owner: Address, holding: Holding, slots: int) -> dict[Peer, int]:
+        """Of slots that are not open at their owner, those with keys that only an importing node has.
+
+        The owner does not know of such a node, so all primaries are asked.
+        """
+        found: dict[Peer, int] = {}
+        for peer in holding.primaries if slots else ():
+            if peer.address is None:
+                continue
+            try:
+                arriving = slots & self._holding(peer.address).arriving
+            except ClusterError:
+                # Nothing says that it has keys of these slots, and it may have none at all.
+                continue
+            for slot, count in keys_by_slot(self.client, peer.address, arriving).items() if arriving else ():
+                if count > KEYS_COMPARED_MAX or (count and self._lacks_keys(owner, peer.address, slot)):
+                    found[peer] = found.get(peer, 0) | 1 << slot
+        return found
+
     def file_stem(self, slots: int) -> str:
         """What the dump of these slots is called, without its suffix."""
         if not self.has_slots:
             return f"port-{self.plain_port}" if self.plain_port else "server"
         ranges = ranges_of(slots)
         return f"slots-{ranges[0].start}-{ranges[-1].end}"
+
+    def _lacks_keys(self, owner: Address, other: Address, slot: int) -> bool:
+        keys = self.client.execute("CLUSTER", "GETKEYSINSLOT", slot, KEYS_COMPARED_MAX, node=other)
+        return bool(keys) and int(self.client.execute("EXISTS", *keys, node=owner)) < len(keys)
 
     def _holding(self, primary: Address) -> Holding:
         """A primary is the first to know when a slot has left it, and only it says which are open."""

@@ -142,15 +142,19 @@ class Taking:
             for peer, leaving in before.holding.leaving.items()
             if leaving & slots and (opening := self._opening(origin, peer, leaving & slots))
         ]
+        closed = slots & before.holding.whole
+        for peer, strays in origin.strays(primary, before.holding, closed).items():
+            self._problem = _left_open(strays, peer, "it imports them, but their owner does not migrate them")
+            closed &= ~strays
         moved = SourceError(f"slots {slots_text(slots)} of {primary} keep moving: try again when they rest")
-        if not (slots & before.holding.whole or openings):
+        if not (closed or openings):
             raise (self._problem or moved) if slots & before.holding.slots else moved
         with self._begin(origin, primary) as link:
             # Before the look, so that no slot which counts has lost keys by then.
             sizes = keys_by_slot(origin.client, primary, slots) if origin.has_slots else {}
             after = origin.look_after(primary)
             # What left before the image began may be gone there; its new owner is asked next.
-            whole, still_open = slots & whole_slots(before, after), open_slots(before, after)
+            whole, still_open = closed & whole_slots(before, after), open_slots(before, after)
             openings = [
                 attrs.evolve(opening, slots=both)
                 for opening in openings
