@@ -9,7 +9,8 @@ import hashlib
 import os
 import socket
 import stat
-from collections.abc import Iterable
+import struct
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -22,6 +23,8 @@ GROUP_NONE = (1 << 32) - 1
 FOLDER_MODE = 0o755
 SOCKET_MODE = 0o777
 """Whoever is on this host may connect, as at a port; ``unixsocketperm`` says otherwise."""
+
+_CREDENTIALS = struct.Struct("3i")
 
 
 def socket_folder(directory: Path) -> Path:
@@ -39,6 +42,29 @@ def port_of(listener: socket.socket) -> int:
     """The port that a listening socket serves; that of a Unix socket is in its name."""
     address = listener.getsockname()
     return int(Path(address).stem if listener.family == socket.AF_UNIX else address[1])
+
+
+def listening_pid(link: socket.socket) -> int:
+    """The process that began to listen at the Unix socket to which this one is connected."""
+    found = link.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
+    pid, _user, _group = _CREDENTIALS.unpack(found)
+    return int(pid)
+
+
+def are_own_sockets(directory: Path, pids: Mapping[int, int | None]) -> bool:
+    """Whether some of these processes listen beside their ports, and no other one beside any of the ports.
+
+    Args:
+        directory: The cluster's. One that was there before, and still runs, has the same folder.
+        pids: The process of each node by its port; None: it has none.
+    """
+    are_own: list[bool] = []
+    for port, pid in pids.items():
+        with socket.socket(socket.AF_UNIX) as probe:
+            probe.setblocking(False)
+            if probe.connect_ex(os.fspath(socket_path(directory, port))) == 0:
+                are_own.append(listening_pid(probe) == pid)
+    return bool(are_own) and all(are_own)
 
 
 def make_folder(folder: Path) -> None:

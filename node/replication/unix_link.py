@@ -3,19 +3,17 @@
 import json
 import os
 import socket
-import struct
 from pathlib import Path
 
 import attrs
 import trio
 
 from pycluster.cluster.view import NodeId
+from pycluster.runtime.client_sockets import listening_pid
 
 SEND_BUFFER_BYTES = 4 << 20
 """As much as TCP takes for a peer that reads late. A primary that is killed loses what its socket has not
 taken, so where the system allows less (``net.core.wmem_max``), links keep to TCP."""
-
-_CREDENTIALS = struct.Struct("3i")
 
 
 @attrs.frozen(kw_only=True)
@@ -42,17 +40,7 @@ class Neighbour:
         link.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
         is_roomy = link.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) >= SEND_BUFFER_BYTES
         # Anybody may have taken the name, such as a cluster whose directory was here before.
-        if (
-            is_roomy
-            and link.connect_ex(os.fspath(self.socket_path)) == 0
-            and _listening_pid(link) == self.pid
-        ):
+        if is_roomy and link.connect_ex(os.fspath(self.socket_path)) == 0 and listening_pid(link) == self.pid:
             return trio.SocketStream(trio.socket.from_stdlib_socket(link))
         link.close()
         return None
-
-
-def _listening_pid(link: socket.socket) -> int:
-    found = link.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-    pid, _user, _group = _CREDENTIALS.unpack(found)
-    return int(pid)

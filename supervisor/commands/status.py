@@ -10,7 +10,7 @@ import attrs
 import click
 
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange, bits_of, ranges_of
-from pycluster.runtime.client_sockets import socket_folder
+from pycluster.runtime.client_sockets import are_own_sockets, socket_folder
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.advice import command_words, memcached_address, notes_on_writes
 from pycluster.supervisor.backups.schedule import last_problem
@@ -125,7 +125,7 @@ def cluster_report(directory: ClusterDirectory, config: ClusterConfig) -> Cluste
     past = past_of_all(directory, bytes_max=HISTORY_BYTES_MAX, asks_voters=True)
     known = with_past((*report.nodes, *report.elsewhere), past.passages)
     waits = _ask_waits(directory) if report.bus.pid is not None else ()
-    sockets = socket_folder(directory.path)
+    has_sockets = are_own_sockets(directory.path, {node.port: node.pid for node in report.nodes})
     return attrs.evolve(
         report,
         nodes=known[: len(report.nodes)],
@@ -134,7 +134,7 @@ def cluster_report(directory: ClusterDirectory, config: ClusterConfig) -> Cluste
         versions=known_versions(directory, config),
         backup_problem=last_problem(directory.path, config.cluster_id),
         hosts_away=hosts_away(directory) if config.bus_port else (),
-        unix_sockets=str(sockets) if any(sockets.glob("*.sock")) else "",
+        unix_sockets=str(socket_folder(directory.path)) if has_sockets else "",
     )
 
 

@@ -127,7 +127,7 @@ class ClusterReport:
     ``versions`` are those of pycluster that this host's processes run, by name, and the other hosts.
     ``hosts_away`` are those that the others do not hear. ``backup_problem`` says why the last backup by
     schedule failed, if it did. ``memcached_ports`` are for memcached's clients. ``unix_sockets`` is the
-    folder of the sockets beside the ports of this host; empty: there are none.
+    folder of the sockets beside the ports of this host; empty: there are none, or they are another's.
     """
 
     cluster_id: str

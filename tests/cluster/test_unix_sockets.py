@@ -83,6 +83,19 @@ def test_a_replica_follows_by_tcp_when_a_socket_is_gone_or_anothers(cluster: Loc
     cluster.restart(primary.port)
 
 
+def test_status_names_no_folder_in_which_another_has_a_nodes_socket(cluster: LocalCluster) -> None:
+    port = cluster.address[1]
+    path = socket_path(cluster.directory, port)
+    aside = path.rename(path.with_suffix(".aside"))
+    try:
+        with socket.create_server(str(path), family=socket.AF_UNIX):
+            shown = CommandLine(cluster.directory).run("status").stdout
+    finally:
+        aside.replace(path)
+    assert str(port) in shown
+    assert str(path.parent) not in shown
+
+
 def test_a_client_goes_on_by_tcp_when_a_socket_is_gone(cluster: LocalCluster) -> None:
     port = cluster.address[1]
     with Cluster(*cluster.address, password=PASSWORD) as client:
