@@ -270,7 +270,7 @@ mod tests {
         assert!(bytes.len() > super::READ_BYTES);
         primary.send_bytes(&bytes);
         drop(primary);
-        while host.core.server.clients.len() > 0 {
+        while !host.core.server.clients.is_empty() {
             host.wait();
         }
         let mut client = host.connect();
