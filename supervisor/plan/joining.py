@@ -190,7 +190,8 @@ class Guest:
         Raises:
             InputError: the cluster refuses this host; nothing has changed.
         """
-        from pycluster.cluster.messages.hosts import ClusterAnswer, ClusterQuestion, JoinAnswer, JoinRequest
+        from pycluster.bus.runner.runner import COULD_NOT_DECIDE
+        from pycluster.cluster.messages.hosts import JoinAnswer, JoinRequest
         from pycluster.supervisor.directory.state import planned
 
         request = JoinRequest(nodes=tuple(planned(config, config.nodes)), slots=tuple(slots))
@@ -200,19 +201,30 @@ class Guest:
             try:
                 found = attrs.evolve(request, found_at=there.host)
                 answer, told, _ = _ask(there, self.identity, found, JoinAnswer)
-                break
             except UnreachableError:
                 if there == self.invitation or clock.monotonic_ms() > end_ms:
                     raise
-            # It may be the very host that this one replaces, and the others are about to notice.
-            time.sleep(LOOK_S)
-            newer, _, _ = _ask(self.invitation, self.identity, ClusterQuestion(), ClusterAnswer)
-            self.cluster = attrs.evolve(self.cluster, coordinator=newer.coordinator)
+                # It may be the very host that this one replaces, and the others are about to notice.
+                time.sleep(LOOK_S)
+                self._learn_coordinator()
+                continue
+            # Hosts that had just started, or lost their coordinator, may have chosen another meanwhile.
+            is_undecided = answer.problem.startswith(COULD_NOT_DECIDE) and clock.monotonic_ms() <= end_ms
+            if not (is_undecided and self._learn_coordinator()):
+                break
         if answer.charter is None:
             raise InputError(f"the cluster does not take this host in: {answer.problem}")
         if told is not None:
             config = attrs.evolve(config, secret=told.secret, bus_secret=told.bus_secret)
         return answer.charter, attrs.evolve(config, cluster_id=answer.charter.cluster_id)
+
+    def _learn_coordinator(self) -> bool:
+        """Ask who the coordinator is by now; whether it is another host than before."""
+        from pycluster.cluster.messages.hosts import ClusterAnswer, ClusterQuestion
+
+        newer, _, _ = _ask(self.invitation, self.identity, ClusterQuestion(), ClusterAnswer)
+        before, self.cluster = self.cluster, attrs.evolve(self.cluster, coordinator=newer.coordinator)
+        return newer.coordinator != before.coordinator
 
     def _coordinator(self) -> Invitation:
         """Whom to ask for a change: the coordinator, if it has an address, or else who was asked first."""

@@ -8,6 +8,7 @@ import pytest
 from unit.cluster.plans import HOST_ID, node_id, planned_charter
 
 from pycluster.bus.peers.handshake import PeerIdentity
+from pycluster.bus.runner.runner import UNDECIDED
 from pycluster.cluster.charter.charter import HostRecord
 from pycluster.cluster.messages.hosts import ClusterAnswer, JoinAnswer, JoinRequest
 from pycluster.supervisor.errors import InputError
@@ -190,3 +191,25 @@ def test_a_host_that_joins_has_the_clusters_users_beside_those_that_it_names() -
     joining = guest()
     joining = attrs.evolve(joining, cluster=attrs.evolve(joining.cluster, settings={"user": "bob on\ncy on"}))
     assert joining.settings({"user": "bob off\neve on"})["user"] == "cy on\nbob off\neve on"
+
+
+def test_a_host_asks_again_when_the_others_have_chosen_a_coordinator_meanwhile(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    visitor, other = guest(), "d" * 40
+    hosts = (*visitor.cluster.charter.hosts, HostRecord(host_id=other, bus_host="10.0.0.3", bus_port=17000))
+    visitor.cluster = attrs.evolve(
+        visitor.cluster, charter=attrs.evolve(visitor.cluster.charter, hosts=hosts)
+    )
+    asked = []
+
+    def ask(there: Invitation, _me: object, request: object, _kind: object) -> tuple[Any, None, str]:
+        if not isinstance(request, JoinRequest):
+            return attrs.evolve(visitor.cluster, coordinator=other), None, ""
+        asked.append(there.host)
+        return JoinAnswer(problem=UNDECIDED), None, ""
+
+    monkeypatch.setattr("pycluster.supervisor.plan.joining._ask", ask)
+    with pytest.raises(InputError, match="could not decide"):
+        visitor.join(UpOptions(bind="10.0.0.2").config_of(visitor))
+    assert asked == ["10.0.0.1", "10.0.0.3"]
