@@ -1,4 +1,4 @@
-"""Carrying out the row about memory that keys of changing sizes leave behind, with `activedefrag yes`."""
+"""Carrying out the row about memory that keys of changing sizes leave behind."""
 
 import contextlib
 import random
@@ -18,14 +18,12 @@ def memory_churn(work: MemoryChurn, kind: ServerKind, *, quick: bool, core: int 
 
     What the empty server has of both does not count.
     """
-    # Valkey's wheel has no allocator that it could defragment, and does not start with this.
-    options = ("--activedefrag", "yes") if kind.name == "pycluster" else ()
     limit_bytes = work.bytes_quick if quick else work.bytes
     rng = random.Random(SEED)
     live: list[tuple[str, int]] = []
     value = "v" * (2 * SIZE_MAX)
     with (
-        running(kind, core=core, options=options) as server,
+        running(kind, core=core) as server,
         contextlib.closing(Connection(server.port)) as connection,
     ):
         before_bytes = settled_rss_bytes(server.pid)
