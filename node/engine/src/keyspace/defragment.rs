@@ -116,6 +116,8 @@ impl Keyspace {
                 };
             }
             if self.defragmentation.stage.is_none() {
+                // Those that are kept for the next use were emptied for nothing otherwise.
+                self.store.slabs.release_unused();
                 self.defragmentation.left_bytes = self.left_by_round();
             } else if !go_on() {
                 return true;
