@@ -118,9 +118,9 @@ def test_the_volume_of_the_manifest_before_the_chart_goes_on_with_another_passwo
         ("Secret", "old"): {"stringData": {"password": "new", "secret": "that of the buses"}},
     }
     [pod] = make_pods(objects, place, machines)
-    place = '--dir /data/pycluster --bind "*" --announce-host $POD_HOST --bus-port 17000'
+    where = '--dir /data/pycluster --bind "*" --announce-host $POD_HOST --bus-port 17000'
     settings = "--nodes 3 --replicas 0 --maxmemory 590mb --requirepass old --secret-file $SECRET_FILE"
-    command = ["sh", "-c", f"exec pycluster up {place} {settings}"]
+    command = ["sh", "-c", f"exec pycluster up {where} {settings}"]
     before = attrs.evolve(pod, spec={**pod.spec, "command": command}).run()
     wait_until(lambda: is_served(pod, "old"), "the slots are served")
     # Its slot is the first node's.
