@@ -297,6 +297,11 @@ def test_a_target_without_enough_memory_says_so_and_all_stays_as_it_was() -> Non
         ):
             transfer.wait()
         assert (keys_at(cluster, first), keys_at(cluster, second)) == before
+        # What has arrived is hidden, and goes a little at a time.
+        with redis.Redis(port=second) as target:
+            wait_until(
+                lambda: target.info("memory")["used_memory"] < 23 << 20, "the room that these keys took"
+            )
         assert client.set("another", "value")
 
 

@@ -76,7 +76,7 @@ def test_pymemcache(port: int) -> None:
 def test_a_list_of_hosts_works_as_it_is_as_each_answers_for_every_key(port: int) -> None:
     places = [("127.0.0.1", port), ("localhost", port)]
     client = HashClient(places, use_pooling=True)
-    assert client.set_many({f"key{number}": str(number) for number in range(50)}) == []
+    assert client.set_many({f"key{number}": str(number) for number in range(50)}, noreply=False) == []
     other = HashClient(places[::-1])
     assert len(other.get_many([f"key{number}" for number in range(50)])) == 50
 
