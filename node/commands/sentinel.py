@@ -122,14 +122,15 @@ class SentinelCommands:
         }
 
     def _replica(self, node: NodeRecord, call: Call, offset: int) -> Plain:
-        me, is_linked = self._me, node.health is Health.ONLINE
+        # One that has just started is empty, and clients that read there would miss every key.
+        me, is_linked = self._me, node.health is Health.ONLINE and node.counts
         ip, port = _address(node, me, call), str(shown_port(node))
         return {
             "name": f"{ip}:{port}",
             "ip": ip,
             "port": port,
             "runid": node.run_id or "",
-            "flags": _flags(node, "slave"),
+            "flags": _flags(node, "slave", is_ready=node.counts),
             **_UNSEEN,
             "down-after-milliseconds": self._node_timeout_ms,
             "info-refresh": "0",
@@ -196,12 +197,12 @@ def _leads(node: NodeRecord) -> bool:
     return node.role is Role.PRIMARY
 
 
-def _flags(node: NodeRecord, role: str) -> str:
+def _flags(node: NodeRecord, role: str, *, is_ready: bool = True) -> str:
     """The flags as Sentinel writes them; clients pass over those that are down."""
     match node.health:
-        case Health.ONLINE:
+        case Health.ONLINE if is_ready:
             return role
-        case Health.PFAIL:
+        case Health.ONLINE | Health.PFAIL:
             return f"s_down,{role}"
         case _:
             return f"s_down,o_down,{role},disconnected"

@@ -39,6 +39,7 @@ def record(index: int, *, host: str = "10.0.0.1", leads: bool = False, **changes
         "health": Health.ONLINE,
         "run_id": run_id(index),
         "plain_port": PORT,
+        "counts": not leads,
     }
     return NodeRecord(**fields | changes)
 
@@ -98,6 +99,11 @@ def test_replicas_have_ports_of_their_own_and_say_if_they_are_down(word: str) ->
         ["192.0.2.1:7001", "7001", "slave", "70"],
         ["192.0.2.1:7002", "7002", "s_down,o_down,slave,disconnected", "0"],
     ]
+
+
+def test_a_replica_is_down_for_readers_until_its_copy_counts() -> None:
+    (empty,) = ask("REPLICAS any", view(record(0, leads=True), record(1, counts=False)))
+    assert (empty["flags"], empty["master-link-status"]) == ("s_down,slave", "err")
 
 
 def test_the_other_hosts_are_the_other_sentinels() -> None:
