@@ -1,5 +1,6 @@
 """``pycluster recover``: lets a cluster continue without hosts that are gone for good."""
 
+import time
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
     from pycluster.cluster.charter.charter import Charter, HostRecord
 
 ID_DIGITS_MIN = 4
+LOOK_S = 0.02
 RELEASE_S = 30.0
 """How long to wait for the bus, which takes less for any answer."""
 
@@ -44,7 +46,6 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
     from pycluster.cluster.votes.memory import Memory
     from pycluster.cluster.votes.recovery import lost_shards
     from pycluster.files.first_state import STATE_NAME
-    from pycluster.files.lease_page import read_page
     from pycluster.files.state_file import load
 
     directory, _config = open_cluster(path)
@@ -53,10 +54,10 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
         raise InputError("this cluster has no other hosts")
     charter = memory.known
     lost = list(dict.fromkeys(_host_named(name, charter, memory.host_id) for name in names))
-    until_ms, _text = read_page(directory.path)
-    is_decided = until_ms is None or clock.boottime_ms() < until_ms
     remaining = {host.host_id for host in charter.hosts} - {host.host_id for host in lost}
-    if not is_decided and charter.has_majority(remaining):
+    are_needed = not charter.has_majority(remaining)
+    is_decided = has_lease(directory.path, renewed=are_needed)
+    if not is_decided and not are_needed:
         raise InputError("the other hosts can decide without these: start them, or look at the network")
     for line in _consequences(charter, lost):
         click.echo(line, err=True)
@@ -71,6 +72,26 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
         click.confirm("Are they off, and stay so?", abort=True, err=True)
     _request(directory, path, [host.host_id for host in lost])
     click.echo("this host decides alone now")
+
+
+def has_lease(path: Path, *, renewed: bool) -> bool:
+    """Whether the voters give this host its lease.
+
+    Args:
+        path: The host's directory.
+        renewed: Wait until the lease is renewed or over, a second at most: it outlives those who gave it.
+    """
+    from pycluster.cluster.votes.leases import LEASE_MS
+    from pycluster.files.lease_page import read_page
+
+    begun_ms = clock.boottime_ms()
+    while (until_ms := read_page(path)[0]) is not None:
+        if until_ms <= clock.boottime_ms():
+            return False
+        if not renewed or until_ms > begun_ms + LEASE_MS:
+            break
+        time.sleep(LOOK_S)
+    return True
 
 
 def _release(directory: ClusterDirectory, lost: Sequence["HostRecord"]) -> None:

@@ -1,0 +1,40 @@
+"""`recover` tells a lease that is renewed from one that has only outlived its voters."""
+
+import pytest
+
+from pycluster.cluster.votes.leases import LEASE_MS, RENEW_MS
+from pycluster.files.lease_page import PAGE_NAME, LeasePage
+from pycluster.supervisor.commands import recover
+
+
+class Time:
+    """A clock that goes on when somebody sleeps, and voters who renew a lease until a given moment."""
+
+    def __init__(self, page, voters_until_ms):
+        self.page, self.voters_until_ms, self.now_ms = page, voters_until_ms, 0
+        page.write(LEASE_MS)
+
+    def sleep(self, seconds):
+        self.now_ms += round(seconds * 1_000)
+        asked_ms = min(self.now_ms, self.voters_until_ms) // RENEW_MS * RENEW_MS
+        self.page.write(asked_ms + LEASE_MS)
+
+
+@pytest.mark.parametrize(
+    ("voters_until_ms", "renewed", "expected", "waited_ms"),
+    [(0, True, False, LEASE_MS), (10_000, True, True, RENEW_MS), (0, False, True, 0)],
+)
+def test_a_lease_counts_when_it_is_renewed_or_nobody_asks_for_that(
+    tmp_path, monkeypatch, voters_until_ms, renewed, expected, waited_ms
+):
+    page = LeasePage(tmp_path / PAGE_NAME)
+    time = Time(page, voters_until_ms)
+    monkeypatch.setattr(recover, "time", time)
+    monkeypatch.setattr(recover.clock, "boottime_ms", lambda: time.now_ms)
+    assert recover.has_lease(tmp_path, renewed=renewed) is expected
+    assert time.now_ms == pytest.approx(waited_ms, abs=recover.LOOK_S * 1_000)
+    page.close()
+
+
+def test_a_host_without_a_page_needs_no_lease(tmp_path):
+    assert recover.has_lease(tmp_path, renewed=True)
