@@ -41,7 +41,6 @@ mod tests {
 
     #[test]
     fn lines_are_given_once_and_the_latest_are_kept() {
-        // Other tests may add lines of their own meanwhile.
         for number in 0..=LINES_MAX {
             add(&format!("line {number} of this test"));
         }

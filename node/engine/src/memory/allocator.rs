@@ -268,7 +268,6 @@ mod tests {
             // SAFETY: allocated above, and forgotten.
             unsafe { slabs.free(block, 8_000) };
         }
-        // Other tests take memory meanwhile.
         let given_back_kb = full_kb.saturating_sub(resident_kb());
         assert!(given_back_kb > 80_000, "{given_back_kb} kB");
         // SAFETY: as above.

@@ -249,7 +249,6 @@ mod tests {
         let behind = value.clone();
         let full_kb = resident_kb();
         while !log.free_step(&mut 64) {}
-        // Other tests take memory meanwhile.
         let given_back_kb = full_kb.saturating_sub(resident_kb());
         assert!(given_back_kb > 60_000, "{given_back_kb} kB");
         assert_eq!((log.block_bytes, behind.len()), (0, 3_000));
