@@ -150,8 +150,8 @@ fn unpause_wakes_waiting_clients_at_once_and_in_their_order() {
 fn a_pause_ends_by_itself() {
     let mut node = Node::new(&[]);
     let (mut pauser, mut paused) = (node.connect(), node.connect());
-    node.expect(&mut pauser, "CLIENT PAUSE 50 ALL\r\n", "+OK\r\n");
     let start = Instant::now();
+    node.expect(&mut pauser, "CLIENT PAUSE 50 ALL\r\n", "+OK\r\n");
     node.expect(&mut paused, "PING\r\n", "+PONG\r\n");
     assert!(start.elapsed() >= Duration::from_millis(49));
 }

@@ -2,6 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::time::Instant;
 
 use pycluster_engine::config::Config;
 use pycluster_engine::engine::{Engine, EngineError};
@@ -63,8 +64,13 @@ fn error_of(image: &[u8]) -> String {
 
 #[test]
 fn values_of_every_age_are_what_they_were() {
+    let begun = Instant::now();
     let mut engine = engine();
     load(&mut engine, &redis().end());
+    // The engine's clock goes on meanwhile, in whole seconds.
+    let idle = ask(&mut engine, &["OBJECT IDLETIME \"later in seconds\""]);
+    let idle_s: u64 = idle[0][1..].parse().unwrap();
+    assert!((100..=101 + begun.elapsed().as_secs()).contains(&idle_s), "{idle_s}");
     let pairs = ["a", "1", "b", "two", "long", &"x".repeat(300), "-70000", "9223372036854775807"];
     for key in ["list of a ziplist", "hash of a zipmap", "hash of a ziplist", "hash of a listpack", "hash"] {
         let command = if key.starts_with("list") { "LRANGE" } else { "HGETALL" };
@@ -78,7 +84,6 @@ fn values_of_every_age_are_what_they_were() {
         ("STRLEN large", ":20000"),
         ("PEXPIRETIME later", ":32503680000000"),
         ("EXPIRETIME \"later in seconds\"", ":2000000000"),
-        ("OBJECT IDLETIME \"later in seconds\"", ":100"),
         ("EXISTS over", ":0"),
         ("LRANGE \"list of ziplists\" 8 -1", "*6 12 13 -128 32768 8388607 8388608"),
         ("LRANGE \"list of nodes\" 9 -1", "*4 4095 4096 -4097 8388608"),
