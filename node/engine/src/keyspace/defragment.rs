@@ -42,8 +42,9 @@ pub(super) struct Defragmentation {
     collection_place: u128,
     /// Unused bytes that the last round could not give back.
     left_bytes: u64,
-    /// Blocks that had been moved when the present round began.
+    /// Blocks that had been moved when the present round began, and bytes that lay unused.
     hits_before: u64,
+    unused_before: u64,
     pub stats: DefragmentationStats,
 }
 
@@ -83,6 +84,7 @@ impl Keyspace {
             shared_slabs().begin_drain(choice);
             self.defragmentation.stage = Some(Stage::Choose);
             self.defragmentation.hits_before = self.defragmentation.stats.hits;
+            self.defragmentation.unused_before = self.slab_use().1;
             self.defragmentation.position = (0, 0, 0);
         }
     }
@@ -126,12 +128,14 @@ impl Keyspace {
         false
     }
 
-    /// Unused bytes that another round would not give back either: all of them, if this one could move nothing.
+    /// Unused bytes that another round would not give back either: all of them, if this one could move nothing. It says
+    /// nothing of what has become unused since it began.
     fn left_by_round(&self) -> u64 {
-        if self.defragmentation.stats.hits == self.defragmentation.hits_before {
-            return self.slab_use().1;
+        let Defragmentation { stats, hits_before, unused_before, .. } = self.defragmentation;
+        if stats.hits == hits_before {
+            return self.slab_use().1.min(unused_before);
         }
-        self.store.slabs.left_bytes() + shared_slabs().left_bytes()
+        (self.store.slabs.left_bytes() + shared_slabs().left_bytes()).min(unused_before)
     }
 
     /// Move some of what lies in the chosen slabs; true when all was looked at.
