@@ -1,5 +1,6 @@
 """What holds for all tests."""
 
+import gc
 import logging
 import os
 import signal
@@ -27,6 +28,12 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 
 # What servers set for their process, and a test that runs one in its own process gets too.
 SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM, signal.SIGCHLD)
+
+
+def pytest_collection_finish() -> None:
+    """Thousands of tests and all that they import stay: going through them would hold up a test at random."""
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.fixture(autouse=True)

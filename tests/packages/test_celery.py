@@ -3,6 +3,11 @@
 import pytest
 from celery import Celery, chord, group
 from celery.contrib.testing.worker import start_worker
+from celery.result import AsyncResult
+
+# A result that is collected unsubscribes. When its server has ended, it tries that for twenty seconds, in the
+# middle of whichever test runs then.
+del AsyncResult.__del__
 
 
 @pytest.fixture
