@@ -66,6 +66,7 @@ impl DefragmentationPace {
 
 #[cfg(test)]
 mod tests {
+    use crate::memory::Choice;
     use crate::server::Pace;
     use crate::testing::Node;
 
@@ -100,6 +101,20 @@ mod tests {
         // Nothing is left to do.
         assert_eq!(node.core.tick(), Pace::Regular);
         assert!(node.run("INFO memory").contains("active_defrag_running:0\r\n"));
+    }
+
+    #[test]
+    fn keys_that_go_during_a_round_with_nothing_to_move_are_a_reason_for_the_next() {
+        let mut node = Node::alone();
+        node.run("CONFIG SET active-defrag-ignore-bytes 1mb active-defrag-cycle-max 99");
+        fill(&mut node, 0..40_000, 300);
+        let keyspace = &mut node.core.keyspace;
+        keyspace.begin_defragmentation(Choice::Emptiest);
+        // Slabs are counted and chosen in the first few steps.
+        (0..20).for_each(|_| assert!(keyspace.defragment_step(|| false)));
+        thin_out(&mut node, 40_000);
+        while node.core.keyspace.defragment_step(|| true) {}
+        assert!(node.core.keyspace.is_fragmented(1 << 20, 10));
     }
 
     #[test]
