@@ -257,6 +257,7 @@ fn to_u16(count: usize) -> u16 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::keyspace::table::SEGMENT_CELLS_MAX;
 
     fn cell(tag: u16, address: usize, volatile: bool) -> Cell {
         let pointer = NonNull::new(std::ptr::without_provenance_mut(address * 8)).unwrap();
@@ -287,7 +288,8 @@ mod tests {
         let mut slabs = SlabAllocator::new();
         for count in 1..=SlabAllocator::usable_bytes(1) * 100 {
             let (block, capacity) = allocate_cells(&mut slabs, count);
-            let classes_step = 2 + count / 60;
+            // Only a segment that cannot be split has more, in blocks whose sizes lie further apart.
+            let classes_step = 2 + count / if count <= SEGMENT_CELLS_MAX { 60 } else { 40 };
             assert!(
                 usize::from(capacity) <= count + growth_step(count) + classes_step,
                 "{capacity} for {count}"

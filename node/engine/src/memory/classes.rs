@@ -3,7 +3,8 @@
 //! A class is the largest multiple of the smallest step of which a given number fits in a slab: what is left at a slab's
 //! end is given to its blocks, and a request wastes no more than the step to the next count. Small blocks have slabs of
 //! their own kind, in which there is a class for every multiple of eight bytes up to some 720; medium ones, up to 32 KiB,
-//! have larger slabs, since few of them would fit in a small one.
+//! have larger slabs, since few of them would fit in a small one. Yet larger ones would have more classes, and each class
+//! that was ever used has a last slab that is partly empty.
 
 use std::ops::IndexMut;
 use std::ptr;
@@ -65,7 +66,7 @@ impl Sizes for Small {
 }
 
 impl Sizes for Medium {
-    const SLAB_BYTES: usize = 512 << 10;
+    const SLAB_BYTES: usize = 256 << 10;
     const STEP_BYTES: usize = 64;
     type Lists = [*mut Slab; MEDIUM_COUNT];
     const EMPTY_LISTS: Self::Lists = [ptr::null_mut(); MEDIUM_COUNT];
