@@ -32,7 +32,7 @@ impl LeastUsedEvictor {
             if round > 0 || sweep.is_due() {
                 sweep.next(keyspace, scope, |db, entry| {
                     if round >= ROUNDS_PATIENT || counts.age(entry.access()) >= window_length {
-                        pool.offer(counts.score(entry.access()), db, entry.key(), entry.address());
+                        pool.offer(counts.score(entry.access()), db, entry.address(), || entry.key());
                     }
                 });
             }

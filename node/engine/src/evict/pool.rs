@@ -2,6 +2,9 @@
 
 /// Candidates that are kept: some more than are evicted from one look at the keys to the next.
 const POOL_SIZE: usize = 24;
+/// With so many, only one that is better than the worst is kept. Filling up with worse ones would have most of them pushed out
+/// again at once, and keeping a key costs more than looking at it.
+const PLENTY: usize = 12;
 /// Room for a key that is kept for the next one.
 const KEY_BYTES_KEPT: usize = 256;
 
@@ -27,12 +30,16 @@ pub struct EvictionPool {
 
 impl EvictionPool {
     /// Consider a key, whose entry lies at `address`.
-    pub fn offer(&mut self, score: u64, db: usize, key: &[u8], address: usize) {
+    #[inline]
+    pub fn offer<'a>(&mut self, score: u64, db: usize, address: usize, key: impl FnOnce() -> &'a [u8]) {
+        if self.candidates.len() < PLENTY || score > self.candidates[0].score {
+            self.keep(score, db, address, key());
+        }
+    }
+
+    fn keep(&mut self, score: u64, db: usize, address: usize, key: &[u8]) {
         let place = self.candidates.partition_point(|candidate| candidate.score < score);
         let full = self.candidates.len() == POOL_SIZE;
-        if full && place == 0 {
-            return;
-        }
         // Keys are seldom compared, which takes longer. If another one lay there, this one's turn comes again.
         if self.candidates.iter().any(|candidate| candidate.address == address) {
             return;
@@ -77,8 +84,8 @@ mod tests {
         let mut pool = EvictionPool::default();
         for index in 0..100u64 {
             let score = index * 37 % 100;
-            pool.offer(score, 0, score.to_string().as_bytes(), index as usize);
-            pool.offer(score, 0, score.to_string().as_bytes(), index as usize);
+            let key = score.to_string();
+            (0..2).for_each(|_| pool.offer(score, 0, index as usize, || key.as_bytes()));
         }
         let scores: Vec<u64> =
             std::iter::from_fn(|| pool.take_best().map(|candidate| candidate.score)).collect();

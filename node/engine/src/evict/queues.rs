@@ -71,7 +71,7 @@ impl QueueEvictor {
         sweep.next(keyspace, scope, |db, entry| {
             let Place { is_main, joined } = queues.place(entry.access());
             let pool = if is_main { &mut *main } else { &mut *small };
-            pool.offer(u64::MAX - joined, db, entry.key(), entry.address());
+            pool.offer(u64::MAX - joined, db, entry.address(), || entry.key());
         });
     }
 

@@ -106,7 +106,7 @@ impl SampledEvictor {
             if round > 0 || sweep.is_due() {
                 let clock = &keyspace.access_clock;
                 sweep.next(keyspace, scope, |db, entry| {
-                    pool.offer(score(entry, ranking, clock), db, entry.key(), entry.address());
+                    pool.offer(score(entry, ranking, clock), db, entry.address(), || entry.key());
                 });
             }
             while let Some(candidate) = pool.take_best() {

@@ -50,8 +50,9 @@ impl Sweep {
 
     /// Visit the next keys of each database, with its number, but for protected ones.
     pub fn next(&mut self, keyspace: &Keyspace, scope: Scope, mut visit: impl FnMut(usize, EntryRef<'_>)) {
+        let has_protected = keyspace.has_protected();
         let mut visit = |db, entry: EntryRef<'_>| {
-            if !keyspace.is_protected(entry.key()) {
+            if !has_protected || !keyspace.is_protected(entry.key()) {
                 visit(db, entry);
             }
         };
