@@ -1,7 +1,7 @@
 //! What is known of a request before it runs, and memory that is asked for early.
 
 use crate::clients::Session;
-use crate::command_table::{Entry, FirstKey};
+use crate::command_table::{Entry, FirstKey, Flags};
 use crate::keyspace::HashedKey;
 use crate::resp::Args;
 use crate::server::Core;
@@ -43,7 +43,10 @@ pub fn prepare(core: &Core, session: &Session, args: Args<'_>) -> Prepared {
 pub fn prefetch(core: &Core, session: &Session, args: Args<'_>, prepared: &Prepared) {
     if let Some(FirstKey { index, slot, hash }) = prepared.first_key {
         let key = HashedKey { bytes: args.get(index), slot, hash };
-        if !core.keyspace.database(session.db).prefetch_entry(&key) {
+        let database = core.keyspace.database(session.db);
+        let may_add = || prepared.entry.is_some_and(|entry| entry.spec.flags.contains(Flags::DENYOOM));
+        if !database.prefetch_entry(&key) && may_add() {
+            database.prefetch_room(&key);
             core.keyspace.access_clock.prefetch(hash);
         }
     }

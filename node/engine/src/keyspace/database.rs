@@ -193,6 +193,14 @@ impl Database {
         self.tables.get(key.slot.index()).is_some_and(|table| table.prefetch_entry(key))
     }
 
+    /// Instead of the entry, if there is none and it is about to be made: start to load the cells that make way for it.
+    #[inline]
+    pub fn prefetch_room(&self, key: &HashedKey<'_>) {
+        if let Some(table) = self.tables.get(key.slot.index()) {
+            table.prefetch_room(key);
+        }
+    }
+
     /// Visit up to `max` keys of a slot.
     pub fn keys_in_slot(&self, slot: SlotIndex, max: usize, mut visit: impl FnMut(EntryRef<'_>)) {
         let Some(table) = self.tables.get(slot.index()) else { return };

@@ -89,6 +89,12 @@ impl EntryTable {
         cell.is_some()
     }
 
+    /// Start to load the cells that make way for a new key.
+    #[inline]
+    pub fn prefetch_room(&self, key: &HashedKey<'_>) {
+        self.0.prefetch_room(key.hash);
+    }
+
     /// Let the entry of `key` become what `change` makes of it; false if there is none.
     #[inline]
     pub fn change(&mut self, key: &HashedKey<'_>, change: impl FnOnce(EntryBox) -> EntryBox) -> bool {

@@ -7,6 +7,7 @@
 use std::ptr::NonNull;
 
 use super::cell::{Cell, tag_of};
+use super::prefetch;
 use crate::memory::SlabAllocator;
 
 /// A byte with one value: a node of a table that has another one there is a directory.
@@ -32,6 +33,9 @@ pub struct Segment {
 }
 
 const CELL_BYTES: usize = size_of::<Cell>();
+const LINE_BYTES: usize = 64;
+/// Cache lines that are asked for ahead of an insertion: the processor finds out by itself that more are read in a row.
+const ROOM_LINES_MAX: usize = 8;
 
 impl Segment {
     pub const EMPTY: Segment = Segment {
@@ -113,6 +117,14 @@ impl Segment {
     pub fn probe_address(&self, hash: u64) -> *const u8 {
         let index = (usize::from(tag_of(hash)) * self.len()) >> 16;
         self.cells.wrapping_add(index).cast()
+    }
+
+    /// Start to load the cells that make way when one of `hash` is inserted.
+    #[inline]
+    pub fn prefetch_room(&self, hash: u64) {
+        let (first, end) = (self.probe_address(hash), self.cells.wrapping_add(self.len()).cast::<u8>());
+        let lines = (end.addr() / LINE_BYTES - first.addr() / LINE_BYTES).min(ROOM_LINES_MAX);
+        (1..=lines).for_each(|line| prefetch(first.wrapping_add(line * LINE_BYTES)));
     }
 
     /// Replace the cell at `index` by one with the same tag; returns the old one.

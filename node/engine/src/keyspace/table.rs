@@ -79,6 +79,12 @@ impl Table {
         self.segment_of(hash).probe_address(hash)
     }
 
+    /// Start to load the cells that make way when one of `hash` is inserted.
+    #[inline]
+    pub fn prefetch_room(&self, hash: u64) {
+        self.segment_of(hash).prefetch_room(hash);
+    }
+
     /// Insert a cell, whose record must not be in the table. `rehash` gives the hash of a record in the table.
     pub fn insert(&mut self, slabs: &mut SlabAllocator, hash: u64, cell: Cell, rehash: impl Fn(Cell) -> u64) {
         let mut node = &mut self.0;
