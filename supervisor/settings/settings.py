@@ -26,8 +26,6 @@ EXAMPLES = {
 IN_PARTS = "client-output-buffer-limit"
 """The setting of which CONFIG SET changes only the parts that are named."""
 _FRACTION = re.compile(r"(\d+\.\d+)([kmg])b", re.IGNORECASE)
-# The parts of a pattern in which a comma is surely meant as a character of keys.
-_LITERAL = re.compile(r"\\.|\[[^]]*\]")
 _UNITS = {"k": 1 << 10, "m": 1 << 20, "g": 1 << 30}
 # Settings whose values are never shown.
 SECRETS = frozenset(
@@ -154,11 +152,6 @@ def check_settings(settings: Mapping[str, str]) -> None:
     from pycluster.node.acl_file import load_acl_file
 
     check_names(settings)
-    if "," in _LITERAL.sub("", patterns := settings.get("eviction-protect", "")):
-        raise InputError(
-            f'--eviction-protect {patterns!r}: blanks separate patterns, as in "rq:* bull:*"; '
-            "a comma in a key is written [,]"
-        )
     for name, value in settings.items():
         try:
             engine = Engine(config={name: value})

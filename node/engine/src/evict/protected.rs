@@ -14,11 +14,17 @@ pub struct Protected {
 }
 
 impl Protected {
-    /// Patterns with blanks between them, or in quotes; `None` if a quote has no end.
-    pub fn parse(text: &str) -> Option<Self> {
-        let words = split_words(text.as_bytes())?;
+    /// Patterns with blanks between them, or in quotes.
+    ///
+    /// # Errors
+    /// A quote has no end, or a comma stands where it may be meant to separate patterns: those would protect nothing.
+    pub fn parse(text: &str) -> Result<Self, &'static str> {
+        let words = split_words(text.as_bytes()).ok_or("Unbalanced quotes in configuration line")?;
+        if has_bare_comma(text) {
+            return Err("blanks separate patterns, as in \"rq:* bull:*\"; a comma in a key is written [,]");
+        }
         let patterns = words.iter().map(|word| Pattern::new(word)).collect();
-        Some(Self { patterns, text: text.trim().to_owned() })
+        Ok(Self { patterns, text: text.trim().to_owned() })
     }
 
     /// Whether no key is protected.
@@ -37,6 +43,20 @@ impl Protected {
     pub fn has(&self, key: &[u8]) -> bool {
         self.patterns.iter().any(|pattern| pattern.matches(key))
     }
+}
+
+/// Whether there is a comma that is neither in brackets nor behind a backslash.
+fn has_bare_comma(text: &str) -> bool {
+    let mut rest = text.chars();
+    while let Some(character) = rest.next() {
+        match character {
+            ',' => return true,
+            '\\' => _ = rest.next(),
+            '[' => rest = rest.as_str().split_once(']').map_or(rest.as_str(), |(_, behind)| behind).chars(),
+            _ => {}
+        }
+    }
+    false
 }
 
 impl fmt::Display for Protected {
@@ -60,6 +80,16 @@ mod tests {
         }
         assert!(!protected.has_all() && Protected::parse("a *").unwrap().has_all());
         assert!(Protected::parse("").unwrap().is_empty());
-        assert_eq!(Protected::parse("\"open"), None);
+        assert!(Protected::parse("\"open").is_err());
+    }
+
+    #[test]
+    fn a_comma_is_refused_unless_it_is_surely_a_part_of_keys() {
+        for text in ["bull:*,rq:*", "a, b", "[a],b", "[a,b"] {
+            assert!(Protected::parse(text).unwrap_err().starts_with("blanks separate"), "{text}");
+        }
+        for text in ["a[,]b", "a\\,b"] {
+            assert!(Protected::parse(text).unwrap().has(b"a,b"), "{text}");
+        }
     }
 }

@@ -22,8 +22,7 @@ pub(super) const TABLE: &[Setting] = &[
         Kind::Other {
             get: |config| config.eviction_protect.to_string(),
             set: |config, value| {
-                config.eviction_protect =
-                    Protected::parse(value).ok_or("Unbalanced quotes in configuration line")?;
+                config.eviction_protect = Protected::parse(value)?;
                 Ok(())
             },
         },
