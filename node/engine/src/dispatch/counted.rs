@@ -10,9 +10,6 @@ use crate::keyspace::HashedKey;
 use crate::resp::Args;
 use crate::server::Core;
 
-/// Keys of one request that are looked at. Of more, some stand for all.
-const KEYS_MAX: usize = 8;
-
 /// Count the keys that a request is about to use. It stands for `stands_for` requests.
 #[cold]
 pub fn count_keys(core: &mut Core, session: &Session, args: Args<'_>, prepared: &Prepared, stands_for: f64) {
@@ -59,8 +56,8 @@ fn count(
     {
         return;
     }
-    let looked_at = keys.len().min(KEYS_MAX);
-    let first = if keys.len() > KEYS_MAX { server.hot_keys.sampler.below(keys.len()) } else { 0 };
+    let looked_at = server.hot_keys.keys_to_look_at(keys.len(), server.now.monotonic_us);
+    let first = if keys.len() > looked_at { server.hot_keys.sampler.below(keys.len()) } else { 0 };
     let stands_for = stands_for * keys.len() as f64 / looked_at as f64;
     for number in 0..looked_at {
         let (is, index) = keys[(first + number * keys.len() / looked_at) % keys.len()];

@@ -25,6 +25,11 @@ const SAMPLES_MIN: f64 = 2.5;
 const FORGOTTEN: f64 = 0.05;
 /// Microseconds between two looks at the clock.
 const TICK_US: u64 = 100_000;
+/// Keys of one request that are looked at: so many in any case, and at most.
+const KEYS_MIN: usize = 8;
+const KEYS_MAX: usize = 1_024;
+/// Microseconds in which there is time for one more of them.
+const KEY_INTERVAL_US: u64 = 125;
 
 /// What a request does with a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +56,8 @@ pub struct HotKeys {
     /// What HOTKEYS START has asked for.
     pub tally: Option<Box<Tally>>,
     ticked_us: u64,
+    /// When a request with many keys was last looked at.
+    many_keys_us: u64,
 }
 
 impl Default for HotKeys {
@@ -62,6 +69,7 @@ impl Default for HotKeys {
             big: BigKeys::default(),
             tally: None,
             ticked_us: 0,
+            many_keys_us: 0,
         }
     }
 }
@@ -71,6 +79,16 @@ impl HotKeys {
     pub fn count(&mut self, db: usize, name: &[u8], is: Use, stands_for: f64, now_us: u64) {
         let counted = if is == Use::Read { &mut self.reads } else { &mut self.writes };
         counted.add(db, name, stands_for, now_us);
+    }
+
+    /// How many keys of a request are to be counted, and stand for all of its keys. The rarer such requests are, the more:
+    /// a few that stood for a thousand would seem hot.
+    pub fn keys_to_look_at(&mut self, keys: usize, now_us: u64) -> usize {
+        if keys <= KEYS_MIN {
+            return keys;
+        }
+        let elapsed_us = now_us.saturating_sub(std::mem::replace(&mut self.many_keys_us, now_us));
+        keys.min(((elapsed_us / KEY_INTERVAL_US) as usize).clamp(KEYS_MIN, KEYS_MAX))
     }
 
     /// Let what was counted fade; true, and anything done, some times a second only.
@@ -157,6 +175,16 @@ mod tests {
             let found = self.keys.most_used(Use::Read, 10, self.now_us, |_| true);
             found.into_iter().map(|one| (String::from_utf8(one.key.name).unwrap(), one.reads_per_s)).collect()
         }
+    }
+
+    #[test]
+    fn rare_requests_with_many_keys_are_counted_whole_and_frequent_ones_by_a_few() {
+        let mut keys = HotKeys::default();
+        assert_eq!(keys.keys_to_look_at(1_000, 200_000), 1_000);
+        assert_eq!(keys.keys_to_look_at(1_000, 210_000), 80);
+        assert_eq!(keys.keys_to_look_at(1_000, 210_100), KEYS_MIN);
+        assert_eq!(keys.keys_to_look_at(3, 210_100), 3);
+        assert_eq!(keys.keys_to_look_at(1_000_000, 9_000_000), KEYS_MAX);
     }
 
     /// One of a million keys, but for a share of the requests.
