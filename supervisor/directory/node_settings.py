@@ -74,7 +74,9 @@ def describe_share(before: ClusterConfig, after: ClusterConfig) -> list[str]:
 def check_share(config: ClusterConfig) -> None:
     """Raises InputError if `--cache` leaves too little for a node."""
     if config.cache and (share := share_bytes(config)) < SHARE_BYTES_MIN:
+        has_own = any(own_settings(config, plan).get("maxmemory") for plan in config.staying_nodes)
+        taken = "; the maxmemory that ports have of their own is a part of it" if has_own else ""
         raise InputError(
             f"--cache {config.cache} is too little: {max(share, 0) / _MIB:.1f} MiB for each node here, "
-            f"which needs {SHARE_BYTES_MIN // _MIB} MiB"
+            f"which needs {SHARE_BYTES_MIN // _MIB} MiB{taken}"
         )

@@ -144,7 +144,7 @@ def test_repeated_patterns_add_up() -> None:
 def test_too_little_for_each_node_and_two_limits_at_once_are_refused() -> None:
     with pytest.raises(InputError, match=r"--cache 40mb is too little: 10\.0 MiB for each node here"):
         make(cache="40mb")
-    with pytest.raises(InputError, match=r"--cache 400mb is too little: 0\.0 MiB"):
+    with pytest.raises(InputError, match=r"--cache 400mb is too little: 0\.0 MiB.*ports have of their own"):
         make(cache="400mb", ports="6380,maxmemory=1gb")
     with pytest.raises(InputError, match="give one of them"):
         make(cache="400mb", maxmemory="50mb")
