@@ -30,7 +30,6 @@ pub struct Conditions {
 #[derive(Clone, Debug, Default)]
 struct Window {
     requests: u64,
-    hits: u64,
     /// What each shadow has found.
     shadow_hits: Vec<u64>,
     /// All hits and misses when it began.
@@ -50,6 +49,7 @@ pub struct Estimate {
 /// Shadow caches, and what they have found.
 #[derive(Debug, Default)]
 pub struct Advisor {
+    /// The first is the twin of the real cache: of its policy and size.
     shadows: Vec<Shadow>,
     /// For which policy they were chosen.
     policy: Policy,
@@ -77,7 +77,6 @@ impl Advisor {
             let is_request = are_full && matches!(used.kind, UseKind::Hit | UseKind::Miss);
             let window = &mut self.windows[1];
             window.requests += u64::from(is_request);
-            window.hits += u64::from(is_request && used.kind == UseKind::Hit);
             for (shadow, hits) in self.shadows.iter_mut().zip(&mut window.shadow_hits) {
                 let found = shadow.follow(*used, keys);
                 *hits += u64::from(is_request && found);
@@ -120,18 +119,19 @@ impl Advisor {
         let Some(present) = self.hit_percent(hits, misses) else { return Vec::new() };
         let [before, now] = &self.windows;
         let requests = before.requests + now.requests;
-        // The recorded keys are more or less popular than all are, by a few of them. So is what shadows find.
-        let correction = present - percent(before.hits + now.hits, requests);
         let found = |index: usize| {
             let of = |window: &Window| window.shadow_hits.get(index).copied().unwrap_or_default();
             of(before) + of(now)
         };
+        // The recorded keys are more or less popular than all are, and so small a cache finds less than a large one. That
+        // holds for all shadows, and the twin shows by how much.
+        let correction = present - percent(found(0), requests);
         let estimate = |(index, shadow): (usize, &Shadow)| Estimate {
             policy: shadow.policy,
             size: shadow.size,
             hit_percent: (percent(found(index), requests) + correction).clamp(0.0, 100.0),
         };
-        self.shadows.iter().enumerate().map(estimate).collect()
+        self.shadows.iter().enumerate().skip(1).map(estimate).collect()
     }
 
     fn begin(&mut self, conditions: &Conditions) {
@@ -144,7 +144,8 @@ impl Advisor {
         let others = others.into_iter().filter(|policy| *policy != present).map(|policy| (policy, 1.0));
         let sizes = [(present, LESS), (present, MORE)];
         let shadow = |(index, (policy, size))| Shadow::new(policy, size, index as u64);
-        self.shadows = others.chain(sizes).enumerate().map(shadow).collect();
+        self.shadows =
+            [(present, 1.0)].into_iter().chain(others).chain(sizes).enumerate().map(shadow).collect();
         self.policy = present;
         self.windows = [Window::default(), self.new_window(conditions)];
     }
