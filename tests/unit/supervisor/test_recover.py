@@ -4,6 +4,7 @@ import pytest
 
 from pycluster.cluster.votes.leases import LEASE_MS, RENEW_MS
 from pycluster.files.lease_page import PAGE_NAME, LeasePage
+from pycluster.runtime import clock
 from pycluster.supervisor.commands import recover
 
 
@@ -30,7 +31,7 @@ def test_a_lease_counts_when_it_is_renewed_or_nobody_asks_for_that(
     page = LeasePage(tmp_path / PAGE_NAME)
     time = Time(page, voters_until_ms)
     monkeypatch.setattr(recover, "time", time)
-    monkeypatch.setattr(recover.clock, "boottime_ms", lambda: time.now_ms)
+    monkeypatch.setattr(clock, "boottime_ms", lambda: time.now_ms)
     assert recover.has_lease(tmp_path, renewed=renewed) is expected
     assert time.now_ms == pytest.approx(waited_ms, abs=recover.LOOK_S * 1_000)
     page.close()
