@@ -25,9 +25,9 @@ const SAMPLES_MIN: f64 = 2.5;
 const FORGOTTEN: f64 = 0.05;
 /// Microseconds between two looks at the clock.
 const TICK_US: u64 = 100_000;
-/// Keys of one request that are looked at: so many in any case, and at most.
+/// Keys of one request that are looked at: so many in any case, and at most. Each makes it wait half a microsecond.
 const KEYS_MIN: usize = 8;
-const KEYS_MAX: usize = 1_024;
+const KEYS_MAX: usize = 128;
 /// Microseconds in which there is time for one more of them.
 const KEY_INTERVAL_US: u64 = 125;
 
@@ -178,9 +178,10 @@ mod tests {
     }
 
     #[test]
-    fn rare_requests_with_many_keys_are_counted_whole_and_frequent_ones_by_a_few() {
+    fn rare_requests_with_many_keys_are_counted_by_more_of_them_than_frequent_ones() {
         let mut keys = HotKeys::default();
-        assert_eq!(keys.keys_to_look_at(1_000, 200_000), 1_000);
+        assert_eq!(keys.keys_to_look_at(100, 100_000), 100);
+        assert_eq!(keys.keys_to_look_at(1_000, 200_000), KEYS_MAX);
         assert_eq!(keys.keys_to_look_at(1_000, 210_000), 80);
         assert_eq!(keys.keys_to_look_at(1_000, 210_100), KEYS_MIN);
         assert_eq!(keys.keys_to_look_at(3, 210_100), 3);
