@@ -47,12 +47,14 @@ impl Protected {
 
 /// Whether there is a comma that is neither in brackets nor behind a backslash.
 fn has_bare_comma(text: &str) -> bool {
+    // Behind the last closing bracket, an opening one is a character like others.
+    let tail_bytes = text.rsplit(']').next().map_or(0, str::len);
     let mut rest = text.chars();
     while let Some(character) = rest.next() {
         match character {
             ',' => return true,
             '\\' => _ = rest.next(),
-            '[' => rest = rest.as_str().split_once(']').map_or(rest.as_str(), |(_, behind)| behind).chars(),
+            '[' if rest.as_str().len() > tail_bytes => _ = rest.find(|character| *character == ']'),
             _ => {}
         }
     }
@@ -85,9 +87,10 @@ mod tests {
 
     #[test]
     fn a_comma_is_refused_unless_it_is_surely_a_part_of_keys() {
-        for text in ["bull:*,rq:*", "a, b", "[a],b", "[a,b"] {
+        for text in ["bull:*,rq:*", "a, b", "[a],b", "[a,b", "[],b", "[a][b,c"] {
             assert!(Protected::parse(text).unwrap_err().starts_with("blanks separate"), "{text}");
         }
+        assert!(has_bare_comma(&format!("{},", "[".repeat(5_000_000))));
         for text in ["a[,]b", "a\\,b"] {
             assert!(Protected::parse(text).unwrap().has(b"a,b"), "{text}");
         }
