@@ -22,6 +22,9 @@ class Proxy:
         self.bytes_to_client_max: int | None = None
         """Connections are cut when so many bytes have come from the target; None: never."""
         self._cuts_once = False
+        self.acknowledges = threading.Event()
+        """While it is not set, the client's REPLCONF ACK waits."""
+        self.acknowledges.set()
 
     @property
     def port(self) -> int:
@@ -37,6 +40,7 @@ class Proxy:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self._listener.close()
+        self.acknowledges.set()
         self.cut()
 
     def cut(self) -> None:
@@ -79,6 +83,8 @@ class Proxy:
                         if self._cuts_once:
                             self.bytes_to_client_max = None
                         break
+                elif b"\r\nACK\r\n" in data:
+                    self.acknowledges.wait()
                 sink.sendall(data)
         except OSError:
             pass

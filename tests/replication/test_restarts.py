@@ -17,6 +17,8 @@ files = pytest.mark.parametrize("options", FILES.values(), ids=FILES)
 
 def restart(peer: Peer, proxy: Proxy) -> None:
     """Restart the server that the proxy leads to."""
+    # Its port is anybody's afterwards.
+    proxy.target = 0
     peer.restart()
     proxy.target = peer.port
 
@@ -185,6 +187,22 @@ def test_a_stopping_primary_waits_for_its_replicas(start: StartPeer, proxy: Prox
     restart(primary, proxy)
     wait_in_sync(primary, replica)
     assert syncs(primary) == (0, 1)
+
+
+@pytest.mark.parametrize("replica_kind", ["ours", "valkey"])
+def test_a_stopping_primary_waits_for_a_replica_that_has_not_yet_said_that_it_has_its_copy(
+    start: StartPeer, proxy: Proxy, replica_kind: str
+) -> None:
+    primary, replica = start(), start(replica_kind)
+    proxy.target = primary.port
+    proxy.acknowledges.clear()
+    replica.follow(proxy.port)
+    primary.client.set("behind", "the copy")
+    primary.process.process.terminate()
+    wait_until(lambda: "waiting for replicas" in primary.process.log.read_text(), "the end's beginning")
+    proxy.acknowledges.set()
+    assert primary.process.process.wait(30) == 0
+    assert replica.client.get("behind") == "the copy"
 
 
 def test_an_end_that_waits_for_a_replica_can_be_called_off(start: StartPeer) -> None:

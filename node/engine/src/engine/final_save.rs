@@ -65,14 +65,15 @@ impl Engine {
         self.core.server.replication.is_confirmed_by(&self.core.server.clients, runs, count as usize)
     }
 
-    /// Whether every replica that follows has acknowledged the stream up to `offset`.
+    /// Whether every replica has acknowledged the stream up to `offset`. One that gets its first copy has not: it may have
+    /// loaded that and serve it, before this node hears so.
     pub fn is_replicated(&self, offset: u64) -> bool {
         let server = &self.core.server;
         // What a replica has is not its own to hold, and its primary's stream goes on.
         server.replication.is_replica()
             || server.replication.replicas(&server.clients).all(|(_, link)| {
                 // Who comes with SYNC has no way to say.
-                link.state != ReplicaState::Online || !link.uses_psync || link.acknowledged >= offset
+                !link.uses_psync || (link.state == ReplicaState::Online && link.acknowledged >= offset)
             })
     }
 
