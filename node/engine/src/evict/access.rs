@@ -6,10 +6,12 @@
 //!
 //! Source: Redis documentation, "Key eviction".
 
+use super::arrivals::Arrivals;
 use super::policy::{Policy, Tracked};
 use super::s3fifo::S3Fifo;
 use super::tinylfu::TinyLfu;
 use crate::clock::Rng;
+use crate::keyspace::HashedKey;
 
 const LRU_RESOLUTION_MS: u64 = 1_000;
 const LRU_CLOCK_MASK: u32 = 0xff_ffff;
@@ -34,6 +36,8 @@ pub struct AccessClock {
     pub(super) queues: S3Fifo,
     /// What W-TinyLFU knows; empty under another policy.
     pub(super) counts: TinyLfu,
+    /// The newest keys under these two.
+    pub(super) arrivals: Arrivals,
 }
 
 impl AccessClock {
@@ -49,12 +53,14 @@ impl AccessClock {
             rng: Rng::from_seed(seed),
             queues: S3Fifo::default(),
             counts: TinyLfu::default(),
+            arrivals: Arrivals::default(),
         }
     }
 
     /// One that reads bits as this one does now, but knows nothing of keys that are gone.
     pub fn snapshot(&self) -> Self {
-        Self { rng: self.rng.clone(), queues: S3Fifo::default(), counts: self.counts.snapshot(), ..*self }
+        let (rng, counts) = (self.rng.clone(), self.counts.snapshot());
+        Self { rng, counts, queues: S3Fifo::default(), arrivals: Arrivals::default(), ..*self }
     }
 
     /// Set what the policy and the settings `lfu-log-factor` and `lfu-decay-time` say. Bits written before a change
@@ -64,6 +70,7 @@ impl AccessClock {
             self.tracked = policy.tracked();
             self.queues = S3Fifo::default();
             self.counts = TinyLfu::default();
+            self.arrivals = Arrivals::default();
         }
         self.volatile_only = policy.is_volatile_only();
         self.log_factor = log_factor;
@@ -99,16 +106,27 @@ impl AccessClock {
         }
     }
 
-    /// Access bits of a new key with this hash, and with an expiry or without.
+    /// Access bits of a new key in this database, with an expiry or without.
     #[inline]
-    pub fn initial(&mut self, hash: u64, expires: bool) -> u32 {
-        let evictable = expires || !self.volatile_only;
+    pub fn initial(&mut self, db: usize, key: &HashedKey<'_>, expires: bool) -> u32 {
         match self.tracked {
             Tracked::Use | Tracked::Change => self.lru_clock,
             Tracked::Frequency => self.lfu_bits(LFU_COUNT_INITIAL),
-            Tracked::Queue => self.queues.admit(hash, evictable),
-            Tracked::Count => self.counts.admit(hash, evictable),
+            Tracked::Queue | Tracked::Count => self.admit(db, key, expires || !self.volatile_only),
         }
+    }
+
+    fn admit(&mut self, db: usize, key: &HashedKey<'_>, evictable: bool) -> u32 {
+        let (bits, waits) = if self.tracked == Tracked::Queue {
+            let bits = self.queues.admit(key.hash, evictable);
+            (bits, !self.queues.place(bits).is_main)
+        } else {
+            (self.counts.admit(key.hash, evictable), true)
+        };
+        if evictable && waits {
+            self.arrivals.push(db, key);
+        }
+        bits
     }
 
     /// Access bits after one more use.
@@ -187,6 +205,7 @@ impl AccessClock {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::keyspace::KeyHasher;
 
     fn lfu(log_factor: u32, decay_minutes: u32) -> AccessClock {
         let mut clock = AccessClock::new(1);
@@ -198,7 +217,7 @@ mod tests {
     fn idle_time_is_right_when_the_clock_has_wrapped() {
         let mut clock = AccessClock::new(1);
         clock.set_time(u64::from(LRU_CLOCK_MASK) * 1_000);
-        let bits = clock.initial(0, false);
+        let bits = clock.initial(0, &KeyHasher::new([0; 4]).hash_key(b"k"), false);
         clock.set_time((u64::from(LRU_CLOCK_MASK) + 8) * 1_000);
         assert_eq!(clock.idle_ms(bits), 8_000);
         assert_eq!(clock.idle_ms(clock.bits_idle_since(30)), 30_000);
@@ -207,7 +226,7 @@ mod tests {
     #[test]
     fn counter_grows_with_the_logarithm_of_uses() {
         let mut clock = lfu(10, 1);
-        let mut bits = clock.initial(0, false);
+        let mut bits = clock.initial(0, &KeyHasher::new([0; 4]).hash_key(b"k"), false);
         assert_eq!(clock.frequency(bits), 5);
         let mut after = Vec::new();
         for uses in 1..=100_000 {

@@ -1,5 +1,6 @@
 //! Eviction of the least used keys, as W-TinyLFU counts uses.
 
+use super::arrivals::{Leaver, TRIES_MAX, take_oldest};
 use super::evictor::NoCandidate;
 use super::pool::EvictionPool;
 use super::sweep::{Scope, Sweep};
@@ -9,12 +10,18 @@ use crate::keyspace::Keyspace;
 const ROUNDS_MAX: usize = 4;
 /// The round from which on a key of the window may go, if there is no other.
 const ROUNDS_PATIENT: usize = 1;
+/// While only keys go that leave the window, others are looked at after so many of them: counts are halved meanwhile.
+const LEAVERS_PER_LOOK: u32 = 128;
 
 /// Evicts by [`TinyLfu`](super::tinylfu::TinyLfu).
 #[derive(Debug, Default)]
 pub struct LeastUsedEvictor {
     sweep: Sweep,
     pool: EvictionPool,
+    /// Keys that have left the window since others were looked at.
+    leavers: u32,
+    /// That of the last one.
+    name: Vec<u8>,
 }
 
 impl LeastUsedEvictor {
@@ -24,19 +31,60 @@ impl LeastUsedEvictor {
         if keys == 0 {
             return Err(NoCandidate);
         }
-        keyspace.access_clock.counts.begin(keys);
-        let window_length = keyspace.access_clock.counts.window_length();
-        for round in 0..ROUNDS_MAX {
-            let Self { sweep, pool } = self;
-            let counts = &keyspace.access_clock.counts;
-            if round > 0 || sweep.is_due() {
-                sweep.next(keyspace, scope, |db, entry| {
-                    if round >= ROUNDS_PATIENT || counts.age(entry.access()) >= window_length {
-                        pool.offer(counts.score(entry.access()), db, entry.address(), || entry.key());
-                    }
-                });
+        let clock = &mut keyspace.access_clock;
+        clock.counts.begin(keys);
+        clock.arrivals.set_length(clock.counts.listed_keys());
+        if self.evict_newcomer(keyspace, scope) { Ok(()) } else { self.evict_sampled(keyspace, scope) }
+    }
+
+    /// Evict the key that leaves the window, unless another is known to be used less; false if none was evicted.
+    fn evict_newcomer(&mut self, keyspace: &mut Keyspace, scope: Scope) -> bool {
+        for _ in 0..TRIES_MAX {
+            if !keyspace.access_clock.arrivals.has_due() {
+                break;
             }
-            while let Some(candidate) = pool.take_best() {
+            self.leavers += 1;
+            if self.leavers >= LEAVERS_PER_LOOK || self.pool.best().is_none() {
+                self.look(keyspace, scope, false);
+            }
+            let Some(Leaver { db, key, bits }) = take_oldest(keyspace, scope, &mut self.name) else {
+                continue;
+            };
+            let counts = &keyspace.access_clock.counts;
+            if counts.age(bits) < counts.window_length() / 2 {
+                continue;
+            }
+            if self.pool.best().is_some_and(|rival| rival.score > counts.score(bits)) {
+                break;
+            }
+            if keyspace.evict(db, &key) {
+                keyspace.access_clock.counts.evicted(bits, key.hash);
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Look for keys that are used little: outside the window, or anywhere.
+    fn look(&mut self, keyspace: &Keyspace, scope: Scope, anywhere: bool) {
+        let Self { sweep, pool, .. } = self;
+        let counts = &keyspace.access_clock.counts;
+        let age_min = if anywhere { 0 } else { counts.window_length() };
+        sweep.next(keyspace, scope, |db, entry| {
+            if counts.age(entry.access()) >= age_min {
+                pool.offer(counts.score(entry.access()), db, entry.address(), || entry.key());
+            }
+        });
+        self.leavers = 0;
+    }
+
+    /// Evict the least used of the keys that were looked at.
+    fn evict_sampled(&mut self, keyspace: &mut Keyspace, scope: Scope) -> Result<(), NoCandidate> {
+        for round in 0..ROUNDS_MAX {
+            if round > 0 || self.sweep.is_due() {
+                self.look(keyspace, scope, round >= ROUNDS_PATIENT);
+            }
+            while let Some(candidate) = self.pool.take_best() {
                 let key = keyspace.hash_key(&candidate.key);
                 keyspace.access_clock.prefetch(key.hash);
                 let Some(entry) = keyspace.database(candidate.db).find(&key) else { continue };

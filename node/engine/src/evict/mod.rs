@@ -2,6 +2,7 @@
 
 mod access;
 mod advisor;
+mod arrivals;
 mod evictor;
 mod ghosts;
 mod lasting;

@@ -1,5 +1,6 @@
 //! Eviction from the ends of S3-FIFO's queues.
 
+use super::arrivals::{Leaver, TRIES_MAX, take_oldest};
 use super::evictor::NoCandidate;
 use super::pool::{Candidate, EvictionPool};
 use super::s3fifo::{Place, S3Fifo};
@@ -20,6 +21,8 @@ pub struct QueueEvictor {
     sweep: Sweep,
     small: EvictionPool,
     main: EvictionPool,
+    /// That of the key which has left the small queue last.
+    name: Vec<u8>,
 }
 
 impl QueueEvictor {
@@ -29,7 +32,37 @@ impl QueueEvictor {
         if keys == 0 {
             return Err(NoCandidate);
         }
-        keyspace.access_clock.queues.begin(keys);
+        let clock = &mut keyspace.access_clock;
+        clock.arrivals.set_length(clock.queues.begin(keys));
+        if self.evict_newcomer(keyspace, scope) { Ok(()) } else { self.evict_sampled(keyspace, scope) }
+    }
+
+    /// Evict the first of the keys that are due to leave the small queue and were not used there; false if there is none.
+    fn evict_newcomer(&mut self, keyspace: &mut Keyspace, scope: Scope) -> bool {
+        for _ in 0..TRIES_MAX {
+            if !keyspace.access_clock.arrivals.has_due() {
+                break;
+            }
+            let Some(Leaver { db, key, bits }) = take_oldest(keyspace, scope, &mut self.name) else {
+                continue;
+            };
+            let queues = &mut keyspace.access_clock.queues;
+            let place = queues.place(bits);
+            if !queues.has_waited(place) {
+                continue;
+            }
+            if let Some(bits) = queues.go_on(bits) {
+                keyspace.database_mut(db).set_access_bits(&key, bits);
+            } else if keyspace.evict(db, &key) {
+                keyspace.access_clock.queues.evicted(place, key.hash);
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Evict a key from the end of the main queue, or one that was left behind in the small one.
+    fn evict_sampled(&mut self, keyspace: &mut Keyspace, scope: Scope) -> Result<(), NoCandidate> {
         let mut spared = 0;
         for round in 0..ROUNDS_MAX {
             if round > 0 || self.sweep.is_due() {
@@ -66,7 +99,7 @@ impl QueueEvictor {
 
     /// Look for keys at the ends of the queues.
     fn look(&mut self, keyspace: &Keyspace, scope: Scope) {
-        let Self { sweep, small, main } = self;
+        let Self { sweep, small, main, .. } = self;
         let queues = &keyspace.access_clock.queues;
         sweep.next(keyspace, scope, |db, entry| {
             let Place { is_main, joined } = queues.place(entry.access());
@@ -92,6 +125,27 @@ fn joined(candidate: &Candidate) -> u64 {
 #[cfg(test)]
 mod tests {
     use crate::testing::Node;
+
+    #[test]
+    fn keys_that_nobody_uses_go_in_the_order_in_which_they_came() {
+        let mut node = Node::alone();
+        node.run("CONFIG SET maxmemory-policy allkeys-s3fifo");
+        let core = &mut node.core;
+        core.evictor.configure(core.server.config.maxmemory_policy, 5);
+        for index in 0..5_000 {
+            if index >= 700 {
+                let core = &mut node.core;
+                core.evictor.evict_one(&mut core.keyspace, &mut core.server.rng).unwrap();
+            }
+            node.run(&format!("SET {index} v"));
+        }
+        let mut kept = |indexes: std::ops::Range<usize>| {
+            indexes.filter(|index| node.run(&format!("EXISTS {index}")) == ":1\r\n").count()
+        };
+        assert_eq!(kept(4_900..5_000), 100);
+        // One in 130 is taken for a ghost.
+        assert!(kept(4_800..4_899) < 10);
+    }
 
     #[test]
     fn new_keys_stay_for_their_time_although_all_others_are_used() {

@@ -2,8 +2,9 @@
 //! and keys that come back while their ghost is there, move on to the main queue, from which they go when they have not
 //! been used for a whole round.
 //!
-//! The queues are no lists. The 24 access bits of an entry say which queue it is in, how often it was used (up to three
-//! times), and when it joined: that is its rank, as nothing leaves a queue but at its end. The end is found by sampling.
+//! Entries have no links. The 24 access bits of an entry say which queue it is in, how often it was used (up to three
+//! times), and when it joined: that is its rank, as nothing leaves a queue but at its end. The main queue's end is found
+//! by sampling, the small one's in [`arrivals`](super::arrivals).
 //!
 //! Source: Yang, Zhang, Qiu, Yue and Rashmi, "FIFO queues are all you need for cache eviction", SOSP 2023.
 
@@ -16,8 +17,9 @@ const STAMP_MASK: u64 = (1 << 21) - 1;
 
 /// Uses in the small queue that a key needs to move on.
 const USES_TO_MOVE_ON: u32 = 2;
-/// The small queue gets one key in so many.
-const SMALL_PART: u64 = 10;
+/// The small queue gets one key in so many. With the paper's ten, keys that are used in bursts are found far less often
+/// than by LRU, and others hardly more often.
+const SMALL_PART: u64 = 7;
 /// Keys of a queue are told apart by as many stamps at most: all stamps are a few times as many.
 const RANKS_MAX: u64 = 1 << 19;
 /// Clocks count in fractions of a stamp.
@@ -67,8 +69,8 @@ impl Default for S3Fifo {
 }
 
 impl S3Fifo {
-    /// Make ready for an eviction: one of so many keys is to go.
-    pub fn begin(&mut self, keys: u64) {
+    /// Make ready for an eviction: one of so many keys is to go. Returns how many the small queue has.
+    pub fn begin(&mut self, keys: u64) -> u64 {
         self.step = (STAMP * RANKS_MAX / keys.max(1)).clamp(1, STAMP);
         self.small_length = (keys * self.step / STAMP / SMALL_PART).max(1);
         self.ghosts.resize(keys - keys / SMALL_PART);
@@ -77,6 +79,7 @@ impl S3Fifo {
             self.small_start = now.saturating_sub(self.small_length);
         }
         self.last_evicted = now;
+        keys / SMALL_PART
     }
 
     /// Access bits of a new key. One that may not be evicted takes no place in the queue.
@@ -130,6 +133,12 @@ impl S3Fifo {
         !place.is_main && self.small_clock / STAMP - place.joined >= self.small_length
     }
 
+    /// Whether a key at this place is in the later half of the small queue, or beyond its end.
+    #[inline]
+    pub fn has_waited(&self, place: Place) -> bool {
+        !place.is_main && self.small_clock / STAMP - place.joined >= self.small_length / 2
+    }
+
     /// What becomes of a key at the end of its queue: it joins the main queue with these access bits, or it goes (`None`).
     pub fn go_on(&mut self, bits: u32) -> Option<u32> {
         let uses = bits & USES_MASK;
@@ -165,7 +174,7 @@ mod tests {
     #[test]
     fn a_key_that_is_used_twice_moves_on_and_another_leaves_a_ghost() {
         let mut queues = S3Fifo::default();
-        queues.begin(50);
+        queues.begin(5 * SMALL_PART);
         let (mut used, unused) = (queues.admit(1, true), queues.admit(2, true));
         let _: Vec<u32> = (0..5).map(|hash| queues.admit(100 + hash, true)).collect();
         assert!(queues.is_due(queues.place(unused)));
@@ -213,6 +222,6 @@ mod tests {
         let keys: Vec<u32> = (0..1_000).map(|hash| queues.admit(hash, true)).collect();
         queues.begin(1_000);
         let main = keys.iter().filter(|bits| queues.place(**bits).is_main).count();
-        assert!((890..=910).contains(&main), "{main}");
+        assert!((847..=867).contains(&main), "{main}");
     }
 }

@@ -3,8 +3,8 @@
 //! that brings more hits.
 //!
 //! The 24 access bits of an entry are the moment at which it came (16), the epoch of its count (4) and the count (4).
-//! What Caffeine keeps in lists and a sketch of all keys is found by sampling, and in ghosts of those that are gone: a
-//! hit changes nothing but its entry.
+//! What Caffeine keeps in lists and a sketch of all keys is found by sampling, in [`arrivals`](super::arrivals), and in
+//! ghosts of those that are gone: a hit changes nothing but its entry.
 //!
 //! Source: Einziger, Friedman and Manes, "TinyLFU: A highly efficient cache admission policy", ACM TOS 2017; Einziger,
 //! Eytan, Friedman and Manes, "Adaptive software cache management", Middleware 2018.
@@ -31,6 +31,8 @@ const USES_PER_EPOCH: u64 = 20;
 const REQUESTS_PER_STEP: u64 = 2;
 const WINDOW_MIN: f64 = 0.01;
 const WINDOW_MAX: f64 = 0.8;
+/// The list of a larger one would take more than three bytes for each key of the cache.
+const LISTED_WINDOW_MAX: f64 = 0.33;
 /// By how much of the cache the window changes at first, and again when the share of hits has changed by
 /// `HITS_CHANGED`. Other steps are a little smaller than the one before.
 const STEP: f64 = 0.0625;
@@ -155,6 +157,12 @@ impl TinyLfu {
     /// How many stamps the window is long.
     pub fn window_length(&self) -> u64 {
         ((self.keys * self.step / STAMP) as f64 * self.window.share) as u64
+    }
+
+    /// How many keys the window has, unless they are too many to be listed.
+    pub fn listed_keys(&self) -> u64 {
+        let share = self.window.share;
+        if share <= LISTED_WINDOW_MAX { (self.keys as f64 * share) as u64 } else { 0 }
     }
 
     /// Remember a key that was evicted.

@@ -179,6 +179,12 @@ impl Database {
         self.tables.get(key.slot.index())?.find(key)
     }
 
+    /// The entry that probably is that of a key with this hash, unless it is hidden.
+    #[inline]
+    pub fn find_by_hash(&self, slot: SlotIndex, hash: u64) -> Option<EntryRef<'_>> {
+        self.tables.get(slot.index()).filter(|_| !self.is_hidden(slot))?.find_by_hash(hash)
+    }
+
     /// First stage of hiding cache misses: start to load the cells in which [`find`](Self::find) will look.
     #[inline]
     pub fn prefetch(&self, key: &HashedKey<'_>) {

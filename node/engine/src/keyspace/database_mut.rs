@@ -86,11 +86,14 @@ impl DatabaseMut<'_> {
         if let NewExpiry::At(_) = expiry {
             self.track_locally(key);
         }
-        let Self { database, store, hasher, access_clock, .. } = self;
+        let Self { database, store, hasher, access_clock, index, .. } = self;
         let db = database.image_db;
-        let is_new = database.change_table(key.slot, |table| {
-            table.set(store, db, hasher, key, value, expiry, item, access_clock)
-        });
+        let access = |old: Option<EntryRef<'_>>, expires| match old {
+            Some(old) => access_clock.change(old.access()),
+            None => access_clock.initial(*index, key, expires),
+        };
+        let is_new = database
+            .change_table(key.slot, |table| table.set(store, db, hasher, key, value, expiry, item, access));
         if let NewExpiry::At(expiry_ms) = expiry {
             self.note_expiry(key, expiry_ms);
         }

@@ -15,7 +15,6 @@ use super::store::Store;
 use super::table::Table;
 use super::value::{HashedKey, NewExpiry, NewValue};
 use crate::collections::Object;
-use crate::evict::AccessClock;
 
 /// The keys of one slot. Owns its entries, but not the allocator they lie in, which is passed in and must always be
 /// the same. A table that is dropped without being emptied leaks its entries.
@@ -48,6 +47,13 @@ impl EntryTable {
     pub fn find(&self, key: &HashedKey<'_>) -> Option<EntryRef<'_>> {
         // SAFETY: the cells' entries are alive, and not changed while the table is borrowed.
         self.pointer(key).map(|pointer| unsafe { EntryRef::from_pointer(pointer) })
+    }
+
+    /// The first entry that is looked at for a hash, whatever its key.
+    #[inline]
+    pub fn find_by_hash(&self, hash: u64) -> Option<EntryRef<'_>> {
+        // SAFETY: as in `find`.
+        self.0.find(hash, |_| true).map(|cell| unsafe { EntryRef::from_pointer(cell.pointer()) })
     }
 
     /// The entry of `key`, to be changed: a running image has it by then. `db` is the database the table belongs to,
@@ -111,7 +117,7 @@ impl EntryTable {
     /// Store a value under `key`, new or in the place of what it held, with what `item` gives beside it; true if the key is
     /// new.
     ///
-    /// That is an access to a key that was there.
+    /// `access` gives the access bits, by the entry that was there and whether the key expires.
     #[inline(always)]
     #[expect(clippy::too_many_arguments, reason = "they are the parts of a keyspace, each its own borrow")]
     pub fn set(
@@ -123,20 +129,17 @@ impl EntryTable {
         value: NewValue<'_>,
         expiry: NewExpiry,
         item: impl FnOnce(Option<EntryRef<'_>>) -> Item,
-        clock: &mut AccessClock,
+        access: impl FnOnce(Option<EntryRef<'_>>, bool) -> u32,
     ) -> bool {
-        let mut given = Some((value, item));
+        let mut given = Some((value, item, access));
         let mut draft = |old: Option<EntryRef<'_>>| {
             let expiry_ms = match expiry {
                 NewExpiry::None => None,
                 NewExpiry::At(expiry_ms) => Some(expiry_ms),
                 NewExpiry::Keep => old.and_then(EntryRef::expiry_ms),
             };
-            let (value, item) = given.take().expect("a value is stored once");
-            let access = match old {
-                Some(old) => clock.change(old.access()),
-                None => clock.initial(key.hash, expiry_ms.is_some()),
-            };
+            let (value, item, access) = given.take().expect("a value is stored once");
+            let access = access(old, expiry_ms.is_some());
             EntryDraft::new(key.bytes, value, expiry_ms, access).with_item(item(old))
         };
         let replaced = self.change(key, |old| {

@@ -39,7 +39,7 @@ pub mod table;
 mod usage;
 mod value;
 
-pub use cell::Cell;
+pub use cell::{Cell, ORDER_BITS};
 pub use database::{Database, TtlSample};
 pub use database_mut::DatabaseMut;
 pub use databases::describe_count;
