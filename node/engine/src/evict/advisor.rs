@@ -214,6 +214,25 @@ mod tests {
     }
 
     #[test]
+    fn recorded_keys_that_are_less_popular_than_all_do_not_speak_against_other_policies() {
+        // None of them is asked for twice, while the cache finds 40 % of all.
+        let (mut advisor, mut rng) = (Advisor::default(), Rng::from_seed(1));
+        let (mut hits, mut misses) = (0, 0);
+        for _ in 0..3_000 {
+            let hash = rng.next_u64();
+            let uses = [UseKind::Miss, UseKind::Created].map(|kind| Use { hash, kind, expires: false });
+            (hits, misses) = (hits + 40, misses + 60);
+            let (policy, keys, now_ms) = (Policy::AllKeysS3Fifo, 10_000, 0);
+            let (samples, log_factor, decay_minutes) = (5, 10, 1);
+            let conditions =
+                Conditions { policy, samples, log_factor, decay_minutes, now_ms, keys, hits, misses };
+            advisor.follow(&uses, &conditions);
+        }
+        let estimates = advisor.estimates(hits, misses);
+        assert_eq!(estimates.iter().map(|estimate| estimate.hit_percent).collect::<Vec<_>>(), [40.0; 5]);
+    }
+
+    #[test]
     fn an_estimate_is_near_what_another_policy_then_brings() {
         let mut advisor = Advisor::default();
         let (_, stats) = run(Policy::AllKeysLru, 10_000, Some(&mut advisor));
