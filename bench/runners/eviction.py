@@ -1,5 +1,7 @@
 """Carrying out the rows about new keys for a cache that is full."""
 
+from statistics import fmean
+
 from pycluster.bench import _loadgen, processes
 from pycluster.bench.rows.kinds import FullCache
 from pycluster.bench.servers import BenchError, Server, ServerKind, running
@@ -9,21 +11,29 @@ KEY_RANGE = 1_000_000_000
 KEY_BYTES = 16
 CONNECTIONS = 50
 PIPELINE = 16
+TURNS = 10
+"""A machine's speed changes from second to second: the two caches take turns."""
 PEER_POLICY = "allkeys-lru"
 """What other servers have of all that is measured."""
 
 
 def full_cache(work: FullCache, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
-    """Store new keys in an empty cache, and again when it has been filled twice over."""
+    """Store new keys in an empty cache, and in one that has been filled twice over."""
     policy = work.policy if kind.name == "pycluster" else PEER_POLICY
     limit_bytes = work.maxmemory_bytes_quick if quick else work.maxmemory_bytes
     # As many as fit with what any server needs for a key.
     ops = limit_bytes // (2 * (KEY_BYTES + work.value_size))
     options = ("--maxmemory", str(limit_bytes), "--maxmemory-policy", policy)
-    with running(kind, core=core, options=options) as server:
-        empty_us = _store(server, work, ops=ops, seed=1)
-        _store(server, work, ops=4 * ops, seed=2)
-        full_us = _store(server, work, ops=ops, seed=3)
+    with (
+        running(kind, core=core, options=options) as empty,
+        running(kind, core=core, options=options) as full,
+    ):
+        _store(full, work, ops=4 * ops, seed=TURNS + 1)
+        turns = [
+            [_store(server, work, ops=ops // TURNS, seed=turn + 1) for server in (empty, full)]
+            for turn in range(TURNS)
+        ]
+    empty_us, full_us = map(fmean, zip(*turns, strict=True))
     return {"cpu per op": full_us, "by an empty one": full_us / empty_us}
 
 
