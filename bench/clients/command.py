@@ -7,6 +7,7 @@ import click
 from rich.console import Console
 
 from pycluster.bench import results, servers
+from pycluster.bench.clients.bare import BARE_LOADS
 from pycluster.bench.clients.loads import KEYS, LOADS, PIPELINE_DEPTH, TASKS, VALUE
 from pycluster.bench.clients.patterns import CALLERS, PATTERN_LOADS, PROCESSES, RING_NODES
 from pycluster.bench.clients.unix_socket import UNIX_SOCKET_LOADS
@@ -33,7 +34,7 @@ def _row(
     figure: str,
     unit: str,
     operations: int,
-    limits: tuple[float, float],
+    limits: tuple[float, float] | tuple[None, None],
     kind: Limits = "ratio",
 ) -> ClientWork:
     better: Better = "higher" if unit == "op/s" else "lower"
@@ -47,6 +48,15 @@ WORKS = (
     _row("client-pipeline", "pipeline of 1,000 GETs over all slots", "time", "ms", 20, (0.33, 0.2)),
     _row("client-mget", "MGET of 1,000 keys over all slots", "time", "ms", 20, (0.33, 0.17)),
     _row("client-async-get", "GET, asyncio, one task", "client's cpu", "us", 5_000, (24, 18), "value"),
+    _row(
+        "client-async-bare",
+        "the same over TCP, by a protocol of asyncio that only writes and waits",
+        "client's cpu",
+        "x",
+        10_000,
+        (None, None),
+        "value",
+    ),
     _row(
         "client-async-pipeline",
         f"a command in a pipeline of {PIPELINE_DEPTH} GETs, asyncio",
@@ -89,6 +99,15 @@ WORKS = (
     ),
     _row("client-unix-cpu", "the same", "client's cpu", "x", 20_000, (0.85, 0.75), "value"),
     _row("client-unix-time", "the same", "round trip", "x", 20_000, (0.9, 0.8), "value"),
+    _row(
+        "client-unix-bare",
+        "the same with a server that only waits, receives and sends",
+        "server's cpu",
+        "x",
+        20_000,
+        (None, None),
+        "value",
+    ),
 )
 
 
@@ -132,7 +151,7 @@ def _measure(
     work: ClientWork, node: tuple[str, int], *, rounds: int, quick: bool, console: Console
 ) -> results.RowResult:
     """All clients by turns; the others' best in each round is the peer."""
-    ours, others = (LOADS | PATTERN_LOADS | UNIX_SOCKET_LOADS)[work.name]
+    ours, others = (LOADS | PATTERN_LOADS | UNIX_SOCKET_LOADS | BARE_LOADS)[work.name]
     others = {name: load for name, load in others.items() if _is_installed(name)}
     figure = work.figures[0]
     best = max if figure.better == "higher" else min

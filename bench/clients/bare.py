@@ -1,0 +1,110 @@
+"""What is left of a GET without any of our code: the least that the kernel and asyncio take for it."""
+
+import asyncio
+import multiprocessing
+import os
+import select
+import socket
+import time
+
+from pycluster.bench.clients.loads import KEYS, VALUE, Load, Node
+from pycluster.bench.clients.unix_socket import LAPS
+from pycluster.bench.processes import cpu_ns
+from pycluster.bench.runners.cluster.failover import owner_of
+from pycluster.client import AsyncCluster, Cluster
+
+REQUEST = f"*2\r\n$3\r\nGET\r\n${len(KEYS[0])}\r\n{KEYS[0]}\r\n".encode()
+REPLY = f"${len(VALUE)}\r\n{VALUE}\r\n".encode()
+CLIENTS_WORK_S = 10e-6
+"""About what our client does between a reply and its next request. The server falls asleep meanwhile."""
+
+
+class _Unparsed(asyncio.BufferedProtocol):
+    """Takes whatever comes for the reply."""
+
+    reply: asyncio.Future[int]
+
+    def __init__(self) -> None:
+        self._buffer = bytearray(len(REPLY))
+
+    def get_buffer(self, sizehint: int) -> bytearray:
+        return self._buffer
+
+    def buffer_updated(self, nbytes: int) -> None:
+        self.reply.set_result(nbytes)
+
+
+async def _by_a_bare_protocol(node: Node, count: int) -> float:
+    """The processor time of our async GET by that of a write and a future, both over TCP."""
+    with Cluster(*node) as finder:
+        primary, _replica = owner_of(finder, KEYS[0])
+    loop = asyncio.get_running_loop()
+    transport, protocol = await loop.create_connection(_Unparsed, node[0], primary.port)
+    ours_ns = bare_ns = 0
+    try:
+        async with AsyncCluster(*node, unix_sockets=False) as client:
+            await client.get(KEYS[0])
+            for _ in range(LAPS):
+                start_ns = time.process_time_ns()
+                for _ in range(count // LAPS):
+                    await client.get(KEYS[0])
+                middle_ns = time.process_time_ns()
+                for _ in range(count // LAPS):
+                    protocol.reply = loop.create_future()
+                    transport.write(REQUEST)
+                    await protocol.reply
+                ours_ns += middle_ns - start_ns
+                bare_ns += time.process_time_ns() - middle_ns
+    finally:
+        transport.close()
+    return ours_ns / bare_ns
+
+
+def _answer(connection: socket.socket, cores: set[int]) -> None:
+    os.sched_setaffinity(0, cores)
+    with select.epoll() as epoll:
+        epoll.register(connection, select.EPOLLIN)
+        while epoll.poll() and connection.recv(len(REQUEST)):
+            connection.send(REPLY)
+
+
+def _echo_ns(client: socket.socket, served: socket.socket, count: int) -> int:
+    """The processor time of a process that answers so many requests without reading them."""
+    cores = os.sched_getaffinity(os.getppid())
+    others = cores - os.sched_getaffinity(0) or cores
+    server = multiprocessing.get_context("fork").Process(target=_answer, args=(served, others))
+    server.start()
+    with client, served:
+        assert server.pid is not None
+        client.send(REQUEST)
+        client.recv(len(REPLY))
+        start_ns = cpu_ns(server.pid)
+        for _ in range(count):
+            until_s = time.perf_counter() + CLIENTS_WORK_S
+            while time.perf_counter() < until_s:
+                pass
+            client.send(REQUEST)
+            client.recv(len(REPLY))
+        taken_ns = cpu_ns(server.pid) - start_ns
+        client.shutdown(socket.SHUT_RDWR)
+    server.join()
+    return taken_ns
+
+
+def _tcp_pair() -> tuple[socket.socket, socket.socket]:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return socket.create_connection(listener.getsockname()), listener.accept()[0]
+
+
+def _echo_by_tcp(_node: Node, count: int) -> float:
+    near_ns = far_ns = 0
+    for _ in range(LAPS):
+        near_ns += _echo_ns(*socket.socketpair(), count // LAPS)
+        far_ns += _echo_ns(*_tcp_pair(), count // LAPS)
+    return near_ns / far_ns
+
+
+BARE_LOADS: dict[str, tuple[Load, dict[str, Load]]] = {
+    "client-async-bare": (lambda node, count: asyncio.run(_by_a_bare_protocol(node, count)), {}),
+    "client-unix-bare": (_echo_by_tcp, {}),
+}
