@@ -39,14 +39,15 @@ impl LeastUsedEvictor {
 
     /// Evict the key that leaves the window, unless another is known to be used less; false if none was evicted.
     fn evict_newcomer(&mut self, keyspace: &mut Keyspace, scope: Scope) -> bool {
+        let knows_rivals = self.leavers < LEAVERS_PER_LOOK && self.pool.best().is_some();
+        if !knows_rivals && keyspace.access_clock.arrivals.has_due() {
+            self.look(keyspace, scope, false);
+        }
         for _ in 0..TRIES_MAX {
             if !keyspace.access_clock.arrivals.has_due() {
                 break;
             }
             self.leavers += 1;
-            if self.leavers >= LEAVERS_PER_LOOK || self.pool.best().is_none() {
-                self.look(keyspace, scope, false);
-            }
             let Some(Leaver { db, key, bits }) = take_oldest(keyspace, scope, &mut self.name) else {
                 continue;
             };
@@ -98,5 +99,34 @@ impl LeastUsedEvictor {
             }
         }
         Err(NoCandidate)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::Node;
+
+    #[test]
+    fn a_key_that_leaves_the_window_stays_only_if_it_is_used_more_than_another() {
+        let mut node = Node::alone();
+        node.run("CONFIG SET maxmemory-policy allkeys-wtinylfu");
+        let core = &mut node.core;
+        core.evictor.configure(core.server.config.maxmemory_policy, 5);
+        for index in 0..3_000 {
+            if index >= 2_000 {
+                let core = &mut node.core;
+                core.evictor.evict_one(&mut core.keyspace, &mut core.server.rng).unwrap();
+            }
+            node.run(&format!("SET {index} v"));
+            if index % 10 == 0 {
+                node.run(&format!("GET {index}"));
+            }
+        }
+        let is_kept = |index: &usize| node.run(&format!("EXISTS {index}")) == ":1\r\n";
+        let (used, unused): (Vec<_>, Vec<_>) =
+            (2_100..2_800).filter(is_kept).partition(|index| index % 10 == 0);
+        assert_eq!(used.len(), 70);
+        // One in 130 is taken for a ghost.
+        assert!(unused.len() < 20, "{unused:?}");
     }
 }
