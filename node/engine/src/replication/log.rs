@@ -110,7 +110,13 @@ impl Log {
     /// Add bytes at the end.
     #[inline]
     pub fn append(&mut self, bytes: &[u8]) {
-        self.append_with(bytes.len(), |block| block.extend_from_slice(bytes));
+        // The last block is filled up: a replica appends what it has received at once, and would leave a third of each empty.
+        let room = self.blocks.back().map_or(0, |block| block.bytes.capacity() - block.bytes.len());
+        let (first, rest) =
+            bytes.split_at(if bytes.len() <= BLOCK_BYTES { room.min(bytes.len()) } else { 0 });
+        for part in [first, rest].into_iter().filter(|part| !part.is_empty()) {
+            self.append_with(part.len(), |block| block.extend_from_slice(part));
+        }
     }
 
     /// Add what `write` adds to the bytes it is given, at the end; at most `bytes_max`.
@@ -196,6 +202,13 @@ mod tests {
             assert_eq!(log.pieces_from(1_000 + from).collect::<Vec<_>>().concat(), all[from as usize..]);
         }
         assert!(log.memory_bytes() < all.len());
+    }
+
+    #[test]
+    fn bytes_that_come_in_large_pieces_take_no_more_room_than_others() {
+        let mut log = Log::at(0);
+        (0..100).for_each(|_| log.append(&[1; 40_000]));
+        assert!(log.memory_bytes() < 4_000_000 + BLOCK_BYTES, "{}", log.memory_bytes());
     }
 
     #[test]
