@@ -36,6 +36,7 @@ _QUERY_SETTINGS: dict[str, Callable[[str], Any]] = {
     "retry_lost_writes": _truth,
     "read_from": ReadFrom,
     "pipeline_depth_max": int,
+    "unix_sockets": _truth,
     "decode_responses": _truth,
     "socket_timeout": float,
     "socket_connect_timeout": float,

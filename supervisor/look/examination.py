@@ -15,6 +15,7 @@ from pycluster.files.state_file import load
 from pycluster.files.state_format import memory_of
 from pycluster.files.view_file import VIEW_NAME, load_view
 from pycluster.runtime import clock
+from pycluster.runtime.client_sockets import socket_folder, socket_path
 from pycluster.runtime.redis_conf import ConfigFileError
 from pycluster.runtime.text import lines_of
 from pycluster.runtime.user_lines import COMMON_USER
@@ -83,7 +84,30 @@ def examine(directory: ClusterDirectory, config: ClusterConfig, words: Words) ->
         findings += in_users(cluster, answers, words, at_start, has_file=has_file)
         findings += in_open_slots(cluster, answers)
         findings += _in_settings(directory, config, words)
+        findings += _deleted_sockets(directory, config, answers, words)
     return findings
+
+
+def _deleted_sockets(
+    directory: ClusterDirectory, config: ClusterConfig, answers: Answers, words: Words
+) -> list[Finding]:
+    """Ports that serve without their Unix socket, as after a cleaner of /tmp has come by."""
+    if not socket_folder(directory.path).is_dir():
+        return []
+    serving = [plan for plan in config.staying_nodes if answers.nodes.get(plan.node_id)]
+    commands = {plan.port: words(f"restart {plan.name}") for plan in serving}
+    commands |= {plan.plain_port: f"{words('down')} && {words('up')}" for plan in serving if plan.plain_port}
+    return [
+        Finding(
+            kind="socket",
+            where=f"port {port}",
+            problem=f"{path} is gone, so clients come by TCP alone",
+            command=command,
+            is_note=True,
+        )
+        for port, command in commands.items()
+        if not (path := socket_path(directory.path, port)).exists()
+    ]
 
 
 def _in_settings(directory: ClusterDirectory, config: ClusterConfig, words: Words) -> list[Finding]:

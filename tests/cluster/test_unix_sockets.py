@@ -51,6 +51,8 @@ def test_our_clients_need_no_tcp(cluster: LocalCluster) -> None:
         assert b" addr=/tmp/" in anyio.run(ask, backend=backend)
     with Cluster(*cluster.address, password=PASSWORD, unix_sockets=False) as client:
         assert came_by(client, cluster.address[1]).startswith(b"127.0.0.1:")
+    with Cluster.from_url(f"redis://:{PASSWORD}@127.0.0.1:{cluster.address[1]}?unix_sockets=no") as client:
+        assert came_by(client, cluster.address[1]).startswith(b"127.0.0.1:")
 
 
 def test_a_replica_follows_without_tcp_and_is_shown_by_its_address(cluster: LocalCluster) -> None:
@@ -104,6 +106,24 @@ def test_a_client_goes_on_by_tcp_when_a_socket_is_gone(cluster: LocalCluster) ->
         client.execute("CLIENT", "KILL", "TYPE", "normal", "SKIPME", "no", node=Address(*cluster.address))
         assert came_by(client, port).startswith(b"127.0.0.1:")
     cluster.restart(0)
+
+
+def test_doctor_names_sockets_that_were_deleted_and_what_brings_them_back(cluster: LocalCluster) -> None:
+    port, plain_port = cluster.address[1], urlsplit(cluster.plain_url).port
+    assert plain_port is not None
+    cluster.wait_serving()
+    command_line = CommandLine(cluster.directory)
+    path, plain_path = (socket_path(cluster.directory, each) for each in (port, plain_port))
+    path.unlink()
+    aside = plain_path.rename(plain_path.with_suffix(".aside"))
+    try:
+        named = [line for line in command_line.run("doctor").stdout.splitlines() if ".sock is gone" in line]
+    finally:
+        aside.replace(plain_path)
+    assert [line.split()[2] for line in named] == [str(path), str(plain_path)]
+    assert f"restart {port}" in named[0]
+    cluster.restart(port)
+    assert path.exists()
 
 
 def test_a_killed_node_is_reached_at_the_same_path_again(cluster: LocalCluster) -> None:
