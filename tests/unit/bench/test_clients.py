@@ -1,3 +1,4 @@
+from pycluster.bench.clients.bare import BARE_LOADS
 from pycluster.bench.clients.command import WORKS
 from pycluster.bench.clients.loads import LOADS
 from pycluster.bench.clients.patterns import PATTERN_LOADS
@@ -5,8 +6,10 @@ from pycluster.bench.clients.unix_socket import UNIX_SOCKET_LOADS
 
 
 def test_every_row_about_clients_has_a_load_and_limits() -> None:
-    assert [work.name for work in WORKS] == [*LOADS, *PATTERN_LOADS, *UNIX_SOCKET_LOADS]
-    for work in WORKS:
+    judged = [work for work in WORKS if work.name not in BARE_LOADS]
+    assert len(judged) + len(BARE_LOADS) == len(WORKS)
+    assert [work.name for work in judged] == [*LOADS, *PATTERN_LOADS, *UNIX_SOCKET_LOADS]
+    for work in judged:
         (figure,) = work.figures
         assert figure.floor is not None
         assert figure.target is not None
