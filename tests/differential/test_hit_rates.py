@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from statistics import mean
 
 import pytest
+import redis
 from differential.server import Server
 
 from pycluster.bench.hitrate.replay import connect, empty, limit, measure_room, replay
@@ -64,6 +65,26 @@ def test_s3fifo_hits_as_often_as_libcachesims(
     by_trace = {trace.name: rates for trace, *rates in zip(traces, ours, theirs, strict=True)}
     assert mean(ours) > mean(theirs) - 1, by_trace
     assert all(one > other - 6 for one, other in zip(ours, theirs, strict=True)), by_trace
+
+
+@pytest.mark.parametrize("policy", ["allkeys-s3fifo", "allkeys-wtinylfu"])
+@pytest.mark.parametrize("command", ["SET {}", "HSET {} field", "RPUSH {}"])
+def test_large_values_that_nobody_reads_do_not_push_out_small_ones_that_are_read(
+    subject: Server, cache: Connection, policy: str, command: str
+) -> None:
+    empty(cache)
+    limit(cache, subject.port, 16 << 20, policy)
+    used, misses = [f"used:{number}" for number in range(2_000)], 0
+    with redis.Redis(port=subject.port) as client:
+        client.mset(dict.fromkeys(used, "v" * 300))
+        for turn in range(100):
+            for key, value in zip(used, client.mget(used), strict=True):
+                if value is None:
+                    misses += 1
+                    client.set(key, "v" * 300)
+            for number in range(5):
+                client.execute_command(*command.format(f"once:{turn}:{number}").split(), b"x" * 200_000)
+    assert misses < 200
 
 
 def test_wtinylfu_hits_as_often_as_caffeine(

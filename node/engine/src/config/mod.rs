@@ -353,6 +353,7 @@ impl Config {
     pub fn apply_to(&self, clock: &mut AccessClock) {
         let factor = |value: i64| u32::try_from(value).unwrap_or(u32::MAX);
         clock.configure(self.maxmemory_policy, factor(self.lfu_log_factor), factor(self.lfu_decay_time));
+        clock.set_limit(self.maxmemory);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Memory for what a command adds.
 
 use crate::command_table::{CommandError, Flags};
+use crate::evict::weigh_newcomer;
 use crate::memory_limit;
 use crate::server::Core;
 
@@ -10,6 +11,7 @@ use crate::server::Core;
 /// There is nothing to evict, and the command may add something.
 #[inline]
 pub(super) fn make_room(core: &mut Core, flags: Flags) -> Result<(), CommandError> {
+    weigh_newcomer(&mut core.keyspace);
     if memory_limit::is_exceeded(&core.keyspace, &core.server) && !core.server.loading.is_active() {
         evict(core, flags)?;
     }

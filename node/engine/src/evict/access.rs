@@ -6,12 +6,13 @@
 //!
 //! Source: Redis documentation, "Key eviction".
 
-use super::arrivals::Arrivals;
+use super::arrivals::{Arrival, Arrivals};
+use super::influx::Influx;
 use super::policy::{Policy, Tracked};
 use super::s3fifo::S3Fifo;
 use super::tinylfu::TinyLfu;
 use crate::clock::Rng;
-use crate::keyspace::HashedKey;
+use crate::keyspace::{HashedKey, NewValue};
 
 const LRU_RESOLUTION_MS: u64 = 1_000;
 const LRU_CLOCK_MASK: u32 = 0xff_ffff;
@@ -38,6 +39,9 @@ pub struct AccessClock {
     pub(super) counts: TinyLfu,
     /// The newest keys under these two.
     pub(super) arrivals: Arrivals,
+    pub(super) influx: Influx,
+    /// The newest one, if it is a collection whose size is not known yet.
+    pub(super) unweighed: Option<Arrival>,
 }
 
 impl AccessClock {
@@ -54,13 +58,16 @@ impl AccessClock {
             queues: S3Fifo::default(),
             counts: TinyLfu::default(),
             arrivals: Arrivals::default(),
+            influx: Influx::default(),
+            unweighed: None,
         }
     }
 
     /// One that reads bits as this one does now, but knows nothing of keys that are gone.
     pub fn snapshot(&self) -> Self {
         let (rng, counts) = (self.rng.clone(), self.counts.snapshot());
-        Self { rng, counts, queues: S3Fifo::default(), arrivals: Arrivals::default(), ..*self }
+        let (queues, arrivals, influx) = (S3Fifo::default(), Arrivals::default(), self.influx.emptied());
+        Self { rng, counts, queues, arrivals, influx, ..*self }
     }
 
     /// Set what the policy and the settings `lfu-log-factor` and `lfu-decay-time` say. Bits written before a change
@@ -71,10 +78,16 @@ impl AccessClock {
             self.queues = S3Fifo::default();
             self.counts = TinyLfu::default();
             self.arrivals = Arrivals::default();
+            self.influx = self.influx.emptied();
         }
         self.volatile_only = policy.is_volatile_only();
         self.log_factor = log_factor;
         self.decay_minutes = decay_minutes;
+    }
+
+    /// Set `maxmemory`, of which the newest keys get a share.
+    pub fn set_limit(&mut self, limit_bytes: u64) {
+        self.influx.set_limit(limit_bytes);
     }
 
     /// Set the time, in milliseconds on the monotonic clock.
@@ -108,15 +121,15 @@ impl AccessClock {
 
     /// Access bits of a new key in this database, with an expiry or without.
     #[inline]
-    pub fn initial(&mut self, db: usize, key: &HashedKey<'_>, expires: bool) -> u32 {
+    pub fn initial(&mut self, db: usize, key: &HashedKey<'_>, value: &NewValue<'_>, expires: bool) -> u32 {
         match self.tracked {
             Tracked::Use | Tracked::Change => self.lru_clock,
             Tracked::Frequency => self.lfu_bits(LFU_COUNT_INITIAL),
-            Tracked::Queue | Tracked::Count => self.admit(db, key, expires || !self.volatile_only),
+            Tracked::Queue | Tracked::Count => self.admit(db, key, value, expires || !self.volatile_only),
         }
     }
 
-    fn admit(&mut self, db: usize, key: &HashedKey<'_>, evictable: bool) -> u32 {
+    fn admit(&mut self, db: usize, key: &HashedKey<'_>, value: &NewValue<'_>, evictable: bool) -> u32 {
         let (bits, waits) = if self.tracked == Tracked::Queue {
             let bits = self.queues.admit(key.hash, evictable);
             (bits, !self.queues.place(bits).is_main)
@@ -125,6 +138,8 @@ impl AccessClock {
         };
         if evictable && waits {
             self.arrivals.push(db, key);
+            self.unweighed = matches!(value, NewValue::Object(_)).then(|| Arrival::new(db, key));
+            self.influx.note(if self.unweighed.is_some() { 0 } else { key.bytes.len() + value.len_bytes() });
         }
         bits
     }
@@ -217,7 +232,7 @@ mod tests {
     fn idle_time_is_right_when_the_clock_has_wrapped() {
         let mut clock = AccessClock::new(1);
         clock.set_time(u64::from(LRU_CLOCK_MASK) * 1_000);
-        let bits = clock.initial(0, &KeyHasher::new([0; 4]).hash_key(b"k"), false);
+        let bits = clock.initial(0, &KeyHasher::new([0; 4]).hash_key(b"k"), &NewValue::Int(0), false);
         clock.set_time((u64::from(LRU_CLOCK_MASK) + 8) * 1_000);
         assert_eq!(clock.idle_ms(bits), 8_000);
         assert_eq!(clock.idle_ms(clock.bits_idle_since(30)), 30_000);
@@ -226,7 +241,7 @@ mod tests {
     #[test]
     fn counter_grows_with_the_logarithm_of_uses() {
         let mut clock = lfu(10, 1);
-        let mut bits = clock.initial(0, &KeyHasher::new([0; 4]).hash_key(b"k"), false);
+        let mut bits = clock.initial(0, &KeyHasher::new([0; 4]).hash_key(b"k"), &NewValue::Int(0), false);
         assert_eq!(clock.frequency(bits), 5);
         let mut after = Vec::new();
         for uses in 1..=100_000 {

@@ -26,10 +26,10 @@ const DB_BITS: u32 = 64 - ORDER_BITS - SLOT_COUNT.ilog2();
 
 /// Where a key is: the bits of its hash that a table goes by, its slot, and the lowest bits of its database's number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Arrival(u64);
+pub struct Arrival(u64);
 
 impl Arrival {
-    fn new(db: usize, key: &HashedKey<'_>) -> Self {
+    pub fn new(db: usize, key: &HashedKey<'_>) -> Self {
         Self(key.hash & HASH_MASK | (key.slot.index() as u64) << DB_BITS | db as u64 % (1 << DB_BITS))
     }
 
@@ -100,6 +100,23 @@ impl Arrivals {
         }
         Some(oldest)
     }
+}
+
+/// Count what the last command has put into a new collection: it was empty when it came.
+#[inline]
+pub fn weigh_newcomer(keyspace: &mut Keyspace) {
+    if let Some(newest) = keyspace.access_clock.unweighed {
+        weigh(keyspace, newest);
+    }
+}
+
+#[cold]
+fn weigh(keyspace: &mut Keyspace, newest: Arrival) {
+    let HashedKey { slot, hash, .. } = newest.key();
+    let bytes =
+        keyspace.database(newest.db()).find_by_hash(slot, hash).map_or(0, |entry| entry.memory_bytes());
+    keyspace.access_clock.influx.add(bytes);
+    keyspace.access_clock.unweighed = None;
 }
 
 /// A key that has left the queue.

@@ -4,6 +4,7 @@ use super::arrivals::{Leaver, TRIES_MAX, take_oldest};
 use super::evictor::NoCandidate;
 use super::pool::EvictionPool;
 use super::sweep::{Scope, Sweep};
+use super::tinylfu::TinyLfu;
 use crate::keyspace::Keyspace;
 
 /// Times that keys are looked for, for one eviction. If all of them are protected, it gives up.
@@ -12,8 +13,10 @@ const ROUNDS_MAX: usize = 4;
 const ROUNDS_PATIENT: usize = 1;
 /// While only keys go that leave the window, others are looked at after so many of them: counts are halved meanwhile.
 const LEAVERS_PER_LOOK: u32 = 128;
+/// Further looks before a key goes that is used more than those that went lately. The least used may be few, and large.
+const DOUBTS_MAX: usize = 4;
 
-/// Evicts by [`TinyLfu`](super::tinylfu::TinyLfu).
+/// Evicts by [`TinyLfu`].
 #[derive(Debug, Default)]
 pub struct LeastUsedEvictor {
     sweep: Sweep,
@@ -22,6 +25,8 @@ pub struct LeastUsedEvictor {
     leavers: u32,
     /// That of the last one.
     name: Vec<u8>,
+    /// About how often the keys were used that sampling has evicted lately.
+    usual_uses: u8,
 }
 
 impl LeastUsedEvictor {
@@ -32,7 +37,7 @@ impl LeastUsedEvictor {
             return Err(NoCandidate);
         }
         let clock = &mut keyspace.access_clock;
-        clock.counts.begin(keys);
+        clock.counts.begin(keys, &clock.influx);
         clock.arrivals.set_length(clock.counts.listed_keys());
         if self.evict_newcomer(keyspace, scope) { Ok(()) } else { self.evict_sampled(keyspace, scope) }
     }
@@ -85,6 +90,11 @@ impl LeastUsedEvictor {
             if round > 0 || self.sweep.is_due() {
                 self.look(keyspace, scope, round >= ROUNDS_PATIENT);
             }
+            for _ in 0..DOUBTS_MAX {
+                if self.pool.best().is_some_and(|best| TinyLfu::uses_of(best.score) > self.usual_uses + 1) {
+                    self.look(keyspace, scope, false);
+                }
+            }
             while let Some(candidate) = self.pool.take_best() {
                 let key = keyspace.hash_key(&candidate.key);
                 keyspace.access_clock.prefetch(key.hash);
@@ -94,6 +104,7 @@ impl LeastUsedEvictor {
                 let is_as_before = keyspace.access_clock.counts.score(bits) >= candidate.score;
                 if is_in_scope && is_as_before && keyspace.evict(candidate.db, &key) {
                     keyspace.access_clock.counts.evicted(bits, key.hash);
+                    self.usual_uses = TinyLfu::uses_of(candidate.score).min(self.usual_uses + 1);
                     return Ok(());
                 }
             }

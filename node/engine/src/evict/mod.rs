@@ -5,6 +5,7 @@ mod advisor;
 mod arrivals;
 mod evictor;
 mod ghosts;
+mod influx;
 mod lasting;
 mod least_used;
 mod policy;
@@ -19,6 +20,7 @@ mod tinylfu;
 
 pub use access::{AccessClock, LFU_COUNT_INITIAL};
 pub use advisor::{Advisor, Conditions, Estimate};
+pub use arrivals::weigh_newcomer;
 pub use evictor::{Evictor, NoCandidate, time_budget_us};
 pub use lasting::lasting_bytes;
 pub use policy::{Policy, Tracked};

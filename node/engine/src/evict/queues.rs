@@ -33,7 +33,7 @@ impl QueueEvictor {
             return Err(NoCandidate);
         }
         let clock = &mut keyspace.access_clock;
-        clock.arrivals.set_length(clock.queues.begin(keys));
+        clock.arrivals.set_length(clock.queues.begin(keys, &clock.influx));
         if self.evict_newcomer(keyspace, scope) { Ok(()) } else { self.evict_sampled(keyspace, scope) }
     }
 

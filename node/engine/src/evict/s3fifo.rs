@@ -9,6 +9,7 @@
 //! Source: Yang, Zhang, Qiu, Yue and Rashmi, "FIFO queues are all you need for cache eviction", SOSP 2023.
 
 use super::ghosts::Ghosts;
+use super::influx::Influx;
 
 const USES_MASK: u32 = 0b011;
 const MAIN: u32 = 0b100;
@@ -70,16 +71,17 @@ impl Default for S3Fifo {
 
 impl S3Fifo {
     /// Make ready for an eviction: one of so many keys is to go. Returns how many the small queue has.
-    pub fn begin(&mut self, keys: u64) -> u64 {
+    pub fn begin(&mut self, keys: u64, influx: &Influx) -> u64 {
+        let small_keys = influx.length(1.0 / SMALL_PART as f64, keys);
         self.step = (STAMP * RANKS_MAX / keys.max(1)).clamp(1, STAMP);
-        self.small_length = (keys * self.step / STAMP / SMALL_PART).max(1);
+        self.small_length = (small_keys * self.step / STAMP).max(1);
         self.ghosts.resize(keys - keys / SMALL_PART);
         let now = self.small_clock / STAMP;
         if now - self.last_evicted > QUIET_LENGTHS * self.small_length {
             self.small_start = now.saturating_sub(self.small_length);
         }
         self.last_evicted = now;
-        keys / SMALL_PART
+        small_keys
     }
 
     /// Access bits of a new key. One that may not be evicted takes no place in the queue.
@@ -174,7 +176,7 @@ mod tests {
     #[test]
     fn a_key_that_is_used_twice_moves_on_and_another_leaves_a_ghost() {
         let mut queues = S3Fifo::default();
-        queues.begin(5 * SMALL_PART);
+        queues.begin(5 * SMALL_PART, &Influx::default());
         let (mut used, unused) = (queues.admit(1, true), queues.admit(2, true));
         let _: Vec<u32> = (0..5).map(|hash| queues.admit(100 + hash, true)).collect();
         assert!(queues.is_due(queues.place(unused)));
@@ -206,7 +208,7 @@ mod tests {
     fn ranks_stay_in_order_when_stamps_wrap_and_when_there_are_more_keys() {
         let mut queues = S3Fifo::default();
         for keys in [1_000, 10_000_000] {
-            queues.begin(keys);
+            queues.begin(keys, &Influx::default());
             let first = queues.admit(1, true);
             let _: Vec<u32> = (0..3 * keys / 10).map(|hash| queues.admit(hash << 32, true)).collect();
             let last = queues.admit(2, true);
@@ -220,7 +222,7 @@ mod tests {
         let mut queues = S3Fifo::default();
         assert_eq!(queues.place(0xab_cdef), Place { is_main: true, joined: 0 });
         let keys: Vec<u32> = (0..1_000).map(|hash| queues.admit(hash, true)).collect();
-        queues.begin(1_000);
+        queues.begin(1_000, &Influx::default());
         let main = keys.iter().filter(|bits| queues.place(**bits).is_main).count();
         assert!((847..=867).contains(&main), "{main}");
     }

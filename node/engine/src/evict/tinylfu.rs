@@ -10,6 +10,7 @@
 //! Eytan, Friedman and Manes, "Adaptive software cache management", Middleware 2018.
 
 use super::ghosts::{Ghosts, USES_MAX};
+use super::influx::Influx;
 
 const COUNT_MASK: u32 = 0xf;
 const EPOCH_SHIFT: u32 = 4;
@@ -31,8 +32,8 @@ const USES_PER_EPOCH: u64 = 20;
 const REQUESTS_PER_STEP: u64 = 2;
 const WINDOW_MIN: f64 = 0.01;
 const WINDOW_MAX: f64 = 0.8;
-/// The list of a larger one would take more than three bytes for each key of the cache.
-const LISTED_WINDOW_MAX: f64 = 0.33;
+/// The list of a window with more than one key in so many would take over three bytes for each key of the cache.
+const LISTED_PART: u64 = 3;
 /// By how much of the cache the window changes at first, and again when the share of hits has changed by
 /// `HITS_CHANGED`. Other steps are a little smaller than the one before.
 const STEP: f64 = 0.0625;
@@ -47,6 +48,8 @@ pub struct TinyLfu {
     clock: u64,
     /// Keys that may be evicted; 0: nothing was evicted so far.
     keys: u64,
+    /// How many of them the window has.
+    window_keys: u64,
     /// Uses that were counted, and how often all counts were halved.
     uses: u64,
     epoch: u16,
@@ -68,7 +71,16 @@ struct Window {
 impl Default for TinyLfu {
     fn default() -> Self {
         let window = Window { share: WINDOW_MIN, step: STEP, hits: 0, requests: 0, hit_rate: 0.0 };
-        Self { step: STAMP, clock: 0, keys: 0, uses: 0, epoch: 0, window, ghosts: Ghosts::default() }
+        Self {
+            step: STAMP,
+            clock: 0,
+            keys: 0,
+            window_keys: 0,
+            uses: 0,
+            epoch: 0,
+            window,
+            ghosts: Ghosts::default(),
+        }
     }
 }
 
@@ -91,8 +103,9 @@ impl TinyLfu {
     }
 
     /// Make ready for an eviction: one of so many keys is to go.
-    pub fn begin(&mut self, keys: u64) {
+    pub fn begin(&mut self, keys: u64, influx: &Influx) {
         self.keys = keys;
+        self.window_keys = influx.length(self.window.share, keys);
         self.step = (STAMP * RANKS_MAX / keys.max(1)).clamp(1, STAMP);
         self.ghosts.resize(keys * GHOSTS_PER_8_KEYS / 8);
     }
@@ -154,15 +167,20 @@ impl TinyLfu {
         u64::from(USES_MAX - self.frequency(bits)) << SCORE_SHIFT | came
     }
 
+    /// How often a key with this score was used.
+    #[inline]
+    pub fn uses_of(score: u64) -> u8 {
+        USES_MAX - (score >> SCORE_SHIFT) as u8
+    }
+
     /// How many stamps the window is long.
     pub fn window_length(&self) -> u64 {
-        ((self.keys * self.step / STAMP) as f64 * self.window.share) as u64
+        self.window_keys * self.step / STAMP
     }
 
     /// How many keys the window has, unless they are too many to be listed.
     pub fn listed_keys(&self) -> u64 {
-        let share = self.window.share;
-        if share <= LISTED_WINDOW_MAX { (self.keys as f64 * share) as u64 } else { 0 }
+        if self.window_keys <= self.keys / LISTED_PART { self.window_keys } else { 0 }
     }
 
     /// Remember a key that was evicted.
@@ -189,7 +207,7 @@ mod tests {
     #[test]
     fn uses_outlive_an_eviction_and_are_halved_with_time() {
         let mut counts = TinyLfu::default();
-        counts.begin(100);
+        counts.begin(100, &Influx::default());
         let mut bits = counts.admit(1, true);
         (0..20).for_each(|_| bits = counts.used(bits));
         assert_eq!(counts.frequency(bits), USES_MAX);

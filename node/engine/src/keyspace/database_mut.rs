@@ -88,9 +88,9 @@ impl DatabaseMut<'_> {
         }
         let Self { database, store, hasher, access_clock, index, .. } = self;
         let db = database.image_db;
-        let access = |old: Option<EntryRef<'_>>, expires| match old {
+        let access = |old: Option<EntryRef<'_>>, value: &NewValue<'_>, expires| match old {
             Some(old) => access_clock.change(old.access()),
-            None => access_clock.initial(*index, key, expires),
+            None => access_clock.initial(*index, key, value, expires),
         };
         let is_new = database
             .change_table(key.slot, |table| table.set(store, db, hasher, key, value, expiry, item, access));

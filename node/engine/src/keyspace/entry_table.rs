@@ -117,7 +117,7 @@ impl EntryTable {
     /// Store a value under `key`, new or in the place of what it held, with what `item` gives beside it; true if the key is
     /// new.
     ///
-    /// `access` gives the access bits, by the entry that was there and whether the key expires.
+    /// `access` gives the access bits, by the entry that was there, the value, and whether the key expires.
     #[inline(always)]
     #[expect(clippy::too_many_arguments, reason = "they are the parts of a keyspace, each its own borrow")]
     pub fn set(
@@ -129,7 +129,7 @@ impl EntryTable {
         value: NewValue<'_>,
         expiry: NewExpiry,
         item: impl FnOnce(Option<EntryRef<'_>>) -> Item,
-        access: impl FnOnce(Option<EntryRef<'_>>, bool) -> u32,
+        access: impl FnOnce(Option<EntryRef<'_>>, &NewValue<'_>, bool) -> u32,
     ) -> bool {
         let mut given = Some((value, item, access));
         let mut draft = |old: Option<EntryRef<'_>>| {
@@ -139,7 +139,7 @@ impl EntryTable {
                 NewExpiry::Keep => old.and_then(EntryRef::expiry_ms),
             };
             let (value, item, access) = given.take().expect("a value is stored once");
-            let access = access(old, expiry_ms.is_some());
+            let access = access(old, &value, expiry_ms.is_some());
             EntryDraft::new(key.bytes, value, expiry_ms, access).with_item(item(old))
         };
         let replaced = self.change(key, |old| {

@@ -6,7 +6,7 @@ use super::{
     Content, FileInfo, ReplicationInfo, ValueWriter, write_eof, write_header, write_key, write_select_db,
 };
 use crate::evict::Policy;
-use crate::keyspace::EntryRef;
+use crate::keyspace::{EntryRef, NewValue};
 use crate::rdb::{Encoder, Finisher, Format};
 use crate::testing::Node;
 
@@ -239,7 +239,7 @@ fn a_file_has_what_redis_has_in_its_own() {
     ] {
         let mut clock = node.core.keyspace.access_clock.snapshot();
         clock.configure(policy, 10, 1);
-        let bits = clock.initial(0, &node.core.keyspace.hash_key(b"k"), false);
+        let bits = clock.initial(0, &node.core.keyspace.hash_key(b"k"), &NewValue::Int(0), false);
         clock.set_time(8_000);
         with_entry(&node, "k", |entry| {
             assert!(policy.counts_uses() || bits == entry.access());
