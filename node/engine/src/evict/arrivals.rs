@@ -30,7 +30,8 @@ pub struct Arrival(u64);
 
 impl Arrival {
     pub fn new(db: usize, key: &HashedKey<'_>) -> Self {
-        Self(key.hash & HASH_MASK | (key.slot.index() as u64) << DB_BITS | db as u64 % (1 << DB_BITS))
+        let (slot, db) = (key.slot.index() as u64, db as u64 % (1 << DB_BITS));
+        Self(key.hash & HASH_MASK | slot << DB_BITS | db)
     }
 
     fn db(self) -> usize {
