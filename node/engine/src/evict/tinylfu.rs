@@ -3,7 +3,7 @@
 //! that brings more hits.
 //!
 //! The 24 access bits of an entry are the moment at which it came (16), the epoch of its count (4) and the count (4).
-//! What Caffeine keeps in lists and a sketch of all keys is found by sampling, in [`arrivals`](super::arrivals), and in
+//! What Caffeine keeps in lists and a sketch of all keys is found by sampling, and in
 //! ghosts of those that are gone: a hit changes nothing but its entry.
 //!
 //! Source: Einziger, Friedman and Manes, "TinyLFU: A highly efficient cache admission policy", ACM TOS 2017; Einziger,
@@ -32,8 +32,6 @@ const USES_PER_EPOCH: u64 = 20;
 const REQUESTS_PER_STEP: u64 = 2;
 const WINDOW_MIN: f64 = 0.01;
 const WINDOW_MAX: f64 = 0.8;
-/// The list of a window with more than one key in so many would take over three bytes for each key of the cache.
-const LISTED_PART: u64 = 3;
 /// By how much of the cache the window changes at first, and again when the share of hits has changed by
 /// `HITS_CHANGED`. Other steps are a little smaller than the one before.
 const STEP: f64 = 0.0625;
@@ -176,11 +174,6 @@ impl TinyLfu {
     /// How many stamps the window is long.
     pub fn window_length(&self) -> u64 {
         self.window_keys * self.step / STAMP
-    }
-
-    /// How many keys the window has, unless they are too many to be listed.
-    pub fn listed_keys(&self) -> u64 {
-        if self.window_keys <= self.keys / LISTED_PART { self.window_keys } else { 0 }
     }
 
     /// Remember a key that was evicted.
