@@ -31,23 +31,6 @@ impl LeastUsedEvictor {
         }
         let clock = &mut keyspace.access_clock;
         clock.counts.begin(keys, &clock.influx);
-        self.evict_sampled(keyspace, scope)
-    }
-
-    /// Look for keys that are used little: outside the window, or anywhere.
-    fn look(&mut self, keyspace: &Keyspace, scope: Scope, anywhere: bool) {
-        let Self { sweep, pool, .. } = self;
-        let counts = &keyspace.access_clock.counts;
-        let age_min = if anywhere { 0 } else { counts.window_length() };
-        sweep.next(keyspace, scope, |db, entry| {
-            if counts.age(entry.access()) >= age_min {
-                pool.offer(counts.score(entry.access()), db, entry.address(), || entry.key());
-            }
-        });
-    }
-
-    /// Evict the least used of the keys that were looked at.
-    fn evict_sampled(&mut self, keyspace: &mut Keyspace, scope: Scope) -> Result<(), NoCandidate> {
         for round in 0..ROUNDS_MAX {
             if round > 0 || self.sweep.is_due() {
                 self.look(keyspace, scope, round >= ROUNDS_PATIENT);
@@ -72,5 +55,17 @@ impl LeastUsedEvictor {
             }
         }
         Err(NoCandidate)
+    }
+
+    /// Look for keys that are used little: outside the window, or anywhere.
+    fn look(&mut self, keyspace: &Keyspace, scope: Scope, anywhere: bool) {
+        let Self { sweep, pool, .. } = self;
+        let counts = &keyspace.access_clock.counts;
+        let age_min = if anywhere { 0 } else { counts.window_length() };
+        sweep.next(keyspace, scope, |db, entry| {
+            if counts.age(entry.access()) >= age_min {
+                pool.offer(counts.score(entry.access()), db, entry.address(), || entry.key());
+            }
+        });
     }
 }

@@ -3,8 +3,8 @@
 //! that brings more hits.
 //!
 //! The 24 access bits of an entry are the moment at which it came (16), the epoch of its count (4) and the count (4).
-//! What Caffeine keeps in lists and a sketch of all keys is found by sampling, and in
-//! ghosts of those that are gone: a hit changes nothing but its entry.
+//! What Caffeine keeps in lists and a sketch of all keys is found by sampling, and in ghosts of those that are gone: a
+//! hit changes nothing but its entry.
 //!
 //! Source: Einziger, Friedman and Manes, "TinyLFU: A highly efficient cache admission policy", ACM TOS 2017; Einziger,
 //! Eytan, Friedman and Manes, "Adaptive software cache management", Middleware 2018.
