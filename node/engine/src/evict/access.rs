@@ -37,9 +37,8 @@ pub struct AccessClock {
     pub(super) queues: S3Fifo,
     /// What W-TinyLFU knows; empty under another policy.
     pub(super) counts: TinyLfu,
-    /// S3-FIFO's newest keys.
+    /// The newest keys under these two.
     pub(super) arrivals: Arrivals,
-    /// The sizes of new keys, under these two.
     pub(super) influx: Influx,
     /// The newest one, if it is a collection whose size is not known yet.
     pub(super) unweighed: Option<Arrival>,
@@ -138,9 +137,7 @@ impl AccessClock {
             (self.counts.admit(key.hash, evictable), true)
         };
         if evictable && waits {
-            if self.tracked == Tracked::Queue {
-                self.arrivals.push(db, key);
-            }
+            self.arrivals.push(db, key);
             self.unweighed = matches!(value, NewValue::Object(_)).then(|| Arrival::new(db, key));
             self.influx.note(if self.unweighed.is_some() { 0 } else { key.bytes.len() + value.len_bytes() });
         }

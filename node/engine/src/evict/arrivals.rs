@@ -1,4 +1,4 @@
-//! The newest keys in the order in which they came: S3-FIFO's small queue.
+//! The newest keys in the order in which they came: S3-FIFO's small queue, and W-TinyLFU's window.
 //!
 //! Most keys that go are those that leave there. To know the next one saves looking at eight for it, and lets its memory be
 //! asked for in time. Nothing depends on it: a key that is missing here is found by sampling.

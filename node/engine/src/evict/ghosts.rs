@@ -20,6 +20,14 @@ pub struct Ghosts {
     buckets: Vec<Bucket>,
 }
 
+/// What is remembered of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ghost {
+    pub uses: u8,
+    /// About how many keys were evicted after it.
+    pub later: u64,
+}
+
 #[derive(Clone, Copy, Debug, Default)]
 #[repr(align(64))]
 struct Bucket {
@@ -63,8 +71,8 @@ impl Ghosts {
         bucket.ghosts[0] = tag | u16::from(uses.min(USES_MAX)) << USES_SHIFT;
     }
 
-    /// The uses of a hash that is remembered; it is forgotten then.
-    pub fn take(&mut self, hash: u64, epoch: u16) -> Option<u8> {
+    /// The ghost of a hash that is remembered; it is forgotten then.
+    pub fn take(&mut self, hash: u64, epoch: u16) -> Option<Ghost> {
         let (bucket, tag) = self.bucket(hash, epoch)?;
         // Most hashes are not there: all ghosts are compared at once, which a search that ends early can't be.
         if !bucket.ghosts.iter().fold(false, |found, ghost| found | (ghost & TAG_MASK == tag)) {
@@ -74,7 +82,7 @@ impl Ghosts {
         let uses = (bucket.ghosts[index] >> USES_SHIFT) as u8;
         bucket.ghosts.copy_within(index + 1.., index);
         bucket.ghosts[WAYS - 1] = 0;
-        Some(uses)
+        Some(Ghost { uses, later: (index * self.buckets.len()) as u64 })
     }
 
     /// Start to load what is looked at for a hash.
@@ -116,7 +124,7 @@ mod tests {
         assert_eq!(ghosts.take(7, 0), None);
         ghosts.resize(10_000);
         hashes(1, 30_000).for_each(|hash| ghosts.insert(hash, 3, 0));
-        let known: Vec<bool> = hashes(1, 30_000).map(|hash| ghosts.take(hash, 0) == Some(3)).collect();
+        let known: Vec<bool> = hashes(1, 30_000).map(|hash| ghosts.take(hash, 0).is_some()).collect();
         let count = |range: std::ops::Range<usize>| known[range].iter().filter(|known| **known).count();
         assert!(count(25_000..30_000) > 4_800);
         assert!(count(0..15_000) < 500);
@@ -139,7 +147,7 @@ mod tests {
         ghosts.resize(1);
         ghosts.insert(1 << 40, 200, u16::MAX);
         ghosts.insert(2, 4, u16::MAX);
-        assert_eq!(ghosts.take(1 << 40, 0), Some(USES_MAX / 2));
-        assert_eq!(ghosts.take(2, 100), Some(0));
+        assert_eq!(ghosts.take(1 << 40, 0), Some(Ghost { uses: USES_MAX / 2, later: 1 }));
+        assert_eq!(ghosts.take(2, 100), Some(Ghost { uses: 0, later: 0 }));
     }
 }

@@ -1,5 +1,6 @@
 //! Eviction of the least used keys, as W-TinyLFU counts uses.
 
+use super::arrivals::{Leaver, TRIES_MAX, take_oldest};
 use super::evictor::NoCandidate;
 use super::pool::EvictionPool;
 use super::sweep::{Scope, Sweep};
@@ -10,6 +11,8 @@ use crate::keyspace::Keyspace;
 const ROUNDS_MAX: usize = 4;
 /// The round from which on a key of the window may go, if there is no other.
 const ROUNDS_PATIENT: usize = 1;
+/// While only keys go that leave the window, others are looked at after so many of them: counts are halved meanwhile.
+const LEAVERS_PER_LOOK: u32 = 128;
 /// Further looks before a key goes that is used more than those that went lately. The least used may be few, and large.
 const DOUBTS_MAX: usize = 4;
 
@@ -18,6 +21,10 @@ const DOUBTS_MAX: usize = 4;
 pub struct LeastUsedEvictor {
     sweep: Sweep,
     pool: EvictionPool,
+    /// Keys that have left the window since others were looked at.
+    leavers: u32,
+    /// That of the last one.
+    name: Vec<u8>,
     /// About how often the keys were used that sampling has evicted lately.
     usual_uses: u8,
 }
@@ -31,6 +38,54 @@ impl LeastUsedEvictor {
         }
         let clock = &mut keyspace.access_clock;
         clock.counts.begin(keys, &clock.influx);
+        clock.arrivals.set_length(clock.counts.listed_keys());
+        if self.evict_newcomer(keyspace, scope) { Ok(()) } else { self.evict_sampled(keyspace, scope) }
+    }
+
+    /// Evict the key that leaves the window, unless another is known to be used less; false if none was evicted.
+    fn evict_newcomer(&mut self, keyspace: &mut Keyspace, scope: Scope) -> bool {
+        let knows_rivals = self.leavers < LEAVERS_PER_LOOK && self.pool.best().is_some();
+        if !knows_rivals && keyspace.access_clock.arrivals.has_due() {
+            self.look(keyspace, scope, false);
+        }
+        for _ in 0..TRIES_MAX {
+            if !keyspace.access_clock.arrivals.has_due() {
+                break;
+            }
+            self.leavers += 1;
+            let Some(Leaver { db, key, bits }) = take_oldest(keyspace, scope, &mut self.name) else {
+                continue;
+            };
+            let counts = &keyspace.access_clock.counts;
+            if counts.age(bits) < counts.window_length() / 2 {
+                continue;
+            }
+            if self.pool.best().is_some_and(|rival| rival.score > counts.score(bits)) {
+                break;
+            }
+            if keyspace.evict(db, &key) {
+                keyspace.access_clock.counts.evicted(bits, key.hash);
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Look for keys that are used little: outside the window, or anywhere.
+    fn look(&mut self, keyspace: &Keyspace, scope: Scope, anywhere: bool) {
+        let Self { sweep, pool, .. } = self;
+        let counts = &keyspace.access_clock.counts;
+        let age_min = if anywhere { 0 } else { counts.window_length() };
+        sweep.next(keyspace, scope, |db, entry| {
+            if counts.age(entry.access()) >= age_min {
+                pool.offer(counts.score(entry.access()), db, entry.address(), || entry.key());
+            }
+        });
+        self.leavers = 0;
+    }
+
+    /// Evict the least used of the keys that were looked at.
+    fn evict_sampled(&mut self, keyspace: &mut Keyspace, scope: Scope) -> Result<(), NoCandidate> {
         for round in 0..ROUNDS_MAX {
             if round > 0 || self.sweep.is_due() {
                 self.look(keyspace, scope, round >= ROUNDS_PATIENT);
@@ -56,16 +111,33 @@ impl LeastUsedEvictor {
         }
         Err(NoCandidate)
     }
+}
 
-    /// Look for keys that are used little: outside the window, or anywhere.
-    fn look(&mut self, keyspace: &Keyspace, scope: Scope, anywhere: bool) {
-        let Self { sweep, pool, .. } = self;
-        let counts = &keyspace.access_clock.counts;
-        let age_min = if anywhere { 0 } else { counts.window_length() };
-        sweep.next(keyspace, scope, |db, entry| {
-            if counts.age(entry.access()) >= age_min {
-                pool.offer(counts.score(entry.access()), db, entry.address(), || entry.key());
+#[cfg(test)]
+mod tests {
+    use crate::testing::Node;
+
+    #[test]
+    fn a_key_that_leaves_the_window_stays_only_if_it_is_used_more_than_another() {
+        let mut node = Node::alone();
+        node.run("CONFIG SET maxmemory-policy allkeys-wtinylfu");
+        let core = &mut node.core;
+        core.evictor.configure(core.server.config.maxmemory_policy, 5);
+        for index in 0..3_000 {
+            if index >= 2_000 {
+                let core = &mut node.core;
+                core.evictor.evict_one(&mut core.keyspace, &mut core.server.rng).unwrap();
             }
-        });
+            node.run(&format!("SET {index} v"));
+            if index % 10 == 0 {
+                node.run(&format!("GET {index}"));
+            }
+        }
+        let is_kept = |index: &usize| node.run(&format!("EXISTS {index}")) == ":1\r\n";
+        let (used, unused): (Vec<_>, Vec<_>) =
+            (2_100..2_800).filter(is_kept).partition(|index| index % 10 == 0);
+        assert_eq!(used.len(), 70);
+        // One in 130 is taken for a ghost.
+        assert!(unused.len() < 20, "{unused:?}");
     }
 }

@@ -3,8 +3,8 @@
 //! that brings more hits.
 //!
 //! The 24 access bits of an entry are the moment at which it came (16), the epoch of its count (4) and the count (4).
-//! What Caffeine keeps in lists and a sketch of all keys is found by sampling, and in ghosts of those that are gone: a
-//! hit changes nothing but its entry.
+//! What Caffeine keeps in lists and a sketch of all keys is found by sampling, in [`arrivals`](super::arrivals), and in
+//! ghosts of those that are gone: a hit changes nothing but its entry.
 //!
 //! Source: Einziger, Friedman and Manes, "TinyLFU: A highly efficient cache admission policy", ACM TOS 2017; Einziger,
 //! Eytan, Friedman and Manes, "Adaptive software cache management", Middleware 2018.
@@ -32,11 +32,18 @@ const USES_PER_EPOCH: u64 = 20;
 const REQUESTS_PER_STEP: u64 = 2;
 const WINDOW_MIN: f64 = 0.01;
 const WINDOW_MAX: f64 = 0.8;
+/// The list of a window with more than one key in so many would take over three bytes for each key of the cache.
+const LISTED_PART: u64 = 3;
 /// By how much of the cache the window changes at first, and again when the share of hits has changed by
 /// `HITS_CHANGED`. Other steps are a little smaller than the one before.
 const STEP: f64 = 0.0625;
 const STEP_DECAY: f64 = 0.98;
 const HITS_CHANGED: f64 = 0.05;
+/// A window that is far too short finds nothing, nor does one that is a step longer: hits don't show the way. So it
+/// grows, up to one part in `REACH_PART` of the cache, while `NEAR_MISSES_PER_HIT` keys for each hit come back that such a
+/// part more would have kept. A loop through the keys, which is best served without a window, never gets there.
+const REACH_PART: u64 = 2;
+const NEAR_MISSES_PER_HIT: u64 = 2;
 
 /// What is known beside the keys' own bits.
 #[derive(Debug)]
@@ -62,13 +69,16 @@ struct Window {
     step: f64,
     hits: u64,
     requests: u64,
+    /// Keys that came back soon after they were evicted.
+    near_misses: u64,
     /// The share of hits until the last change.
     hit_rate: f64,
 }
 
 impl Default for TinyLfu {
     fn default() -> Self {
-        let window = Window { share: WINDOW_MIN, step: STEP, hits: 0, requests: 0, hit_rate: 0.0 };
+        let window =
+            Window { share: WINDOW_MIN, step: STEP, hits: 0, requests: 0, near_misses: 0, hit_rate: 0.0 };
         Self {
             step: STAMP,
             clock: 0,
@@ -87,10 +97,16 @@ impl Window {
     fn adapt(&mut self) {
         let hit_rate = self.hits as f64 / self.requests as f64;
         let change = hit_rate - self.hit_rate;
-        let step = if change >= 0.0 { self.step } else { -self.step };
+        let is_far_too_short =
+            self.near_misses > NEAR_MISSES_PER_HIT * self.hits && self.share < 1.0 / REACH_PART as f64;
+        let step = match change {
+            _ if is_far_too_short => STEP,
+            0.0.. => self.step,
+            _ => -self.step,
+        };
         self.share = (self.share + step).clamp(WINDOW_MIN, WINDOW_MAX);
         self.step = if change.abs() >= HITS_CHANGED { STEP.copysign(step) } else { step * STEP_DECAY };
-        (self.hit_rate, self.hits, self.requests) = (hit_rate, 0, 0);
+        (self.hit_rate, self.hits, self.requests, self.near_misses) = (hit_rate, 0, 0, 0);
     }
 }
 
@@ -122,8 +138,9 @@ impl TinyLfu {
             self.uses /= 2;
             self.epoch = self.epoch.wrapping_add(1);
         }
-        let known = self.ghosts.take(hash, self.epoch).unwrap_or(0);
-        self.admit_used(known + 1)
+        let ghost = self.ghosts.take(hash, self.epoch);
+        self.window.near_misses += u64::from(ghost.is_some_and(|ghost| ghost.later < self.keys / REACH_PART));
+        self.admit_used(ghost.map_or(0, |ghost| ghost.uses) + 1)
     }
 
     /// Access bits of a new key that is known to be used so often.
@@ -176,6 +193,11 @@ impl TinyLfu {
         self.window_keys * self.step / STAMP
     }
 
+    /// How many keys the window has, unless they are too many to be listed.
+    pub fn listed_keys(&self) -> u64 {
+        if self.window_keys <= self.keys / LISTED_PART { self.window_keys } else { 0 }
+    }
+
     /// Remember a key that was evicted.
     pub fn evicted(&mut self, bits: u32, hash: u64) {
         let uses = self.frequency(bits);
@@ -222,6 +244,19 @@ mod tests {
         let (old, new) = (counts.admit(1, true), counts.admit(2, true));
         let used = counts.used(new);
         assert!(counts.score(new) > counts.score(old) && counts.score(old) > counts.score(used));
+    }
+
+    #[test]
+    fn a_window_that_finds_nothing_grows_while_evicted_keys_come_back_soon() {
+        let share_after = |near_misses| {
+            let mut window = TinyLfu::default().window;
+            for hits in [5, 4, 3, 2, 1, 0] {
+                (window.hits, window.requests, window.near_misses) = (hits, 1_000, near_misses);
+                window.adapt();
+            }
+            window.share
+        };
+        assert!(share_after(700) > 0.35 && share_after(0) < 0.1);
     }
 
     #[test]
