@@ -162,6 +162,7 @@ class Stall(Work):
     """The longest wait of another client while one grows, shrinks and deletes a collection of ``members``."""
 
     structure: Structure
+    huge_pages: bool = True
     members: int = 10_000_000
     members_quick: int = 200_000
 

@@ -1,5 +1,7 @@
 """The rows about hashes, lists, sets, sorted sets, streams, transactions and pub/sub."""
 
+import attrs
+
 from pycluster.bench.rows.kinds import (
     KEY_RANGE,
     AnyWork,
@@ -137,6 +139,9 @@ COLLECTION_WORKS: tuple[AnyWork, ...] = (
     _memory("set", "a set of 1,000,000 members, each", (1, 1_000_000), (40, 20)),
     _memory("list", "a list of 1,000,000 items, each", (1, 1_000_000), (4, 3)),
     *(_stall(structure) for structure in ("hash", "set", "sorted-set", "list")),
+    attrs.evolve(
+        _stall("list"), name="stall-small-pages", title="the same with huge-pages no", huge_pages=False
+    ),
     LargeGet(
         name="stall-large-get",
         title="longest wait of another client beside a GET of 500 MB",

@@ -174,7 +174,8 @@ def _measure_fresh(
             with pinned(cores.load):
                 return collection_memory(work, kind, quick=quick, core=cores.server)
         case Stall():
-            with running(kind, core=cores.server) as server, pinned(cores.load):
+            options = ("--huge-pages", "no") if kind.name == "pycluster" and not work.huge_pages else ()
+            with running(kind, core=cores.server, options=options) as server, pinned(cores.load):
                 return stall(work, server, quick=quick)
         case ExpiryLag():
             with running(kind, core=cores.server) as server, pinned(cores.load):

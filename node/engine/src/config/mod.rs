@@ -48,6 +48,8 @@ pub struct Config {
     pub maxmemory_samples: i64,
     /// Whether shadow caches tell what other choices would bring.
     pub eviction_advice: bool,
+    /// Whether more memory for keys is asked for in huge pages.
+    pub huge_pages: bool,
     pub maxmemory_eviction_tenacity: i64,
     pub lfu_log_factor: i64,
     pub lfu_decay_time: i64,
@@ -194,6 +196,7 @@ impl Default for Config {
             eviction_protect: Protected::default(),
             maxmemory_samples: 5,
             eviction_advice: true,
+            huge_pages: true,
             maxmemory_eviction_tenacity: 10,
             lfu_log_factor: 10,
             lfu_decay_time: 1,

@@ -14,4 +14,5 @@ pub use accounting::{CountingAllocator, heap_bytes, trim_heap};
 pub use allocator::SlabAllocator;
 pub use drain::Choice;
 pub use keeper::start_keeper;
+pub use region::use_huge_pages;
 pub use slab_bytes::{SlabBytes, shared_slabs};

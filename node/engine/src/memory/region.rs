@@ -5,6 +5,7 @@
 //! header at every slab's start would put all of them into the same few sets of the cache.
 
 use std::ptr::{self, NonNull};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap_anonymous, munmap};
 
@@ -13,6 +14,15 @@ pub const REGION_BYTES: usize = 32 << 20;
 
 /// No block: the end of a slab's list of free blocks.
 pub const NO_BLOCK: u16 = u16::MAX;
+
+/// The setting `huge-pages`. It is the process's, as some slabs are.
+static HUGE_PAGES: AtomicBool = AtomicBool::new(true);
+
+/// Whether regions that are mapped from now on may have huge pages. Keys are reached sooner in those, but the command that
+/// touches one first waits until the system has all of it.
+pub fn use_huge_pages(wanted: bool) {
+    HUGE_PAGES.store(wanted, Ordering::Relaxed);
+}
 
 /// What is known of one slab. Lies in the region's first slab.
 #[repr(C, align(32))]
@@ -41,9 +51,10 @@ pub struct Region {
 impl Region {
     /// Map a region. `None` when the system has no address space left.
     ///
-    /// `huge`: in huge pages where the system has them. Those are freed in an eighth of the time, so that the next run of
-    /// a node that was killed soon finds room for the same data. A node with little data would only grow by them.
-    pub fn map(huge: bool) -> Option<Region> {
+    /// All but an allocator's first are in huge pages, where the system has them and they are [wanted](use_huge_pages).
+    /// Those are freed in an eighth of the time, so that the next run of a node that was killed soon finds room for the
+    /// same data. A node with little data would only grow by them.
+    pub fn map(is_first: bool) -> Option<Region> {
         let spare = REGION_BYTES * 2;
         let flags = MapFlags::PRIVATE | MapFlags::NORESERVE;
         // SAFETY: a fresh private mapping at an address of the system's choice touches nothing that exists.
@@ -62,10 +73,13 @@ impl Region {
                 munmap(base.wrapping_add(REGION_BYTES).cast(), after).ok()?;
             }
         }
-        if huge {
+        let are_wanted = HUGE_PAGES.load(Ordering::Relaxed);
+        let huge = are_wanted && !is_first;
+        if huge || !are_wanted {
+            let advice = if huge { Advice::LinuxHugepage } else { Advice::LinuxNoHugepage };
             // SAFETY: the region was just mapped, and how large its pages are changes nothing in it. A system without
             // huge pages refuses, and serves in small ones.
-            let _ = unsafe { madvise(base.cast(), REGION_BYTES, Advice::LinuxHugepage) };
+            let _ = unsafe { madvise(base.cast(), REGION_BYTES, advice) };
         }
         let region = Region { base: NonNull::new(base)?, slabs_taken: 1 };
         // Slab 0 holds the descriptions. Its own is what is known of the region.

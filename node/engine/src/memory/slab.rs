@@ -219,7 +219,7 @@ impl<S: Sizes> Slabs<S> {
         if let Some(slab) = self.regions.last_mut().and_then(|region| region.take_slab(S::SLAB_BYTES)) {
             return slab;
         }
-        let slab = Region::map(!self.regions.is_empty()).and_then(|region| {
+        let slab = Region::map(self.regions.is_empty()).and_then(|region| {
             self.regions.push(region);
             self.regions.last_mut().and_then(|region| region.take_slab(S::SLAB_BYTES))
         });

@@ -3,6 +3,7 @@
 use super::Server;
 use crate::config::{ConfigError, Consistency, EventClass};
 use crate::keyspace::{ExpiryMode, Keyspace};
+use crate::memory::use_huge_pages;
 
 /// What the settings about TLS begin with.
 const PREFIX: &[u8] = b"tls-";
@@ -41,6 +42,7 @@ impl Server {
     pub fn apply_settings(&mut self, keyspace: &mut Keyspace) {
         self.config.apply_to(&mut keyspace.access_clock);
         keyspace.protect(&self.config.eviction_protect);
+        use_huge_pages(self.config.huge_pages);
         // The limit may have been lowered.
         self.pressure.accept(keyspace.used_bytes());
         let wanted = self.config.notify_keyspace_events;

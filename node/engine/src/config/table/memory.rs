@@ -51,6 +51,7 @@ pub(super) const TABLE: &[Setting] = &[
     flag!("lazyfree-lazy-server-del", lazyfree_lazy_server_del),
     inert("lazyfree-lazy-user-del", "yes", Allowed::Flag),
     inert("lazyfree-lazy-user-flush", "yes", Allowed::Flag),
+    flag!("huge-pages", huge_pages),
     flag!("activedefrag", defragmentation.active),
     integer!("active-defrag-cycle-max", defragmentation.cycle_max, 1, 99),
     integer!("active-defrag-cycle-min", defragmentation.cycle_min, 1, 99),

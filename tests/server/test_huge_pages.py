@@ -1,0 +1,39 @@
+"""`huge-pages`: which memory a node asks the system to keep in huge pages."""
+
+import re
+from pathlib import Path
+
+import pytest
+import redis
+from support.ports import free_port
+from support.server_program import serving
+
+REGION_KB = 32 << 10
+
+
+def advised_kb(pid: int) -> int:
+    """The size of a process's mappings that are to be in huge pages."""
+    mappings = re.findall(
+        r"^Size: +(\d+) kB.*?^VmFlags:(.*?)$", Path(f"/proc/{pid}/smaps").read_text(), re.M | re.S
+    )
+    return sum(int(size) for size, flags in mappings if "hg" in flags.split())
+
+
+def add_a_region_of_keys(client: redis.Redis, prefix: str) -> None:
+    for thousand in range(34):
+        client.mset({f"{prefix}:{thousand}:{number}": b"v" * 1_000 for number in range(1_000)})
+
+
+@pytest.mark.skipif(not Path("/sys/kernel/mm/transparent_hugepage").exists(), reason="the kernel has none")
+def test_what_a_node_takes_while_they_are_not_wanted_is_in_small_pages() -> None:
+    port = free_port()
+    with (
+        serving("--port", str(port), "--save", "", "--huge-pages", "no") as node,
+        redis.Redis(port=port) as client,
+    ):
+        at_first_kb = advised_kb(node.pid)
+        add_a_region_of_keys(client, "small")
+        assert advised_kb(node.pid) == at_first_kb
+        client.config_set("huge-pages", "yes")
+        add_a_region_of_keys(client, "huge")
+        assert advised_kb(node.pid) >= at_first_kb + REGION_KB
