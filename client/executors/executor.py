@@ -87,7 +87,7 @@ class Executor:
         router = self.router
         if not router.slots.loaded:
             self.ensure_loaded(deadline_ms)
-        address = router.address_for(router.slot_of(request), request.access)
+        address = router.address_of(request)
         trouble: Exception | None = None
         if address is not None and address not in router.refresh.silent:
             try:

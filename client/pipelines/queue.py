@@ -40,19 +40,22 @@ class Queued(Generic[R]):
     """A command in a pipeline, which will have its result.
 
     Further commands can be called on it, and on what they return: it passes them on to its pipeline.
+
+    Attributes:
+        outcome: The result, or the exception, as in a pipeline's list of results.
     """
 
     operation: Operation[R]
     _pipeline: Any = None
-    _outcome: Any = UNANSWERED
+    outcome: Any = UNANSWERED
 
     def result(self) -> R:
         """The result; raises the command's error, or NotExecutedError before the pipeline was executed."""
-        if self._outcome is UNANSWERED:
+        if self.outcome is UNANSWERED:
             raise NotExecutedError("the pipeline has not been executed")
-        if isinstance(self._outcome, Exception):
-            raise self._outcome
-        return self._outcome  # type: ignore[no-any-return]
+        if isinstance(self.outcome, Exception):
+            raise self.outcome
+        return self.outcome  # type: ignore[no-any-return]
 
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_"):
@@ -67,12 +70,7 @@ class Queued(Generic[R]):
 
     def settle(self, outcome: Any) -> None:
         """Set the result, or the exception."""
-        self._outcome = outcome
-
-    @property
-    def outcome(self) -> Any:
-        """The result, or the exception, as in a pipeline's list of results."""
-        return self._outcome
+        self.outcome = outcome
 
     @property
     def name(self) -> str:
@@ -183,7 +181,7 @@ class PendingVolley:
         for one, request, reply in zip(self._queued, self._requests, self._replies(), strict=True):
             if request.decode is not None and not isinstance(reply, Exception):
                 reply = _result(request, (), (reply,))
-            one.settle(reply)
+            one.outcome = reply
 
 
 def begin(queued: Sequence[Queued[Any]], batch: Batch) -> PendingVolley | PendingBatch:
@@ -234,7 +232,7 @@ class CommandQueue:
 
 def block_ms(queued: Iterable[Queued[Any]]) -> int:
     """How long servers may block, for all commands together."""
-    return min(sum(getattr(one.operation, "block_ms", 0) for one in queued), FOREVER_MS)
+    return min(sum([getattr(one.operation, "block_ms", 0) for one in queued]), FOREVER_MS)
 
 
 def results_of(queued: Sequence[Queued[Any]], *, raise_on_error: bool) -> list[Any]:
