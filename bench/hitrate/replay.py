@@ -87,7 +87,7 @@ def connect(port: int) -> Connection:
 
 def empty(connection: Connection) -> None:
     """Remove all keys and the limit; what a server allocates with its first key, it has again afterwards."""
-    settings = ("maxmemory", "0", "maxmemory-policy", "noeviction")
+    settings = ("maxmemory", "0", "maxmemory-policy", "noeviction", "slowlog-log-slower-than", "10000")
     used_once = ("EVALSHA", _SHA, "1", "key", "1000", "0")
     connection.run([("CONFIG", "SET", *settings), ("FLUSHALL", "SYNC"), *[used_once] * 100, ("DEL", "key")])
 
@@ -103,7 +103,8 @@ def measure_room(connection: Connection, port: int, trace: Trace, entries: int) 
 def limit(connection: Connection, port: int, room_bytes: int, policy: str) -> None:
     """Let an empty server take so much more memory than it does, and evict by a policy."""
     limit_bytes = str(_used_bytes(port) + room_bytes)
-    settings = ("maxmemory", limit_bytes, "maxmemory-policy", policy)
+    # On a busy machine the slow log fills with scripts, and would take a fifth of a small cache.
+    settings = ("maxmemory", limit_bytes, "maxmemory-policy", policy, "slowlog-log-slower-than", "-1")
     connection.run([("CONFIG", "SET", *settings)])
 
 
