@@ -107,6 +107,8 @@ def _change(path: Path, given: dict[str, str], taken_back: Sequence[str]) -> Non
         click.echo(f"{name} is {value or 'none'} on all hosts now{was}")
     for name in names:
         click.echo(f"{name} is again what `up` has given each host")
+    if config.cache and "maxmemory" in given:
+        click.echo(f"it counts more than --cache {config.cache}, until `config unset maxmemory`", err=True)
     for line in late:
         click.echo(line, err=True)
 

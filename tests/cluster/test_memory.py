@@ -44,6 +44,10 @@ def test_each_plain_port_has_memory_and_policy_of_its_own_and_the_others_share_t
     refused = command_line.run("up", "--plain-port", f"{cache},maxmemory=170mb")
     assert (refused.returncode, refused.stderr.count("\n")) == (2, 1)
     assert "--cache 180mb is too little: 3.3 MiB for each node here" in refused.stderr
+    told = command_line.run("config", "set", "maxmemory", "50mb")
+    assert told.stderr == "it counts more than --cache 180mb, until `config unset maxmemory`\n"
+    assert limit(port)[0] == 50
+    command_line.succeed("config", "unset", "maxmemory")
     # What each has follows their number, and what the port takes.
     command_line.succeed("add-node", "--replicas", "0")
     assert [limit(each)[0] for each in (port, port + 1, jobs, cache)] == [30, 30, 30, 60]
