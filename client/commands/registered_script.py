@@ -34,4 +34,5 @@ class Script:
             args: ARGV in the script.
             client: Another client, or a pipeline.
         """
-        return (client or self.client).run(by_digest(self.script, keys, args))
+        # An empty pipeline is false.
+        return (self.client if client is None else client).run(by_digest(self.script, keys, args))

@@ -11,7 +11,7 @@ import pytest
 from client_servers import shells
 from client_servers.scripted import OK, ScriptedServer, slots_of
 
-from pycluster.client import AsyncCluster
+from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.errors import DeadlineExceededError, NoScriptError, UsageError
 
 SCRIPT = "return redis.call('INCRBY', KEYS[1], ARGV[1])"
@@ -113,3 +113,11 @@ def test_a_script_is_sent_again_to_a_node_that_has_forgotten_it(
             await client.evalsha("0" * 40, 0)
 
     shells.run(shell, scenario, scripted)
+
+
+def test_a_script_is_queued_in_an_empty_pipeline(scripted: tuple[str, int]) -> None:
+    with Cluster(*scripted) as client, client.pipeline() as pipe:
+        client.delete("scripted")
+        client.register_script(SCRIPT)(["scripted"], [5], client=pipe)
+        assert client.get("scripted") is None
+        assert pipe.execute() == [5]
