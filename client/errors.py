@@ -24,6 +24,7 @@
     ├── UnexpectedReplyError        a reply of another shape than the command's
     ├── NoNodeReachableError
     ├── DeadlineExceededError       also a TimeoutError; says whether the command may have been executed
+    ├── UnansweredError             a queued command whose ``execute`` broke off; it may have been executed
     └── PipelineError               the first error of a pipeline, with all its results
 """
 
@@ -274,6 +275,10 @@ class DeadlineExceededError(ClusterError, TimeoutError):
     def __init__(self, waited_for: str, address: Address | None, *, maybe_executed: bool) -> None:
         super().__init__(f"time ran out waiting for {waited_for}" + (f" of {address}" if address else ""))
         self.waited_for, self.address, self.maybe_executed = waited_for, address, maybe_executed
+
+
+class UnansweredError(ClusterError):
+    """``execute`` was cancelled or broke off before this command had its reply: it may have been executed."""
 
 
 class PipelineError(ClusterError):

@@ -8,7 +8,15 @@ from typing import Any, Generic, Self, TypeVar
 from pycluster.client.commands.arguments import one_by_one
 from pycluster.client.commands.methods import QueuedCommands
 from pycluster.client.executors.async_executor import AsyncExecutor
-from pycluster.client.pipelines.queue import DONE, CommandQueue, Queued, begin, block_ms, results_of
+from pycluster.client.pipelines.queue import (
+    DONE,
+    CommandQueue,
+    Queued,
+    begin,
+    block_ms,
+    leave_unanswered,
+    results_of,
+)
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Operation, Request, Target, V
 from pycluster.client.protocol.resp import Argument
@@ -73,8 +81,12 @@ class AsyncPipeline(QueuedCommands[V], Target, Generic[V]):
             one.operation = await self._executor.request_for(args)
         timeout_ms = self._executor.options.limit_ms(timeout_s, held_ms=block_ms(queued))
         pending = begin(queued, await self._executor.new_batch(timeout_ms))
-        await self._executor.run_queued(pending.batch)
-        pending.finish()
+        try:
+            await self._executor.run_queued(pending.batch)
+            pending.finish()
+        except BaseException:
+            leave_unanswered(queued)
+            raise
         return results_of(
             queued, raise_on_error=self._raise_on_error if raise_on_error is None else raise_on_error
         )

@@ -8,7 +8,14 @@ from typing import Any, Generic, Self, TypeVar
 from pycluster.client.commands.arguments import one_by_one
 from pycluster.client.commands.methods import QueuedCommands
 from pycluster.client.executors.executor import Executor
-from pycluster.client.pipelines.queue import CommandQueue, Queued, begin, block_ms, results_of
+from pycluster.client.pipelines.queue import (
+    CommandQueue,
+    Queued,
+    begin,
+    block_ms,
+    leave_unanswered,
+    results_of,
+)
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Operation, Request, Target, V
 from pycluster.client.protocol.resp import Argument
@@ -71,8 +78,12 @@ class Pipeline(QueuedCommands[V], Target, Generic[V]):
             one.operation = self._executor.request_for(args)
         timeout_ms = self._executor.options.limit_ms(timeout_s, held_ms=block_ms(queued))
         pending = begin(queued, self._executor.new_batch(timeout_ms))
-        self._executor.run_queued(pending.batch)
-        pending.finish()
+        try:
+            self._executor.run_queued(pending.batch)
+            pending.finish()
+        except BaseException:
+            leave_unanswered(queued)
+            raise
         return results_of(
             queued, raise_on_error=self._raise_on_error if raise_on_error is None else raise_on_error
         )

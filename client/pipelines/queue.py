@@ -11,6 +11,7 @@ from pycluster.client.errors import (
     NotExecutedError,
     PipelineError,
     PipelineFullError,
+    UnansweredError,
     UnexpectedReplyError,
     UsageError,
 )
@@ -233,6 +234,13 @@ class CommandQueue:
 def block_ms(queued: Iterable[Queued[Any]]) -> int:
     """How long servers may block, for all commands together."""
     return min(sum([getattr(one.operation, "block_ms", 0) for one in queued]), FOREVER_MS)
+
+
+def leave_unanswered(queued: Iterable[Queued[Any]]) -> None:
+    """Let commands that were sent, or were about to be, say so in place of a result."""
+    for one in queued:
+        if one.outcome is UNANSWERED:
+            one.settle(UnansweredError("execute() ended before the reply came: it may have been executed"))
 
 
 def results_of(queued: Sequence[Queued[Any]], *, raise_on_error: bool) -> list[Any]:

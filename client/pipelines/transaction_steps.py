@@ -14,15 +14,17 @@ from pycluster.client.errors import (
     AskError,
     ConnectionFailedError,
     MovedError,
+    NotExecutedError,
     ResponseError,
     SlotNotCoveredError,
     TooManyRedirectsError,
     TryAgainError,
     UsageError,
     WatchError,
+    maybe_executed,
 )
 from pycluster.client.options import ClientOptions
-from pycluster.client.pipelines.queue import CommandQueue, Queued, merged, results_of
+from pycluster.client.pipelines.queue import CommandQueue, Queued, leave_unanswered, merged, results_of
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Operation, Part, Request, Target
 from pycluster.client.protocol.resp import Argument, pack
@@ -177,6 +179,8 @@ class TransactionSteps(Target):
         watched_at, self._watched_at, self._slot = self._watched_at, None, None
         self._queue = self._new_queue()
         commands = [one.unless_known or one.args for one in requests if isinstance(one, Request)]
+        # Until there is a reply: whoever drives these steps may never come back.
+        leave_unanswered(queued)
         if watched_at is not None:
             if not queued:
                 yield Talk(watched_at, [("UNWATCH",)])
@@ -194,10 +198,14 @@ class TransactionSteps(Target):
         return self._results(queued, reply)
 
     def _results(self, queued: list[Queued[Any]], reply: Any) -> list[Any]:
-        if isinstance(reply, Exception):
-            raise reply
         if reply is None:
+            for one in queued:
+                one.settle(NotExecutedError("the transaction was not executed: a watched key was changed"))
             raise WatchError("a watched key was changed: nothing was executed")
+        if isinstance(reply, Exception):
+            for one in queued:
+                one.settle(reply if maybe_executed(reply) else NotExecutedError(f"not executed: {reply}"))
+            raise reply
         for one, answer in zip(queued, reply, strict=True):
             operation = one.operation
             one.settle(merged(operation, operation.parts(self._router.slots), [answer]))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import threading
 import time
 from typing import Any
 
@@ -12,7 +13,7 @@ from client_servers import shells
 from client_servers.scripted import OK, ScriptedServer, slots_of
 
 from pycluster.client import AsyncCluster, Cluster
-from pycluster.client.errors import DeadlineExceededError, NoScriptError, UsageError
+from pycluster.client.errors import DeadlineExceededError, NoScriptError, UnansweredError, UsageError
 
 SCRIPT = "return redis.call('INCRBY', KEYS[1], ARGV[1])"
 
@@ -121,3 +122,31 @@ def test_a_script_is_queued_in_an_empty_pipeline(scripted: tuple[str, int]) -> N
         client.register_script(SCRIPT)(["scripted"], [5], client=pipe)
         assert client.get("scripted") is None
         assert pipe.execute() == [5]
+
+
+@pytest.mark.parametrize("backend", ["asyncio", "trio"])
+@pytest.mark.parametrize("transaction", [False, True])
+def test_a_command_whose_execute_was_cancelled_may_have_been_executed(backend: str, transaction: Any) -> None:
+    came, may_answer = threading.Event(), threading.Event()
+
+    def answer(command: list[bytes]) -> bytes:
+        if command[0].startswith(b"INCR"):
+            came.set()
+            may_answer.wait(20)
+        return OK
+
+    async def main(node: tuple[str, int]) -> None:
+        async with AsyncCluster(*node, timeout_s=60) as client, anyio.create_task_group() as group:
+            pipe = client.pipeline(transaction)
+            handles.append(pipe.incr("counter"))
+            group.start_soon(pipe.execute)
+            assert await anyio.to_thread.run_sync(came.wait, 20)
+            group.cancel_scope.cancel()
+
+    handles: list[Any] = []
+    with ScriptedServer(answer) as server:
+        server.slots = slots_of(server.address)
+        anyio.run(main, server.address, backend=backend)
+        may_answer.set()
+    with pytest.raises(UnansweredError, match="may have been executed"):
+        handles[0].result()
