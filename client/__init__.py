@@ -13,8 +13,10 @@ if TYPE_CHECKING:
     from pycluster.client.connections.dedicated import DedicatedConnection
     from pycluster.client.errors import (
         ClusterError,
+        ConnectionFailedError,
         ConnectionLostError,
         DeadlineExceededError,
+        PipelineError,
         ResponseError,
         UsageError,
         WatchError,
@@ -38,10 +40,12 @@ __all__ = [
     "ClientOptions",
     "Cluster",
     "ClusterError",
+    "ConnectionFailedError",
     "ConnectionLostError",
     "DeadlineExceededError",
     "DedicatedConnection",
     "Pipeline",
+    "PipelineError",
     "PubSub",
     "ReadFrom",
     "ResponseError",
