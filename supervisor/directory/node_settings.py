@@ -66,6 +66,8 @@ def describe_share(before: ClusterConfig, after: ClusterConfig) -> list[str]:
     old, new = (
         share_of(each) if each.cache and "maxmemory" not in each.common else "" for each in (before, after)
     )
+    if old and not after.cache and not size_of(after.settings.get("maxmemory", "0")):
+        return [f"nodes have no limit now, each had {old}: --maxmemory sets one"]
     if new in ("", old):
         return []
     return [f"each node's share of the cache is {new} now{f', was {old}' if old else ''}"]
@@ -76,6 +78,8 @@ def check_share(config: ClusterConfig) -> None:
     if config.cache and (share := share_bytes(config)) < SHARE_BYTES_MIN:
         has_own = any(own_settings(config, plan).get("maxmemory") for plan in config.staying_nodes)
         taken = "; the maxmemory that ports have of their own is a part of it" if has_own else ""
+        if config.cache.isdecimal():
+            taken = f"; a size has a unit, as {config.cache}mb, or is a part of the memory, as 60%"
         raise InputError(
             f"--cache {config.cache} is too little: {max(share, 0) / _MIB:.1f} MiB for each node here, "
             f"which needs {SHARE_BYTES_MIN // _MIB} MiB{taken}"

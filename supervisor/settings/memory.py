@@ -145,7 +145,8 @@ def read_own(option: str, settings: Mapping[str, str]) -> dict[str, str]:
     """The settings that a port is to have of its own; raises InputError, which names the ``option``."""
     for name in settings:
         if name not in OF_A_PORT:
-            known = suggest(name, OF_A_PORT) or f"; it can have {listed(OF_A_PORT)}"
+            meant = next((each for each in OF_A_PORT if each.endswith(f"-{name}")), name)
+            known = suggest(meant, OF_A_PORT) or f"; it can have {listed(OF_A_PORT)}"
             raise InputError(f"{option}: a port has no {name} of its own{known}")
     given = with_whole_sizes(settings)
     try:

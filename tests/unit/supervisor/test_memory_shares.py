@@ -118,6 +118,7 @@ def test_what_is_no_size_of_a_cache_is_refused_with_an_example(text: str) -> Non
         ("6380,maxmemory=lots", "6380: maxmemory 'lots': argument must be a memory value"),
         ("6380,maxmemory-policy=lru", "6380: maxmemory-policy 'lru': argument(s) must be one of"),
         ("6380,eviction-protect=a:*,b:*", "6380: eviction-protect 'a:*,b:*': blanks separate patterns"),
+        ("6380,policy=allkeys-lru", "has no policy of its own; did you mean maxmemory-policy?"),
         ("6380,maxmemry=1gb", "has no maxmemry of its own; did you mean maxmemory?"),
         ("6380,appendonly=yes", "has no appendonly of its own; it can have maxmemory, "),
     ],
@@ -171,3 +172,8 @@ def test_a_share_too_small_for_what_a_node_must_keep_is_refused(
         "each node's share of the cache is 90mb now, was 100mb"
     ]
     assert node_settings.describe_share(before, before) == []
+    assert node_settings.describe_share(before, before.with_cache("0")) == [
+        "nodes have no limit now, each had 100mb: --maxmemory sets one"
+    ]
+    with pytest.raises(InputError, match="a size has a unit, as 60mb"):
+        node_settings.check_share(before.with_cache("60"))
