@@ -85,6 +85,7 @@ def _current_name(name: str) -> str:
 
 def _change(path: Path, given: dict[str, str], taken_back: Sequence[str]) -> None:
     from pycluster.cluster.charter.setting_changes import ChangeSettings
+    from pycluster.supervisor.directory.node_settings import describe_exceptions
     from pycluster.supervisor.plan.common_request import change_all
     from pycluster.supervisor.settings.settings import with_other_parts, with_whole_sizes
 
@@ -107,9 +108,7 @@ def _change(path: Path, given: dict[str, str], taken_back: Sequence[str]) -> Non
         click.echo(f"{name} is {value or 'none'} on all hosts now{was}")
     for name in names:
         click.echo(f"{name} is again what `up` has given each host")
-    if config.cache and "maxmemory" in given:
-        click.echo(f"it counts more than --cache {config.cache}, until `config unset maxmemory`", err=True)
-    for line in late:
+    for line in (*describe_exceptions(config, given), *late):
         click.echo(line, err=True)
 
 

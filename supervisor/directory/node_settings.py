@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, CommonValue, NodePlan
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.memory import (
     CACHE_POLICY,
@@ -71,6 +71,22 @@ def describe_share(before: ClusterConfig, after: ClusterConfig) -> list[str]:
     if new in ("", old):
         return []
     return [f"each node's share of the cache is {new} now{f', was {old}' if old else ''}"]
+
+
+def describe_exceptions(config: ClusterConfig, given: Mapping[str, str]) -> list[str]:
+    """What settings for all hosts overrule on this one, and which of its ports keep another value."""
+    common = {name: CommonValue(value=value, version=0) for name, value in given.items()}
+    after = config.with_common_values({**config.common, **common})
+    of_ports = {plan.plain_port: settings_of(after, plan) for plan in after.staying_nodes if plan.plain_port}
+    lines = [
+        f"port {port} keeps {name} {settings.get(name) or 'none'}"
+        for port, settings in of_ports.items()
+        for name, value in given.items()
+        if settings.get(name, "") != value
+    ]
+    if config.cache and "maxmemory" in given:
+        lines.append(f"maxmemory counts more than --cache {config.cache}, until `config unset maxmemory`")
+    return lines
 
 
 def check_share(config: ClusterConfig) -> None:

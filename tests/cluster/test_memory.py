@@ -45,7 +45,10 @@ def test_each_plain_port_has_memory_and_policy_of_its_own_and_the_others_share_t
     assert (refused.returncode, refused.stderr.count("\n")) == (2, 1)
     assert "--cache 180mb is too little: 3.3 MiB for each node here" in refused.stderr
     told = command_line.run("config", "set", "maxmemory", "50mb")
-    assert told.stderr == "it counts more than --cache 180mb, until `config unset maxmemory`\n"
+    assert told.stderr.splitlines() == [
+        f"port {cache} keeps maxmemory 60mb",
+        "maxmemory counts more than --cache 180mb, until `config unset maxmemory`",
+    ]
     assert limit(port)[0] == 50
     command_line.succeed("config", "unset", "maxmemory")
     # What each has follows their number, and what the port takes.
