@@ -205,7 +205,11 @@ def status_text(
         f"{node.name} {node.disk_problem}; its log says why" for node in report.nodes if node.disk_problem
     ]
     problems += [f"{node.name} {node.memory_problem}" for node in report.nodes if node.memory_problem]
-    problems += [f"{node.name} {node.memory_advice}" for node in report.nodes if node.memory_advice]
+    problems += [
+        f"{f'port {node.plain_port}' if node.plain_port else node.name} {node.memory_advice}"
+        for node in report.nodes
+        if node.memory_advice
+    ]
     problems += [f"{node.name} {node.link_problem}" for node in report.nodes if node.link_problem]
     problems += [f"{node.name}: {node.trouble}" for node in report.nodes if node.trouble]
     problems += [describe_death(node) for node in report.nodes if node.died_in]
