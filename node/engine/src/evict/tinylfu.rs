@@ -39,11 +39,6 @@ const LISTED_PART: u64 = 3;
 const STEP: f64 = 0.0625;
 const STEP_DECAY: f64 = 0.98;
 const HITS_CHANGED: f64 = 0.05;
-/// A window that is far too short finds nothing, nor does one that is a step longer: hits don't show the way. So it
-/// grows, up to one part in `REACH_PART` of the cache, while `NEAR_MISSES_PER_HIT` keys for each hit come back that such a
-/// part more would have kept. A loop through the keys, which is best served without a window, never gets there.
-const REACH_PART: u64 = 2;
-const NEAR_MISSES_PER_HIT: u64 = 2;
 
 /// What is known beside the keys' own bits.
 #[derive(Debug)]
@@ -69,7 +64,8 @@ struct Window {
     step: f64,
     hits: u64,
     requests: u64,
-    /// Keys that came back soon after they were evicted.
+    /// Keys that were evicted before their second use, which came soon. Those of a loop, which is best served without a
+    /// window, are among them only once.
     near_misses: u64,
     /// The share of hits until the last change.
     hit_rate: f64,
@@ -97,10 +93,9 @@ impl Window {
     fn adapt(&mut self) {
         let hit_rate = self.hits as f64 / self.requests as f64;
         let change = hit_rate - self.hit_rate;
-        let is_far_too_short =
-            self.near_misses > NEAR_MISSES_PER_HIT * self.hits && self.share < 1.0 / REACH_PART as f64;
         let step = match change {
-            _ if is_far_too_short => STEP,
+            // A window that is far too short finds nothing, nor does one that is a step longer: hits don't show the way.
+            _ if self.near_misses > self.hits => STEP,
             0.0.. => self.step,
             _ => -self.step,
         };
@@ -139,7 +134,8 @@ impl TinyLfu {
             self.epoch = self.epoch.wrapping_add(1);
         }
         let ghost = self.ghosts.take(hash, self.epoch);
-        self.window.near_misses += u64::from(ghost.is_some_and(|ghost| ghost.later < self.keys / REACH_PART));
+        let is_near_miss = ghost.is_some_and(|ghost| ghost.uses <= 1 && ghost.later < self.keys);
+        self.window.near_misses += u64::from(is_near_miss);
         self.admit_used(ghost.map_or(0, |ghost| ghost.uses) + 1)
     }
 
@@ -244,6 +240,17 @@ mod tests {
         let (old, new) = (counts.admit(1, true), counts.admit(2, true));
         let used = counts.used(new);
         assert!(counts.score(new) > counts.score(old) && counts.score(old) > counts.score(used));
+    }
+
+    #[test]
+    fn a_key_that_is_evicted_again_and_again_is_a_near_miss_only_once() {
+        let mut counts = TinyLfu::default();
+        counts.begin(100, &Influx::default());
+        for _ in 0..5 {
+            let bits = counts.admit(1, true);
+            counts.evicted(bits, 1);
+        }
+        assert_eq!(counts.window.near_misses, 1);
     }
 
     #[test]
