@@ -279,8 +279,9 @@ class Engine:
     def turn(self, *, budget_us: int) -> list[ControlRequest]:
         """Serve ready sockets for about ``budget_us`` us, GIL released; raises EngineError, OSError.
 
-        Returns early when no traffic has come for a millisecond, when a command needs Python, or when a
-        descriptor given to :meth:`watch` is readable; so the budget can be long without making Python wait.
+        Returns early when it is woken by anything but traffic, as by its timer, when a command needs Python,
+        or when a descriptor given to :meth:`watch` is readable; so the budget can be long without making
+        Python wait.
         """
 
     def load_rdb(self, path: PathLike[str] | str) -> None:

@@ -35,6 +35,9 @@ A turn ends at once when there is a command for Python, or, with a :class:`HostL
 run.
 """
 
+AWAITED_TURN_BUDGET_US = 250
+"""The same while a task waits for what turns bring about, as for a replica's offset in a hand-over."""
+
 DRAIN_TURNS_MAX = 100
 """For how many turns a stopping node serves what clients have sent already; those that continue to send are
 cut off."""
@@ -142,7 +145,8 @@ class Server:
             turn()
 
     def _turn_once(self, handle: Callable[[ControlRequest], None]) -> None:
-        for request in self._engine.turn(budget_us=TURN_BUDGET_US):
+        budget_us = AWAITED_TURN_BUDGET_US if self._turns.is_awaited else TURN_BUDGET_US
+        for request in self._engine.turn(budget_us=budget_us):
             handle(request)
         if self._engine.has_pubsub:
             self._fetch_pubsub()

@@ -11,7 +11,7 @@ from pycluster.node._engine import ControlRequest
 from pycluster.node.process.engine_log import write_engine_lines
 
 TURN_BUDGET_US = 1_000_000
-"""A turn ends when nothing comes for a moment, or with the block: at each end the thread waits for the
+"""A turn ends at a tick without traffic, or with the block: at each end the thread waits for the
 interpreter."""
 
 

@@ -11,6 +11,11 @@ class Turns:
     def __init__(self) -> None:
         self._next: trio.Event | None = None
 
+    @property
+    def is_awaited(self) -> bool:
+        """Whether a task waits for the end of the next turn."""
+        return self._next is not None
+
     def turned(self) -> None:
         """The engine has had a turn."""
         if self._next is not None:

@@ -138,6 +138,12 @@ impl Aof {
         due
     }
 
+    /// When that will be at the latest, on the monotonic clock; `None` while nothing is gathered.
+    #[inline]
+    pub fn hand_over_due_us(&self, log: &Log) -> Option<u64> {
+        (self.is_on() && log.end() > self.handed).then_some(self.gathered_since_us + GATHERED_US)
+    }
+
     /// Give the thread what the stream has gained.
     #[inline]
     pub fn hand_over(&mut self, log: &Log) {

@@ -32,7 +32,7 @@ impl Ticker {
         Ok(ticker)
     }
 
-    fn set(&mut self, interval_ms: u64) -> io::Result<()> {
+    pub fn set(&mut self, interval_ms: u64) -> io::Result<()> {
         if interval_ms == self.interval_ms {
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! A timer for the nearest deadline: of a client that waits, or of a key.
+//! A timer for the nearest deadline: of a client that waits, of a key, or of the turn.
 
 use std::io;
 use std::os::fd::OwnedFd;

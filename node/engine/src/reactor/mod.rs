@@ -24,6 +24,8 @@ mod expiry_tests;
 #[cfg(test)]
 mod idle_tests;
 #[cfg(test)]
+mod lingering_tests;
+#[cfg(test)]
 mod tests;
 
 use crate::clients::{ClientKey, ReplyValue};
@@ -47,8 +49,6 @@ use poll::{Event, Poll, Source};
 pub use socket_file::Access;
 use socket_file::SocketFile;
 
-/// How long a turn waits for more traffic before it hands the thread back.
-const LINGER_MS: i32 = 1;
 /// How long subscriptions that other nodes are to hear of are gathered while traffic flows.
 const ANNOUNCE_DELAY_US: u64 = 1_000;
 /// Bytes read from a socket at once.
@@ -158,10 +158,10 @@ impl Reactor {
     pub fn turn(&mut self, core: &mut Core, budget_us: u64) -> io::Result<()> {
         let start_us = monotonic_us();
         let config_changes = core.server.config.changes;
-        let mut timeout_ms = 0;
+        let mut lingers = false;
         loop {
             let mut events = std::mem::take(&mut self.events);
-            let count = self.poll.wait(&mut events, timeout_ms)?;
+            let count = self.poll.wait(&mut events, lingers)?;
             core.server.life.begin_turn();
             core.set_now(Now::read());
             let batch_start_us = core.server.now.monotonic_us;
@@ -237,8 +237,21 @@ impl Reactor {
                 self.go_on_soon(more);
                 return Ok(());
             }
-            timeout_ms = if has_news || more { 0 } else { LINGER_MS };
+            lingers = !has_news && !more;
+            if lingers {
+                self.limit_lingering(core, start_us.saturating_add(budget_us))?;
+            }
         }
+    }
+
+    /// See that the wait for more traffic ends, at the turn's end or before.
+    ///
+    /// The wait has no time limit of its own. One that ends before the kernel's next tick has the processor's timer set
+    /// and set back for each request, which takes a virtual machine as long as the request.
+    #[inline]
+    fn limit_lingering(&mut self, core: &Core, end_us: u64) -> io::Result<()> {
+        let hand_over_us = core.server.aof.hand_over_due_us(&core.server.stream.log);
+        self.deadline_timer.arm(Some(hand_over_us.map_or(end_us, |due_us| due_us.min(end_us))))
     }
 
     /// Give the script that has run for too long some time.

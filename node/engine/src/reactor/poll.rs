@@ -151,14 +151,14 @@ impl Poll {
         let _ = self.remove(fd);
     }
 
-    /// Wait for events, at most `timeout_ms` milliseconds; puts them at the front of `events`.
+    /// Put the events that there are at the front of `events`; if `blocks`, wait until there is one.
     ///
     /// # Errors
     /// The system refused; an interruption by a signal is no error but no event.
-    pub fn wait(&self, events: &mut Vec<Event>, timeout_ms: i32) -> io::Result<usize> {
-        let timeout = rustix::event::Timespec { tv_sec: 0, tv_nsec: i64::from(timeout_ms) * 1_000_000 };
+    pub fn wait(&self, events: &mut Vec<Event>, blocks: bool) -> io::Result<usize> {
+        let timeout = (!blocks).then_some(&rustix::event::Timespec { tv_sec: 0, tv_nsec: 0 });
         let mut raw = [const { MaybeUninit::uninit() }; EVENTS_MAX];
-        let ready: &[epoll::Event] = match epoll::wait(&self.fd, &mut raw[..], Some(&timeout)) {
+        let ready: &[epoll::Event] = match epoll::wait(&self.fd, &mut raw[..], timeout) {
             Ok((ready, _)) => ready,
             Err(rustix::io::Errno::INTR) => &[],
             Err(error) => return Err(error.into()),

@@ -21,7 +21,7 @@ use crate::tls::Transport;
 /// A node with clients that are connected by sockets.
 pub struct Host {
     pub core: Core,
-    reactor: Reactor,
+    pub reactor: Reactor,
 }
 
 /// One of its clients.
