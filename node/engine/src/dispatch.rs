@@ -13,7 +13,7 @@ mod room;
 
 pub use counted::{count_keys, count_memcached};
 pub use memcached::{prepare_memcached, run_memcached};
-pub use prepared::{Prepared, prefetch, prepare};
+pub use prepared::{Prepared, prefetch_cells, prefetch_entry, prepare};
 pub use replay::replay;
 pub use room::make_room_for_input;
 

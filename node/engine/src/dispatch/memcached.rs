@@ -25,7 +25,7 @@ pub fn prepare_memcached(core: &Core, session: &Session, args: Args<'_>) -> Prep
     };
     let first_key = verb.filter(has_key).map(|_| {
         let key = core.keyspace.hash_key(args.get(1));
-        core.keyspace.database(session.db).prefetch(&key);
+        core.keyspace.database(session.db).prefetch_table(key.slot);
         FirstKey { index: 1, slot: key.slot, hash: key.hash }
     });
     Prepared { entry, first_key, is_cut: false }

@@ -23,7 +23,7 @@ impl Prepared {
     }
 }
 
-/// Look a request's row up, hash its first key, and start to load the memory in which the key is looked for.
+/// Look a request's row up, hash its first key, and start to load the table of that key's slot.
 ///
 /// A pipeline's requests are prepared some at a time: their cache misses overlap instead of adding up.
 #[inline(always)]
@@ -32,15 +32,23 @@ pub fn prepare(core: &Core, session: &Session, args: Args<'_>) -> Prepared {
     let first_key = entry.and_then(|entry| entry.spec.first_key_index).filter(|index| *index < args.len());
     let first_key = first_key.map(|index| {
         let key = core.keyspace.hash_key(args.get(index));
-        core.keyspace.database(session.db).prefetch(&key);
+        core.keyspace.database(session.db).prefetch_table(key.slot);
         FirstKey { index, slot: key.slot, hash: key.hash }
     });
     Prepared { entry, first_key, is_cut: false }
 }
 
-/// The second stage of [`prepare`], when what the first one asked for has come.
+/// The second stage of [`prepare`], when what the first one asked for has come: the cells of the key's table.
 #[inline(always)]
-pub fn prefetch(core: &Core, session: &Session, args: Args<'_>, prepared: &Prepared) {
+pub fn prefetch_cells(core: &Core, session: &Session, args: Args<'_>, prepared: &Prepared) {
+    if let Some(FirstKey { index, slot, hash }) = prepared.first_key {
+        core.keyspace.database(session.db).prefetch(&HashedKey { bytes: args.get(index), slot, hash });
+    }
+}
+
+/// The third stage: the key's entry, or the room for it.
+#[inline(always)]
+pub fn prefetch_entry(core: &Core, session: &Session, args: Args<'_>, prepared: &Prepared) {
     if let Some(FirstKey { index, slot, hash }) = prepared.first_key {
         let key = HashedKey { bytes: args.get(index), slot, hash };
         let database = core.keyspace.database(session.db);

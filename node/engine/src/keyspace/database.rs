@@ -185,6 +185,12 @@ impl Database {
         self.tables.get(slot.index()).filter(|_| !self.is_hidden(slot))?.find_by_hash(hash)
     }
 
+    /// Start to load what [`prefetch`](Self::prefetch) reads: the tables of all slots are more than the nearer caches keep.
+    #[inline]
+    pub fn prefetch_table(&self, slot: SlotIndex) {
+        prefetch(self.tables.as_ptr().wrapping_add(slot.index()).cast());
+    }
+
     /// First stage of hiding cache misses: start to load the cells in which [`find`](Self::find) will look.
     #[inline]
     pub fn prefetch(&self, key: &HashedKey<'_>) {

@@ -10,11 +10,14 @@ use super::entry::EntryRef;
 use super::hasher::KeyHasher;
 use super::item::Item;
 use super::owned::{EntryBox, EntryMut};
-use super::prefetch::prefetch;
+use super::prefetch::{LINE_BYTES, prefetch};
 use super::store::Store;
 use super::table::Table;
 use super::value::{HashedKey, NewExpiry, NewValue};
 use crate::collections::Object;
+
+/// Cache lines of an entry that are asked for ahead: the processor finds out by itself that more are read in a row.
+const ENTRY_LINES: usize = 3;
 
 /// The keys of one slot. Owns its entries, but not the allocator they lie in, which is passed in and must always be
 /// the same. A table that is dropped without being emptied leaks its entries.
@@ -90,7 +93,9 @@ impl EntryTable {
     pub fn prefetch_entry(&self, key: &HashedKey<'_>) -> bool {
         let cell = self.0.find(key.hash, |_| true);
         if let Some(cell) = cell {
-            prefetch(cell.pointer().as_ptr());
+            // Its length is not known before it has come.
+            let entry = cell.pointer().as_ptr();
+            (0..ENTRY_LINES).for_each(|line| prefetch(entry.wrapping_add(line * LINE_BYTES)));
         }
         cell.is_some()
     }

@@ -1,5 +1,8 @@
 //! Asking the processor for a cache line before it is needed.
 
+/// Bytes of a cache line.
+pub const LINE_BYTES: usize = 64;
+
 /// Start to load the cache line at `address`. Any address will do, also one that is not mapped.
 #[inline(always)]
 pub fn prefetch(address: *const u8) {

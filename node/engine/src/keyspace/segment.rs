@@ -7,7 +7,7 @@
 use std::ptr::NonNull;
 
 use super::cell::{Cell, tag_of};
-use super::prefetch;
+use super::prefetch::{LINE_BYTES, prefetch};
 use crate::memory::SlabAllocator;
 
 /// A byte with one value: a node of a table that has another one there is a directory.
@@ -33,7 +33,6 @@ pub struct Segment {
 }
 
 const CELL_BYTES: usize = size_of::<Cell>();
-const LINE_BYTES: usize = 64;
 /// Cache lines that are asked for ahead of an insertion: the processor finds out by itself that more are read in a row.
 const ROOM_LINES_MAX: usize = 8;
 

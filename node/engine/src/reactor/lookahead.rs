@@ -143,7 +143,12 @@ impl Lookahead {
         if self.len > 1 {
             for index in 0..self.len {
                 if let Some((args, prepared)) = self.get(index, bytes) {
-                    dispatch::prefetch(core, &client.session, args, prepared);
+                    dispatch::prefetch_cells(core, &client.session, args, prepared);
+                }
+            }
+            for index in 0..self.len {
+                if let Some((args, prepared)) = self.get(index, bytes) {
+                    dispatch::prefetch_entry(core, &client.session, args, prepared);
                 }
             }
         }
