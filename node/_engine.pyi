@@ -741,6 +741,12 @@ def start_keeper() -> int:
     ends by itself. Raises OSError where the system cannot do it.
     """
 
+def ask_for_short_slices() -> None:
+    """Have the calling thread come before others of its core when it is woken; its share stays the same.
+
+    Raises OSError where the system refuses.
+    """
+
 def has_log_lines() -> bool:
     """Whether :func:`take_log_lines` has something to give; to be asked after each turn."""
 

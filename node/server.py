@@ -13,6 +13,7 @@ from pycluster.node._engine import (
     ControlRequest,
     Engine,
     EngineError,
+    ask_for_short_slices,
 )
 from pycluster.node.commands.admin import AdminCommands
 from pycluster.node.commands.control import Control
@@ -220,10 +221,14 @@ class Server:
 
 
 def prepare_process() -> None:
-    """Ignore the end of the terminal, and keep the garbage collector from delaying clients."""
+    """Ignore the terminal's end, and let neither garbage collector nor other processes delay clients."""
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     # A full collection would visit everything that was imported.
     gc.freeze()
+    try:
+        ask_for_short_slices()
+    except OSError as exc:
+        log.debug("the system does not give short time slices: %s", exc)
 
 
 def _engine_error(group: ExceptionGroup) -> EngineError | None:

@@ -42,6 +42,7 @@ pub mod rdb;
 pub mod reactor;
 pub mod replication;
 pub mod resp;
+pub mod scheduling;
 pub mod scripts;
 pub mod segmented;
 pub mod server;

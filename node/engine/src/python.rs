@@ -503,6 +503,12 @@ fn start_keeper() -> PyResult<i32> {
     Ok(crate::memory::start_keeper()?)
 }
 
+/// Have the calling thread come first when it is woken.
+#[pyfunction]
+fn ask_for_short_slices() -> PyResult<()> {
+    Ok(crate::scheduling::ask_for_short_slices()?)
+}
+
 /// Hash slot of a key, by its hash tag when it has one.
 #[pyfunction]
 fn key_slot(key: &[u8]) -> u16 {
@@ -529,5 +535,6 @@ fn _engine(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("REDIS_VERSION", REDIS_VERSION)?;
     module.add("COUNTS_WITHIN_MS", COUNTS_WITHIN_MS)?;
     module.add_function(wrap_pyfunction!(start_keeper, module)?)?;
+    module.add_function(wrap_pyfunction!(ask_for_short_slices, module)?)?;
     module.add_function(wrap_pyfunction!(key_slot, module)?)
 }
