@@ -21,6 +21,7 @@ from pycluster.transfer.backup.manifest import MANIFEST_NAME, BackupError, Manif
 SUMS_NAME = "SHA256SUMS"
 """As ``sha256sum --check`` reads it."""
 PARTIAL_SUFFIX = ".partial"
+RELEASE_EVERY_BYTES = 8 << 20
 
 
 class Output(Protocol):
@@ -129,7 +130,7 @@ class FolderWriter(BackupWriter):
         try:
             # Pieces are large: a buffer would only copy them.
             with path.open("wb", buffering=0) as file:
-                yield _Whole(file)
+                yield _Uncached(_Whole(file), file.fileno())
                 os.fsync(file.fileno())
         except BaseException:
             path.unlink(missing_ok=True)
@@ -160,6 +161,25 @@ class _Whole:
 
     def flush(self) -> None:
         """There is nothing to be flushed."""
+
+
+@attrs.define
+class _Uncached:
+    """A file that leaves the page cache as it reaches the disk: the host's memory is for the nodes' keys."""
+
+    _output: Output
+    _descriptor: int
+    _fresh_bytes: int = 0
+
+    def write(self, data: memoryview | bytes) -> None:
+        """Write all of this; raises OSError."""
+        self._output.write(data)
+        self._fresh_bytes += len(data)
+        if self._fresh_bytes >= RELEASE_EVERY_BYTES:
+            self._fresh_bytes = 0
+            # It begins to write the new pages, and drops those that are written. The sync reports errors.
+            with contextlib.suppress(OSError):
+                os.posix_fadvise(self._descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 class StreamWriter(BackupWriter):

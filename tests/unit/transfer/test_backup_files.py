@@ -4,15 +4,17 @@ import gzip
 import io
 import json
 import lzma
+import os
 import resource
 import zipfile
 from pathlib import Path
 
 import pytest
+from support.page_cache import begins_in_memory, skip_unless_files_leave_memory
 
 from pycluster.transfer.backup.manifest import BackupError, DataSet, Manifest, Part
 from pycluster.transfer.backup.reading import open_backup
-from pycluster.transfer.backup.writing import FolderWriter, StreamWriter
+from pycluster.transfer.backup.writing import RELEASE_EVERY_BYTES, FolderWriter, StreamWriter
 
 MANIFEST = Manifest(
     release="0.1.0",
@@ -157,3 +159,14 @@ def test_one_backup_at_a_time_is_written_to_a_folder(tmp_path: Path) -> None:
             FolderWriter(place)
         writer.finish(MANIFEST)
     assert {path.name for path in place.iterdir()} == {"backup.json", "SHA256SUMS"}
+
+
+def test_what_has_reached_the_disk_leaves_the_page_cache(tmp_path):
+    skip_unless_files_leave_memory(tmp_path)
+    with FolderWriter(tmp_path / "backup") as writer, writer.file("large") as file:
+        path = tmp_path / "backup.partial" / "large"
+        file.write(bytes(RELEASE_EVERY_BYTES))
+        with path.open("rb") as written:
+            os.fsync(written.fileno())
+        file.write(bytes(RELEASE_EVERY_BYTES))
+        assert not begins_in_memory(path)

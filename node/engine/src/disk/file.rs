@@ -2,10 +2,13 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
+use std::num::NonZeroU64;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
-use super::{FilePlan, Opening};
+use rustix::fs::{Advice, fadvise};
+
+use super::{FilePlan, Opening, PageCache};
 use crate::rdb::{Finisher, Piece};
 
 /// Bytes gathered before the system is asked to take them.
@@ -23,6 +26,7 @@ pub(super) struct Output {
 struct Gathered {
     file: File,
     sync_every_bytes: Option<u64>,
+    cache: PageCache,
     buffer: Vec<u8>,
     /// Bytes given to the system since it was opened, and since the last sync.
     written_bytes: u64,
@@ -43,6 +47,7 @@ impl Output {
         let gathered = Gathered {
             file: options.open(&plan.path)?,
             sync_every_bytes: plan.sync_every_bytes,
+            cache: plan.cache,
             buffer: Vec::with_capacity(BUFFER_BYTES),
             written_bytes: 0,
             unsynced_bytes: 0,
@@ -133,6 +138,13 @@ impl Gathered {
             | libc::SYNC_FILE_RANGE_WRITE
             | libc::SYNC_FILE_RANGE_WAIT_AFTER;
         sync_range(&self.file, before, start, wait)?;
+        if self.cache == PageCache::Release
+            && let Some(written) = NonZeroU64::new(start)
+        {
+            // From the beginning, as pages may be large, and lie across the ends of a part. It is advice: if it is not
+            // taken, the file is the same.
+            let _ = fadvise(&self.file, 0, Some(written), Advice::DontNeed);
+        }
         self.unsynced_bytes = 0;
         Ok(())
     }

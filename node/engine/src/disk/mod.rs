@@ -46,6 +46,16 @@ pub struct RdbPlan {
     pub check: bool,
 }
 
+/// Whether the system is to keep a file in memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PageCache {
+    /// It is read soon, as by the node's next start.
+    Keep,
+    /// It would take as much memory as the keys, for nobody. The same few pages are used again and again instead, which
+    /// is faster too where a virtual machine has to ask its host for new ones.
+    Release,
+}
+
 /// How a file is written.
 #[derive(Clone, Debug)]
 pub struct FilePlan {
@@ -55,6 +65,8 @@ pub struct FilePlan {
     pub rdb: Option<RdbPlan>,
     /// Bytes after which the system is asked to write what it has, so that the last sync has not everything to do.
     pub sync_every_bytes: Option<u64>,
+    /// What becomes of the parts that were written in this way.
+    pub cache: PageCache,
 }
 
 /// What is to be written.

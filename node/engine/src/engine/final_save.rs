@@ -3,6 +3,7 @@
 use super::{Engine, EngineError};
 use crate::clients::{ReplicaState, WritePause};
 use crate::clock::Now;
+use crate::disk::PageCache;
 use crate::image::Purpose;
 use crate::replication::Copies;
 use crate::server::Core;
@@ -90,7 +91,7 @@ impl Engine {
         cancel(keyspace, server, Purpose::Save);
         cancel(keyspace, server, Purpose::Rewrite);
         let name = name.map_or_else(|| server.config.dbfilename.clone(), ToOwned::to_owned);
-        if let Err(error) = begin_save_as(keyspace, server, &name) {
+        if let Err(error) = begin_save_as(keyspace, server, &name, PageCache::Keep) {
             self.resume_writes(WritePause::SHUTDOWN | WritePause::FINAL_SAVE)?;
             return Err(EngineError::Invalid(error.to_string()));
         }

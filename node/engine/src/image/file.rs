@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::disk::{Data, Disk, FileId, FilePlan, Job, Opening, RdbPlan};
+use crate::disk::{Data, Disk, FileId, FilePlan, Job, Opening, PageCache, RdbPlan};
 use crate::rdb::Piece;
 
 /// Bytes handed to the disk's thread at most before the walk waits for it. What has to be written because it changes
@@ -19,6 +19,7 @@ pub struct FileSettings {
     pub path: PathBuf,
     pub rdb: RdbPlan,
     pub sync_on_the_way: bool,
+    pub cache: PageCache,
 }
 
 /// A file that takes an image.
@@ -34,13 +35,14 @@ impl FileSink {
     /// # Errors
     /// The system refused a thread; what it refuses later is reported by the disk.
     pub fn open(disk: &mut Disk, settings: FileSettings) -> io::Result<Self> {
-        let FileSettings { path, rdb, sync_on_the_way } = settings;
+        let FileSettings { path, rdb, sync_on_the_way, cache } = settings;
         let file = disk.next_file();
         let plan = FilePlan {
             path: temporary_path(&path),
             opening: Opening::Create,
             rdb: Some(rdb),
             sync_every_bytes: sync_on_the_way.then_some(SYNC_EVERY_BYTES),
+            cache,
         };
         disk.submit(Job::Open(file, plan))?;
         Ok(Self { file, path })

@@ -3,6 +3,7 @@
 use std::io;
 
 use crate::aof::{BaseFormat, Directory, Event, place};
+use crate::disk::PageCache;
 use crate::image::Purpose;
 use crate::keyspace::Keyspace;
 use crate::log_lines;
@@ -76,7 +77,9 @@ fn begin(keyspace: &mut Keyspace, server: &mut Server) {
     let place = server.replication_info(keyspace);
     server.aof.switch(&server.stream.log, place, server.stream_db());
     server.aof.rewrites.begin(server.now);
-    if let Err(error) = folder.and_then(|()| images::begin_file(keyspace, server, Purpose::Rewrite, path)) {
+    if let Err(error) =
+        folder.and_then(|()| images::begin_file(keyspace, server, Purpose::Rewrite, path, PageCache::Release))
+    {
         image_ended(server, Err(error.to_string()));
     }
 }

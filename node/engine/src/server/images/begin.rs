@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use crate::disk::RdbPlan;
+use crate::disk::{PageCache, RdbPlan};
 use crate::image::{FileSettings, FileSink, Purpose, Running, Sink};
 use crate::keyspace::Keyspace;
 use crate::rdb::write::{FileInfo, write_aux, write_header, write_library};
@@ -19,12 +19,14 @@ pub fn begin_file(
     server: &mut Server,
     purpose: Purpose,
     path: PathBuf,
+    cache: PageCache,
 ) -> io::Result<()> {
     let config = &server.config;
     let settings = FileSettings {
         path,
         rdb: RdbPlan { compress: config.rdb_compression, check: config.rdb_checksum },
         sync_on_the_way: config.rdb_save_incremental_fsync,
+        cache,
     };
     let sink = FileSink::open(&mut server.images.disk, settings)?;
     let format = if fields_expire(keyspace) { Format::Valkey80 } else { Format::Redis10 };

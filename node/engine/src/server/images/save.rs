@@ -3,6 +3,7 @@
 use std::{fmt, io};
 
 use super::{begin_file, cancel};
+use crate::disk::PageCache;
 use crate::image::{Purpose, SaveError};
 use crate::keyspace::Keyspace;
 use crate::log_lines;
@@ -14,14 +15,19 @@ use crate::server::Server;
 /// See [`SaveError`]; nothing has changed then, except that one that the system refused counts as one that failed.
 pub fn begin(keyspace: &mut Keyspace, server: &mut Server) -> Result<(), SaveError> {
     let name = server.config.dbfilename.clone();
-    begin_as(keyspace, server, &name)
+    begin_as(keyspace, server, &name, PageCache::Release)
 }
 
 /// The same to a file of this name in the node's directory.
 ///
 /// # Errors
 /// As [`begin`].
-pub fn begin_as(keyspace: &mut Keyspace, server: &mut Server, name: &str) -> Result<(), SaveError> {
+pub fn begin_as(
+    keyspace: &mut Keyspace,
+    server: &mut Server,
+    name: &str,
+    cache: PageCache,
+) -> Result<(), SaveError> {
     if let Some(running) = &server.images.running {
         return Err(SaveError::Busy(running.purpose));
     }
@@ -29,7 +35,7 @@ pub fn begin_as(keyspace: &mut Keyspace, server: &mut Server, name: &str) -> Res
     server.saves.attempt(now);
     let path = server.config.directory().join(name);
     let claimed = server.owner.claim_dump(&server.config).map_err(io::Error::other);
-    claimed.and_then(|()| begin_file(keyspace, server, Purpose::Save, path)).map_err(|error| {
+    claimed.and_then(|()| begin_file(keyspace, server, Purpose::Save, path, cache)).map_err(|error| {
         server.saves.refused();
         SaveError::Io(error)
     })?;

@@ -1,0 +1,31 @@
+"""Files that a node writes while it serves do not stay in memory beside its keys."""
+
+import random
+
+import pytest
+import redis
+from support.page_cache import begins_in_memory, skip_unless_files_leave_memory
+from support.ports import free_port
+from support.server_program import serving
+from support.waiting import wait_until
+
+
+@pytest.mark.parametrize(
+    ("command", "pattern"), [("BGSAVE", "dump.rdb"), ("BGREWRITEAOF", "appendonlydir/*.base.rdb")]
+)
+def test_an_image_leaves_the_page_cache_and_is_whole(tmp_path, command, pattern):
+    skip_unless_files_leave_memory(tmp_path)
+    port, rng = free_port(), random.Random(0)
+    options = ("--port", str(port), "--dir", str(tmp_path), "--save", "")
+    values = {f"key:{number}": rng.randbytes(1 << 20) for number in range(40)}
+    with serving(*options), redis.Redis(port=port) as client:
+        client.mset(values)
+        client.execute_command(command)
+        wait_until(
+            lambda: any(tmp_path.glob(pattern)) and not client.info()["aof_rewrite_in_progress"], "its end"
+        )
+        assert not begins_in_memory(next(tmp_path.glob(pattern)))
+    appends = "yes" if command == "BGREWRITEAOF" else "no"
+    with serving(*options, "--appendonly", appends), redis.Redis(port=port) as client:
+        wait_until(lambda: not client.info()["loading"], "the data")
+        assert client.mget(values) == list(values.values())

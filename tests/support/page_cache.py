@@ -1,0 +1,30 @@
+"""Whether the kernel has a file in memory."""
+
+import ctypes
+import mmap
+import os
+from pathlib import Path
+
+import pytest
+
+
+def begins_in_memory(path: Path) -> bool:
+    """Whether the file's first page is in the page cache; asking does not bring it there."""
+    with path.open("rb") as file, mmap.mmap(file.fileno(), mmap.PAGESIZE, access=mmap.ACCESS_COPY) as mapped:
+        state, start = ctypes.c_ubyte(), ctypes.addressof(ctypes.c_char.from_buffer(mapped))
+        answer = ctypes.CDLL(None).mincore(ctypes.c_void_p(start), ctypes.c_size_t(1), ctypes.byref(state))
+    assert answer == 0
+    return bool(state.value & 1)
+
+
+def skip_unless_files_leave_memory(folder: Path) -> None:
+    """For file systems such as tmpfs, which have nothing else."""
+    path = folder / "tried"
+    with path.open("wb", buffering=0) as file:
+        file.write(bytes(mmap.PAGESIZE))
+        os.fsync(file.fileno())
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    stays = begins_in_memory(path)
+    path.unlink()
+    if stays:
+        pytest.skip("this file system keeps its files in memory")
