@@ -1,6 +1,7 @@
 """A server's data as it was at one moment, received as a replica would receive it."""
 
 import contextlib
+import os
 import socket
 from collections.abc import Callable
 
@@ -147,6 +148,8 @@ class ImageLink:
         if view:
             write(view)
             self.received_bytes += len(view)
+            # On a node's core, its clients would otherwise wait for the kernel's next tick, 4 ms or more.
+            os.sched_yield()
 
     def _error(self, reason: str) -> SourceError:
         return SourceError(f"{self.address}: {reason}")
