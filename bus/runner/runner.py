@@ -2,8 +2,9 @@
 
 import logging
 import signal
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import partial
 
 import trio
 
@@ -14,7 +15,7 @@ from pycluster.cluster.care.health import LOOKS_PER_TIMEOUT
 from pycluster.cluster.care.shard_care import OwnerChange
 from pycluster.cluster.charter.charter import Charter, Run
 from pycluster.cluster.host import NUMBERS_PER_INCARNATION, Host
-from pycluster.cluster.messages.published import Published, changes, moved_between
+from pycluster.cluster.messages.published import Published, changes, handed_over_in, moved_between
 from pycluster.cluster.messages.runs import Errand, ExportErrand
 from pycluster.cluster.view import ClusterView, Health, NodeId, NodeRecord, ShardId
 from pycluster.cluster.votes.memory import Memory
@@ -32,7 +33,7 @@ FIRST_WRITE_LOOK_S = 0.002
 """How long, and at which interval, a new owner's first write is looked for."""
 
 SENDING_ON_S = 0.01
-"""How much later than the two primaries all other nodes may hear that slots have moved between these."""
+"""How much later than the nodes concerned all others may hear that slots have moved, or of a hand-over."""
 
 SAVE_RETRY_MS = 1_000
 """How long to wait before the state is written again after the disk refused it."""
@@ -139,8 +140,8 @@ class HostRunner:
     def may_hear(self, node_id: NodeId) -> bool:
         """Whether a node may be sent the newest view.
 
-        While clients wait to be sent to the next owner of their slots, only the two primaries may get it:
-        every node that is told something takes processor time.
+        While clients wait to be sent to the next owner of their slots, only the two primaries may get it,
+        or the shard's nodes after a hand-over: every node that is told something takes processor time.
         """
         return not self._movers or node_id in self._movers
 
@@ -148,16 +149,25 @@ class HostRunner:
         """Return when every node may be sent the newest view."""
         await self.until(lambda: not self._movers)
 
-    async def _send_on(self, movers: frozenset[NodeId]) -> None:
-        """Tell all nodes of slots that have moved, once the waiting clients know where to go."""
+    def _choose_first_to_hear(self, changed: Sequence[tuple[NodeRecord | None, NodeRecord]]) -> None:
+        if movers := moved_between(changed):
+            self._tasks.start_soon(self._send_on, movers, partial(self._have_sent_on, movers))
+        elif movers := handed_over_in(changed, self.published.view):
+            # Nobody reports when the clients have arrived at the new owner.
+            self._tasks.start_soon(self._send_on, movers, lambda: False)
+        elif changed and all(node.node_id in self._movers for _, node in changed):
+            return
+        self._movers = movers
 
-        def are_sent_on() -> bool:
-            lives = self.host.nodes.lives
-            data = (lives[node_id].data for node_id in movers if node_id in lives)
-            return self._movers is not movers or all(each is None or each.export is None for each in data)
+    def _have_sent_on(self, movers: frozenset[NodeId]) -> bool:
+        lives = self.host.nodes.lives
+        data = (lives[node_id].data for node_id in movers if node_id in lives)
+        return all(each is None or each.export is None for each in data)
 
+    async def _send_on(self, movers: frozenset[NodeId], is_over: Callable[[], bool]) -> None:
+        """Tell all nodes of a new owner, once the waiting clients know where to go."""
         with trio.move_on_after(SENDING_ON_S):
-            await self.until(are_sent_on)
+            await self.until(lambda: self._movers is not movers or is_over())
         if self._movers is movers:
             self._movers = frozenset()
             self.wake_links()
@@ -329,9 +339,7 @@ class HostRunner:
             return
         _log_changes(changed, self.host.charter.names)
         self.published = Published(view)
-        self._movers = moved_between(changed)
-        if self._movers:
-            self._tasks.start_soon(self._send_on, self._movers)
+        self._choose_first_to_hear(changed)
         self.wake_links()
 
 

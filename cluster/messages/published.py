@@ -6,7 +6,7 @@ from functools import cached_property
 import attrs
 
 from pycluster.cluster.messages.local import NodeWelcome, TopologyUpdate, ViewPart, encode
-from pycluster.cluster.view import ClusterView, NodeId, NodeRecord, Role
+from pycluster.cluster.view import ClusterView, Health, NodeId, NodeRecord, Role
 from pycluster.runtime.frames import encode_frame
 
 PART_NODES = 32
@@ -59,6 +59,22 @@ def moved_between(changed: Sequence[tuple[NodeRecord | None, NodeRecord]]) -> fr
         for old, node in changed
     )
     return frozenset(node.node_id for _, node in changed if have_moved and node.role is Role.PRIMARY)
+
+
+def handed_over_in(
+    changed: Sequence[tuple[NodeRecord | None, NodeRecord]], view: ClusterView
+) -> frozenset[NodeId]:
+    """The nodes of each shard whose primary has become a replica and still runs, if these changes say so."""
+    shards = {
+        node.shard_id
+        for old, node in changed
+        if old is not None
+        and (old.role, node.role) == (Role.PRIMARY, Role.REPLICA)
+        and (node.shard_id, node.run_id, node.health) == (old.shard_id, old.run_id, Health.ONLINE)
+    }
+    if not shards:
+        return frozenset()
+    return frozenset(node.node_id for node in view.nodes if node.shard_id in shards)
 
 
 def _part(nodes: tuple[NodeRecord, ...]) -> ViewPart:

@@ -14,6 +14,8 @@ log = logging.getLogger(__name__)
 PAUSE_MS = 0.2
 """The pause between two writes, for each pair of nodes: all nodes write, and each view contains all nodes. So
 the cost for a host is limited while a cluster of any size starts."""
+PAUSE_MS_MIN = 30
+"""Clients of a new owner come first: all nodes of a host would write just while these look for it."""
 PAUSE_MS_MAX = 10_000
 
 
@@ -38,7 +40,7 @@ class ViewKeeper:
             while True:
                 await self._wake.wait()
                 nodes_count = 0 if self._newest is None else self._newest.nodes_count
-                await trio.sleep(min(PAUSE_MS * nodes_count**2, PAUSE_MS_MAX) / 1_000)
+                await trio.sleep(min(max(PAUSE_MS * nodes_count**2, PAUSE_MS_MIN), PAUSE_MS_MAX) / 1_000)
                 self._wake = trio.Event()
                 if self._newest is not None:
                     await trio.to_thread.run_sync(self._write, self._newest.view)

@@ -1,0 +1,38 @@
+"""Which nodes hear of a change before the others."""
+
+import attrs
+import pytest
+from unit.cluster.plans import node_id, planned_view, run_id
+
+from pycluster.cluster.messages.published import changes, handed_over_in
+from pycluster.cluster.view import Health, Role
+
+
+def views(**of_the_old_primary):
+    """Three shards with two replicas each, before and after a replica has become the primary of the first."""
+    planned = planned_view(9, 2)
+    nodes = [
+        attrs.evolve(node, run_id=run_id(index), health=Health.ONLINE)
+        for index, node in enumerate(planned.nodes)
+    ]
+    before = attrs.evolve(planned, nodes=tuple(nodes))
+    old = before.node(node_id(0))
+    new = before.replicas_of(old)[0]
+    changed = {node.node_id: node for node in nodes}
+    changed[new.node_id] = attrs.evolve(new, role=Role.PRIMARY, slots=old.slots)
+    changed[old.node_id] = attrs.evolve(old, role=Role.REPLICA, slots=(), **of_the_old_primary)
+    return before, attrs.evolve(before, nodes=tuple(changed.values()))
+
+
+def test_all_nodes_of_a_shard_that_was_handed_over_hear_first():
+    before, after = views()
+    old = before.node(node_id(0))
+    shard = {old.node_id, *(replica.node_id for replica in before.replicas_of(old))}
+    assert len(shard) == 3
+    assert handed_over_in(changes(before, after), after) == shard
+
+
+@pytest.mark.parametrize("facts", [{"health": Health.FAIL}, {"run_id": run_id(0, 2)}])
+def test_nobody_waits_for_the_news_of_a_crash(facts):
+    before, after = views(**facts)
+    assert not handed_over_in(changes(before, after), after)
