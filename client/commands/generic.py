@@ -17,7 +17,7 @@ from pycluster.client.commands.arguments import (
     unix_seconds,
 )
 from pycluster.client.commands.building import request
-from pycluster.client.protocol.command_table import Access
+from pycluster.client.protocol.command_table import READ, WRITE, Access
 from pycluster.client.protocol.request import CommandSet, Request, SplitRequest, V, command, renamed
 from pycluster.client.protocol.resp import Argument
 
@@ -30,9 +30,9 @@ def _expire(
     words = flags(**given) + ((condition,) if isinstance(condition, str) else ())
     if not words:
         # An expiry in the past deletes the key, and a repeat would then find none.
-        access = Access.IDEMPOTENT if when > 0 and not name.endswith("AT") else Access.WRITE
+        access = Access.IDEMPOTENT if when > 0 and not name.endswith("AT") else WRITE
         return Request((name, key, when), key, access, replies.done)
-    return Request((name, key, when, *words), key, Access.WRITE, replies.done)
+    return Request((name, key, when, *words), key, WRITE, replies.done)
 
 
 class GenericCommands(CommandSet[V]):
@@ -41,22 +41,22 @@ class GenericCommands(CommandSet[V]):
     @command
     def delete(self, *keys: Argument) -> SplitRequest[int]:
         """Delete keys, one DEL per hash slot; returns how many there were."""
-        return SplitRequest("DEL", [(key,) for key in keys], Access.WRITE, replies.total)
+        return SplitRequest("DEL", [(key,) for key in keys], WRITE, replies.total)
 
     @command
     def unlink(self, *keys: Argument) -> SplitRequest[int]:
         """As :meth:`delete`; large values are freed later."""
-        return SplitRequest("UNLINK", [(key,) for key in keys], Access.WRITE, replies.total)
+        return SplitRequest("UNLINK", [(key,) for key in keys], WRITE, replies.total)
 
     @command
     def exists(self, *keys: Argument) -> SplitRequest[int]:
         """How many of the keys exist; a key given twice counts twice."""
-        return SplitRequest("EXISTS", [(key,) for key in keys], Access.READ, replies.total)
+        return SplitRequest("EXISTS", [(key,) for key in keys], READ, replies.total)
 
     @command
     def touch(self, *keys: Argument) -> SplitRequest[int]:
         """Mark keys as used just now; returns how many there are."""
-        return SplitRequest("TOUCH", [(key,) for key in keys], Access.READ, replies.total)
+        return SplitRequest("TOUCH", [(key,) for key in keys], READ, replies.total)
 
     @command
     @renamed(name="key", time="seconds")
@@ -136,41 +136,41 @@ class GenericCommands(CommandSet[V]):
     @renamed(name="key")
     def persist(self, key: Argument) -> Request[bool]:
         """Take a key's expiry away; False if it had none."""
-        return Request(("PERSIST", key), key, Access.WRITE, replies.done)
+        return Request(("PERSIST", key), key, WRITE, replies.done)
 
     @command
     @renamed(name="key")
     def ttl(self, key: Argument) -> Request[int]:
         """Seconds until a key expires, rounded; -1: never; -2: there is no such key."""
-        return Request(("TTL", key), key, Access.READ, replies.integer)
+        return Request(("TTL", key), key, READ, replies.integer)
 
     @command
     @renamed(name="key")
     def pttl(self, key: Argument) -> Request[int]:
         """Milliseconds until a key expires; -1: never; -2: there is no such key."""
-        return Request(("PTTL", key), key, Access.READ, replies.integer)
+        return Request(("PTTL", key), key, READ, replies.integer)
 
     @command
     def expiretime(self, key: Argument) -> Request[int]:
         """Unix time in seconds at which a key expires; -1: never; -2: there is no such key."""
-        return Request(("EXPIRETIME", key), key, Access.READ, replies.integer)
+        return Request(("EXPIRETIME", key), key, READ, replies.integer)
 
     @command
     def pexpiretime(self, key: Argument) -> Request[int]:
         """As :meth:`expiretime`, in milliseconds."""
-        return Request(("PEXPIRETIME", key), key, Access.READ, replies.integer)
+        return Request(("PEXPIRETIME", key), key, READ, replies.integer)
 
     @command
     @renamed(name="key")
     def type(self, key: Argument) -> Request[str]:
         """The data type of a key, such as ``string``; ``none``: there is no such key."""
-        return Request(("TYPE", key), key, Access.READ, replies.text)
+        return Request(("TYPE", key), key, READ, replies.text)
 
     @command
     @renamed(src="key", dst="new_key")
     def rename(self, key: Argument, new_key: Argument) -> Request[None]:
         """Rename a key within its hash slot, over what had that name; raises ResponseError without a key."""
-        return Request(("RENAME", key, new_key), key, Access.WRITE, replies.nothing)
+        return Request(("RENAME", key, new_key), key, WRITE, replies.nothing)
 
     @command
     def renamenx(self, src: Argument, dst: Argument) -> Request[bool]:
@@ -187,12 +187,12 @@ class GenericCommands(CommandSet[V]):
     ) -> Request[bool]:
         """Copy a key within its hash slot; False if there is no source, or a destination to keep."""
         words: Words = options(db=destination_db) + flags(replace=replace)
-        return Request(("COPY", source, destination, *words), source, Access.WRITE, replies.done)
+        return Request(("COPY", source, destination, *words), source, WRITE, replies.done)
 
     @command
     def object_encoding(self, key: Argument) -> Request[str | None]:
         """How a key's value is laid out in memory, such as ``embstr``; None: there is no such key."""
-        return Request(("OBJECT", "ENCODING", key), key, Access.READ, replies.text_or_none)
+        return Request(("OBJECT", "ENCODING", key), key, READ, replies.text_or_none)
 
     @command
     def memory_usage(self, key: Argument, samples: int | None = None) -> Request[int | None]:
@@ -203,7 +203,7 @@ class GenericCommands(CommandSet[V]):
     @renamed(name="key")
     def dump(self, key: Argument) -> Request[bytes | None]:
         """A key's value as RESTORE takes it, always bytes; None: there is no such key."""
-        return Request(("DUMP", key), key, Access.READ, binary=True)
+        return Request(("DUMP", key), key, READ, binary=True)
 
     @command
     def restore(

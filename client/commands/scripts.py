@@ -8,7 +8,7 @@ from typing import Any, Final
 from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import Words, options
 from pycluster.client.commands.building import request
-from pycluster.client.protocol.command_table import Access
+from pycluster.client.protocol.command_table import READ, WRITE, Access
 from pycluster.client.protocol.request import BroadcastRequest, CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument, encode
 
@@ -73,7 +73,7 @@ class ScriptCommands(CommandSet[V]):
     @command
     def script_exists(self, *args: str | bytes) -> BroadcastRequest[list[bool]]:
         """Whether all primaries know the scripts with these digests."""
-        return BroadcastRequest(("SCRIPT", "EXISTS", *args), Access.READ, _everywhere)
+        return BroadcastRequest(("SCRIPT", "EXISTS", *args), READ, _everywhere)
 
     @command
     def script_flush(self, sync_type: str | None = None) -> BroadcastRequest[bool]:
@@ -85,13 +85,13 @@ class ScriptCommands(CommandSet[V]):
     def function_load(self, code: str | bytes, replace: bool = False) -> BroadcastRequest[str]:
         """Load a library into all primaries; returns its name."""
         words: Words = ("REPLACE",) if replace else ()
-        access = Access.IDEMPOTENT if replace else Access.WRITE
+        access = Access.IDEMPOTENT if replace else WRITE
         return BroadcastRequest(("FUNCTION", "LOAD", *words, code), access, replies.first)
 
     @command
     def function_delete(self, library: str | bytes) -> BroadcastRequest[bool]:
         """Delete a library from all primaries."""
-        return BroadcastRequest(("FUNCTION", "DELETE", library), Access.WRITE, replies.every)
+        return BroadcastRequest(("FUNCTION", "DELETE", library), WRITE, replies.every)
 
     @command
     def function_flush(self, mode: str = "SYNC") -> BroadcastRequest[bool]:
@@ -115,7 +115,7 @@ class ScriptCommands(CommandSet[V]):
     def function_restore(self, payload: bytes, policy: str | None = "APPEND") -> BroadcastRequest[bool]:
         """Load the libraries of a dump into all primaries; ``policy``: APPEND, REPLACE or FLUSH."""
         words: Words = () if policy is None else (policy,)
-        return BroadcastRequest(("FUNCTION", "RESTORE", payload, *words), Access.WRITE, replies.every)
+        return BroadcastRequest(("FUNCTION", "RESTORE", payload, *words), WRITE, replies.every)
 
     @command
     def fcall(self, function: str | bytes, numkeys: int, *keys_and_args: Argument) -> Request[Any]:

@@ -7,7 +7,7 @@ from typing import Any
 
 from pycluster.client.commands import info, replies
 from pycluster.client.commands.building import request
-from pycluster.client.protocol.command_table import Access
+from pycluster.client.protocol.command_table import READ, Access
 from pycluster.client.protocol.request import BroadcastRequest, CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument
 
@@ -30,17 +30,17 @@ class ServerCommands(CommandSet[V]):
     @command
     def ping(self) -> BroadcastRequest[bool]:
         """True when every primary answered."""
-        return BroadcastRequest(("PING",), Access.READ, _all_pong)
+        return BroadcastRequest(("PING",), READ, _all_pong)
 
     @command
     def dbsize(self) -> BroadcastRequest[int]:
         """The number of keys of all primaries."""
-        return BroadcastRequest(("DBSIZE",), Access.READ, sum)
+        return BroadcastRequest(("DBSIZE",), READ, sum)
 
     @command
     def keys(self, pattern: Argument = "*") -> BroadcastRequest[list[V]]:
         """All keys that match a glob pattern, at once: ``scan_iter`` does not hold the servers up."""
-        return BroadcastRequest(("KEYS", pattern), Access.READ, _joined)
+        return BroadcastRequest(("KEYS", pattern), READ, _joined)
 
     @command
     def randomkey(self) -> Request[V | None]:
@@ -103,17 +103,17 @@ class ServerCommands(CommandSet[V]):
     @command
     def pubsub_channels(self, pattern: Argument = "*") -> BroadcastRequest[list[V]]:
         """Channels that anybody has subscribed to."""
-        return BroadcastRequest(("PUBSUB", "CHANNELS", pattern), Access.READ, _distinct, replicas=True)
+        return BroadcastRequest(("PUBSUB", "CHANNELS", pattern), READ, _distinct, replicas=True)
 
     @command
     def pubsub_numsub(self, *args: Argument) -> BroadcastRequest[list[tuple[V, int]]]:
         """How many subscribers channels have."""
-        return BroadcastRequest(("PUBSUB", "NUMSUB", *args), Access.READ, _added_up, replicas=True)
+        return BroadcastRequest(("PUBSUB", "NUMSUB", *args), READ, _added_up, replicas=True)
 
     @command
     def pubsub_numpat(self) -> BroadcastRequest[int]:
         """How many patterns are subscribed to."""
-        return BroadcastRequest(("PUBSUB", "NUMPAT"), Access.READ, sum, replicas=True)
+        return BroadcastRequest(("PUBSUB", "NUMPAT"), READ, sum, replicas=True)
 
 
 def _settings(reply: Any) -> dict[str, str]:

@@ -21,7 +21,7 @@ from pycluster.client.commands.arguments import (
     seconds,
 )
 from pycluster.client.commands.building import request
-from pycluster.client.protocol.command_table import Access
+from pycluster.client.protocol.command_table import READ, WRITE, Access
 from pycluster.client.protocol.request import CommandSet, Request, SplitRequest, V, command, renamed
 from pycluster.client.protocol.resp import Argument
 
@@ -33,7 +33,7 @@ class StringCommands(CommandSet[V]):
     @renamed(name="key")
     def get(self, key: Argument) -> Request[V | None]:
         """The value of a key, None if there is no such key."""
-        return Request(("GET", key), key, Access.READ)
+        return Request(("GET", key), key, READ)
 
     @overload
     def set(
@@ -124,7 +124,7 @@ class StringCommands(CommandSet[V]):
         conditions = {"ifeq": ifeq, "ifne": ifne, "ifdeq": ifdeq, "ifdne": ifdne}
         one_of(nx=nx, xx=xx, **conditions)
         args += options(**conditions) + flags(nx=nx, get=get)
-        return Request(args, key, Access.WRITE, None if get else replies.done)
+        return Request(args, key, WRITE, None if get else replies.done)
 
     @command
     def set_and_get(
@@ -145,7 +145,7 @@ class StringCommands(CommandSet[V]):
         With ``nx`` a returned value means that the key was not set; with ``xx`` None means that.
         """
         words: Words = expiry(ex, px, exat, pxat) + flags(keepttl=keepttl, nx=nx, xx=xx, get=True)
-        return Request(("SET", key, value, *words), key, Access.WRITE)
+        return Request(("SET", key, value, *words), key, WRITE)
 
     @command
     def compare_and_set(
@@ -166,12 +166,12 @@ class StringCommands(CommandSet[V]):
             True if it was set; False if the value was another, or there was none.
         """
         words: Words = expiry(ex, px, exat, pxat) + flags(keepttl=keepttl)
-        return Request(("SET", key, value, "IFEQ", expected, *words), key, Access.WRITE, replies.done)
+        return Request(("SET", key, value, "IFEQ", expected, *words), key, WRITE, replies.done)
 
     @command
     def compare_and_delete(self, key: Argument, expected: Argument) -> Request[bool]:
         """DELIFEQ: delete a key only if its value is ``expected``, in one step; True if it was deleted."""
-        return Request(("DELIFEQ", key, expected), key, Access.WRITE, replies.done)
+        return Request(("DELIFEQ", key, expected), key, WRITE, replies.done)
 
     @command
     def delex(
@@ -223,7 +223,7 @@ class StringCommands(CommandSet[V]):
     @renamed(name="key")
     def getdel(self, key: Argument) -> Request[V | None]:
         """The value of a key, which is deleted."""
-        return Request(("GETDEL", key), key, Access.WRITE)
+        return Request(("GETDEL", key), key, WRITE)
 
     @command
     @renamed(name="key")
@@ -240,7 +240,7 @@ class StringCommands(CommandSet[V]):
         args: tuple[Argument, ...] = ("GETEX", key, *expiry(ex, px, exat, pxat), *flags(persist=persist))
         # A repeat returns the same value and sets the same expiry, unless that is past and the key gone.
         repeatable = exat is None and pxat is None
-        return Request(args, key, Access.IDEMPOTENT if repeatable else Access.WRITE)
+        return Request(args, key, Access.IDEMPOTENT if repeatable else WRITE)
 
     @command
     def mget(self, keys: Some, *args: Argument) -> SplitRequest[list[V | None]]:
@@ -248,7 +248,7 @@ class StringCommands(CommandSet[V]):
 
         One MGET per hash slot, sent to all nodes at once: not atomic across slots.
         """
-        return SplitRequest("MGET", [(key,) for key in listed(keys, args)], Access.READ, replies.in_order)
+        return SplitRequest("MGET", [(key,) for key in listed(keys, args)], READ, replies.in_order)
 
     @command
     @renamed(mapping="values")
@@ -263,7 +263,7 @@ class StringCommands(CommandSet[V]):
     @command
     def mget_nonatomic(self, keys: Some, *args: Argument) -> SplitRequest[list[V | None]]:
         """As :meth:`mget`."""
-        return SplitRequest("MGET", [(key,) for key in listed(keys, args)], Access.READ, replies.in_order)
+        return SplitRequest("MGET", [(key,) for key in listed(keys, args)], READ, replies.in_order)
 
     @command
     def mset_nonatomic(
@@ -314,52 +314,52 @@ class StringCommands(CommandSet[V]):
     @renamed(name="key", amount="by")
     def incr(self, key: Argument, by: int = 1) -> Request[int]:
         """Add to an integer, which starts as 0; returns the sum."""
-        return Request(("INCRBY", key, by), key, Access.WRITE, replies.integer)
+        return Request(("INCRBY", key, by), key, WRITE, replies.integer)
 
     @command
     @renamed(name="key", amount="by")
     def incrby(self, key: Argument, by: int = 1) -> Request[int]:
         """As :meth:`incr`."""
-        return Request(("INCRBY", key, by), key, Access.WRITE, replies.integer)
+        return Request(("INCRBY", key, by), key, WRITE, replies.integer)
 
     @command
     @renamed(name="key", amount="by")
     def decr(self, key: Argument, by: int = 1) -> Request[int]:
         """Subtract from an integer, which starts as 0; returns the difference."""
-        return Request(("DECRBY", key, by), key, Access.WRITE, replies.integer)
+        return Request(("DECRBY", key, by), key, WRITE, replies.integer)
 
     @command
     @renamed(name="key", amount="by")
     def decrby(self, key: Argument, by: int = 1) -> Request[int]:
         """As :meth:`decr`."""
-        return Request(("DECRBY", key, by), key, Access.WRITE, replies.integer)
+        return Request(("DECRBY", key, by), key, WRITE, replies.integer)
 
     @command
     def incr_float(self, key: Argument, by: float) -> Request[float]:
         """Add to a decimal number, which starts as 0; returns the sum."""
-        return Request(("INCRBYFLOAT", key, by), key, Access.WRITE, replies.number)
+        return Request(("INCRBYFLOAT", key, by), key, WRITE, replies.number)
 
     @command
     @renamed(name="key", amount="by")
     def incrbyfloat(self, key: Argument, by: float = 1.0) -> Request[float]:
         """As :meth:`incr_float`."""
-        return Request(("INCRBYFLOAT", key, by), key, Access.WRITE, replies.number)
+        return Request(("INCRBYFLOAT", key, by), key, WRITE, replies.number)
 
     @command
     def append(self, key: Argument, value: Argument) -> Request[int]:
         """Append to a string, which starts empty; returns its new length in bytes."""
-        return Request(("APPEND", key, value), key, Access.WRITE, replies.integer)
+        return Request(("APPEND", key, value), key, WRITE, replies.integer)
 
     @command
     @renamed(name="key")
     def strlen(self, key: Argument) -> Request[int]:
         """The length of a string in bytes, 0 if there is no such key."""
-        return Request(("STRLEN", key), key, Access.READ, replies.integer)
+        return Request(("STRLEN", key), key, READ, replies.integer)
 
     @command
     def getrange(self, key: Argument, start: int, end: int) -> Request[V]:
         """Bytes ``start`` to ``end`` of a string, both included; negative positions count from the end."""
-        return Request(("GETRANGE", key, start, end), key, Access.READ)
+        return Request(("GETRANGE", key, start, end), key, READ)
 
     @command
     @renamed(name="key")

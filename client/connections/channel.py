@@ -7,6 +7,7 @@ import select
 import socket
 from collections import deque
 from collections.abc import Sequence
+from itertools import islice
 from typing import Any, Final
 
 import hiredis
@@ -110,21 +111,36 @@ class Channel:
         Returns:
             Whether all are there. Raises as :meth:`next_reply`; earlier replies stay in the list.
         """
-        # Thousands may come at once, and only a push message needs more than the parser's call.
-        next_reply, append = self._parser.next_reply, replies.append
-        try:
+        if any(binary):
             for position in range(len(replies), len(binary)):
-                reply = next_reply(binary[position])
-                if type(reply) is _PUSH:
-                    if self._pushes is not None:
-                        self._keep(self._pushes, reply)
-                    reply = self.next_reply(binary[position])
-                if reply is INCOMPLETE:
+                if (reply := self.next_reply(binary[position])) is INCOMPLETE:
                     return False
-                append(reply)
-        except hiredis.ProtocolError as exc:
-            raise ProtocolError(self.address, str(exc)) from exc
+                replies.append(reply)
+            return True
+        # Thousands may come at once, and only a push message needs more than the parser's call.
+        whole = self._parser.whole_replies()
+        while missing := len(binary) - len(replies):
+            received: list[Any] = []
+            try:
+                received.extend(islice(whole, missing))
+            except hiredis.ProtocolError as exc:
+                raise ProtocolError(self.address, str(exc)) from exc
+            finally:
+                self._sort_out(received, replies)
+            if len(received) < missing:
+                return False
         return True
+
+    def _sort_out(self, received: list[Any], replies: list[Any]) -> None:
+        """Append the replies among what was received; push messages are dropped or kept."""
+        if _PUSH not in set(map(type, received)):
+            replies += received
+            return
+        for reply in received:
+            if type(reply) is not _PUSH:
+                replies.append(reply)
+            elif self._pushes is not None:
+                self._keep(self._pushes, reply)
 
     def keep_pushes(self) -> None:
         """Keep push messages for :meth:`next_push` from now on."""

@@ -265,15 +265,16 @@ class AsyncExecutor:
         """Carry a batch through to its end."""
         while batch.is_more():
             await self.refresh(batch.deadline_ms)
-            if wait_ms := batch.wait_ms(now_ms()):
+            if batch.pending and (wait_ms := batch.wait_ms(now_ms())):
                 await anyio.sleep(wait_ms / 1_000)
             retried = self.options.retry_lost_writes
             trips = [AsyncRoundTrip(share, retry_lost_writes=retried) for share in batch.shares(now_ms())]
             await exchange(trips, self.connections, deadline_ms=batch.deadline_ms)
+            end_ms = now_ms()
             for trip in trips:
                 if trip.error is not None:
                     self._drop_connections(trip.share.address)
-                batch.settle(trip.share, trip.replies, trip.error, now_ms=now_ms())
+                batch.settle(trip.share, trip.replies, trip.error, now_ms=end_ms)
 
     async def open(self, key: Argument | None, node: tuple[str, int] | None) -> AsyncConnection:
         """Open a connection outside the pools; raises as :meth:`AsyncConnection.open`."""

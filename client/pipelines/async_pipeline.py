@@ -15,6 +15,7 @@ from pycluster.client.pipelines.queue import (
     begin,
     block_ms,
     leave_unanswered,
+    plain_requests,
     results_of,
 )
 from pycluster.client.protocol.command_table import Access
@@ -79,8 +80,9 @@ class AsyncPipeline(QueuedCommands[V], Target, Generic[V]):
         unresolved, self._unresolved = self._unresolved, []
         for one, args in unresolved:
             one.operation = await self._executor.request_for(args)
-        timeout_ms = self._executor.options.limit_ms(timeout_s, held_ms=block_ms(queued))
-        pending = begin(queued, await self._executor.new_batch(timeout_ms))
+        plain = plain_requests(queued)
+        timeout_ms = self._executor.options.limit_ms(timeout_s, held_ms=0 if plain else block_ms(queued))
+        pending = begin(queued, plain, await self._executor.new_batch(timeout_ms))
         try:
             await self._executor.run_queued(pending.batch)
             pending.finish()

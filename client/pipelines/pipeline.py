@@ -14,6 +14,7 @@ from pycluster.client.pipelines.queue import (
     begin,
     block_ms,
     leave_unanswered,
+    plain_requests,
     results_of,
 )
 from pycluster.client.protocol.command_table import Access
@@ -76,8 +77,9 @@ class Pipeline(QueuedCommands[V], Target, Generic[V]):
         unresolved, self._unresolved = self._unresolved, []
         for one, args in unresolved:
             one.operation = self._executor.request_for(args)
-        timeout_ms = self._executor.options.limit_ms(timeout_s, held_ms=block_ms(queued))
-        pending = begin(queued, self._executor.new_batch(timeout_ms))
+        plain = plain_requests(queued)
+        timeout_ms = self._executor.options.limit_ms(timeout_s, held_ms=0 if plain else block_ms(queued))
+        pending = begin(queued, plain, self._executor.new_batch(timeout_ms))
         try:
             self._executor.run_queued(pending.batch)
             pending.finish()

@@ -17,7 +17,7 @@ from pycluster.client.errors import (
 )
 from pycluster.client.protocol.blocking_commands import FOREVER_MS
 from pycluster.client.protocol.request import Operation, Part, Request
-from pycluster.client.protocol.resp import pack
+from pycluster.client.protocol.resp import pack_all
 from pycluster.client.protocol.volley import Volley
 from pycluster.client.routing.acknowledgement import follow
 from pycluster.client.routing.batch import UNANSWERED, Batch, Item
@@ -155,20 +155,12 @@ class PendingVolley:
     _replies: Callable[[], list[Any]]
 
     @classmethod
-    def begin(cls, queued: Sequence[Queued[Any]], batch: Batch) -> PendingVolley | None:
-        """Take commands, if all have one request, can be encoded, and do not wait in the server; otherwise
-        None."""
-        requests: list[Any] = [one.operation for one in queued]
-        for request in requests:
-            if (
-                type(request) is not Request
-                or request.before
-                or request.block_ms
-                or request.unless_known is not None
-            ):
-                return None
+    def begin(
+        cls, queued: Sequence[Queued[Any]], requests: Sequence[Request[Any]], batch: Batch
+    ) -> PendingVolley | None:
+        """Take commands with their plain requests; None if one cannot be encoded."""
         try:
-            payloads = [pack(request.args) for request in requests]
+            payloads = pack_all([request.args for request in requests])
             slots = batch.router.slots_of(requests)
         except UsageError:
             return None
@@ -185,10 +177,25 @@ class PendingVolley:
             one.outcome = reply
 
 
-def begin(queued: Sequence[Queued[Any]], batch: Batch) -> PendingVolley | PendingBatch:
-    """Have a batch carry out queued commands."""
-    volley = PendingVolley.begin(queued, batch)
-    if volley is not None:
+def plain_requests(queued: Sequence[Queued[Any]]) -> list[Request[Any]] | None:
+    """The commands' requests, if each has a single one that does not wait in the server; otherwise None."""
+    requests: list[Any] = [one.operation for one in queued]
+    for request in requests:
+        if (
+            type(request) is not Request
+            or request.before
+            or request.block_ms
+            or request.unless_known is not None
+        ):
+            return None
+    return requests
+
+
+def begin(
+    queued: Sequence[Queued[Any]], plain: Sequence[Request[Any]] | None, batch: Batch
+) -> PendingVolley | PendingBatch:
+    """Have a batch carry out queued commands; ``plain`` is what :func:`plain_requests` says of them."""
+    if plain is not None and (volley := PendingVolley.begin(queued, plain, batch)) is not None:
         return volley
     pending = PendingBatch(batch)
     pending.add(queued)
@@ -247,7 +254,8 @@ def results_of(queued: Sequence[Queued[Any]], *, raise_on_error: bool) -> list[A
     """The results in the commands' order, with errors in their places; or raises PipelineError if asked
     to."""
     results = [one.outcome for one in queued]
-    if raise_on_error:
+    # Checking each result would take longer than collecting all of them.
+    if raise_on_error and any(issubclass(kind, Exception) for kind in set(map(type, results))):
         for index, outcome in enumerate(results):
             if isinstance(outcome, Exception):
                 raise PipelineError(index, queued[index].name, outcome, results) from outcome

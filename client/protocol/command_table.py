@@ -23,6 +23,7 @@ class Access(enum.Enum):
     """Writes, and a repetition would change the result."""
 
 
+READ: Final = Access.READ
 WRITE: Final = Access.WRITE
 """For code that every command runs through: looking a member up takes longer than a comparison."""
 

@@ -268,15 +268,16 @@ def _method(build: Callable[..., Operation[Any]]) -> Callable[..., Any]:
     """The method of all clients, which builds the operation and runs it."""
     names: dict[str, str] | None = getattr(build, "names", None)
 
-    def method(self: Any, /, *args: Any, **kwargs: Any) -> Any:
-        return self.run(build(self, *args, **kwargs))
+    # The client stays among the arguments, which are then passed on without being copied.
+    @functools.wraps(build)
+    def method(*args: Any, **kwargs: Any) -> Any:
+        if not kwargs:
+            return args[0].run(build(*args))
+        if names:
+            kwargs = {names.get(name, name): value for name, value in kwargs.items()}
+        return args[0].run(build(*args, **kwargs))
 
-    def renaming(self: Any, /, *args: Any, **kwargs: Any) -> Any:
-        if kwargs:
-            kwargs = {names.get(name, name): value for name, value in kwargs.items()}  # type: ignore[union-attr]
-        return self.run(build(self, *args, **kwargs))
-
-    return functools.wraps(build)(renaming if names else method)
+    return method
 
 
 class CommandSet(Generic[V]):

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import chain
 from typing import Any, Final, TypeAlias
 
 import hiredis
@@ -45,6 +48,14 @@ def pack(args: Sequence[Argument]) -> bytes:
         return _pack(args if type(args) is tuple else tuple(args))
     except ValueError:  # text with surrogates, which decode_responses makes from undecodable bytes
         return _pack(tuple([encode(arg) for arg in args]))
+
+
+def pack_all(commands: Sequence[tuple[Argument, ...]]) -> list[bytes]:
+    """:func:`pack` for many commands; if they have nothing but strings, it takes half the time."""
+    if _PACKED_AS_THEY_ARE.issuperset(map(type, chain.from_iterable(commands))):
+        with suppress(ValueError):  # see `pack`
+            return list(map(_pack, commands))
+    return list(map(pack, commands))
 
 
 def template(name: str, count: int) -> bytes:
@@ -110,6 +121,10 @@ class ReplyParser:
         """
         # A reader without an encoding would decode with a null codec if it were told to decode.
         return self._reader.gets(self._decode and not binary)
+
+    def whole_replies(self) -> Iterator[Any]:
+        """What :meth:`next_reply` gives until more bytes are needed, without a call in Python for each."""
+        return iter(partial(self._reader.gets, self._decode), INCOMPLETE)
 
     def has_data(self) -> bool:
         """Whether bytes are left that do not make a whole reply."""

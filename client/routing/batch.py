@@ -105,7 +105,10 @@ class VolleyShare(Share):
     positions: list[int] = attrs.field(kw_only=True)
 
     def binary(self) -> Sequence[bool]:
-        return [self.volley.binary[position] for position in self.positions]
+        binary = self.volley.binary
+        if not any(binary):
+            return binary[: len(self.positions)]
+        return [binary[position] for position in self.positions]
 
     def accesses(self) -> Sequence[Access]:
         return [self.volley.accesses[position] for position in self.positions]
@@ -235,7 +238,8 @@ class Batch:
     def _first_shares(self, volley: Volley) -> list[Share]:
         positions_by_node = volley.split(self.router.addresses_for(volley.slots, volley.accesses))
         # Commands whose slots nobody serves are handled in the next round.
-        self._make_items(volley, positions_by_node.pop(None, ()))
+        if uncovered := positions_by_node.pop(None, None):
+            self._make_items(volley, uncovered)
         payloads = volley.payloads
         return [
             VolleyShare(
@@ -269,6 +273,8 @@ class Batch:
         """
         if isinstance(share, VolleyShare):
             positions, replies = share.volley.take(share.positions, replies)
+            if not positions:
+                return
             share = Share(share.address, [*self._make_items(share.volley, positions)])
         refused: ResponseError | None = None
         for item, reply in zip(share.items, replies, strict=False):

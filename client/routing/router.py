@@ -6,6 +6,7 @@ import random
 from binascii import crc_hqx
 from collections import deque
 from collections.abc import Generator, Sequence
+from itertools import repeat
 from typing import Any, Final
 
 import attrs
@@ -81,10 +82,13 @@ class Router:
 
     def slots_of(self, requests: Sequence[Request[Any]]) -> Sequence[int | None]:
         """:meth:`slot_of` for many requests."""
-        keys = [request.key for request in requests]
+        keys: list[Any] = [request.key for request in requests]
+        if set(map(type, keys)) == {str} and (joined := "".join(keys)).isascii() and "{" not in joined:
+            mask = SLOT_COUNT - 1
+            return [crc & mask for crc in map(crc_hqx, map(str.encode, keys), repeat(0))]
         if None in keys:
             return [self.slot_of(request) for request in requests]
-        return key_slots(encode_all(keys))  # type: ignore[arg-type]  # none is None
+        return key_slots(encode_all(keys))
 
     def address_for(self, slot: int | None, access: Access, *, primary_only: bool = False) -> Address | None:
         """The node for a command; None if no node is known to serve its slot.

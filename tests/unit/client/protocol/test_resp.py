@@ -6,7 +6,7 @@ import pytest
 
 from pycluster.client.errors import ArgumentError, ResponseError
 from pycluster.client.protocol import resp
-from pycluster.client.protocol.resp import INCOMPLETE, ReplyParser, encode, pack
+from pycluster.client.protocol.resp import INCOMPLETE, ReplyParser, encode, pack, pack_all
 
 
 def feed(parser: ReplyParser, data: bytes) -> None:
@@ -121,3 +121,15 @@ def test_what_is_no_resp_is_an_error() -> None:
     feed(parser, b"HTTP/1.1 400 Bad Request\r\n")
     with pytest.raises(hiredis.ProtocolError):
         parser.next_reply()
+
+
+@pytest.mark.parametrize("value", ["é", b"\xff", "\udcff", 7, 0.5, memoryview(b"abcd")[::2]])
+def test_many_commands_are_packed_as_each_alone(value):
+    commands = [("GET", "a"), ("SET", b"b", value), ("PING",)]
+    assert pack_all(commands) == [pack(command) for command in commands]
+
+
+@pytest.mark.parametrize("value", [None, True, ["a"]])
+def test_one_wrong_argument_among_many_commands_is_refused(value):
+    with pytest.raises(ArgumentError):
+        pack_all([("GET", "a"), ("SET", "b", value)])

@@ -14,7 +14,7 @@ from pycluster.client.errors import (
     WrongTypeError,
     error_from_reply,
 )
-from pycluster.client.pipelines.queue import Queued, begin, results_of
+from pycluster.client.pipelines.queue import Queued, begin, plain_requests, results_of
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request, SplitRequest
 from pycluster.client.protocol.resp import pack
@@ -79,7 +79,7 @@ def test_after_a_lost_connection_reads_are_repeated_and_writes_end_with_the_erro
     keys = [key_of(A, number) for number in range(4)]
     incr = Request[int](("INCR", keys[2]), keys[2], Access.WRITE)
     queued = [Queued[Any](one) for one in (get(keys[0]), get(keys[1]), incr, get(keys[3]))]
-    pending = begin(queued, batch)
+    pending = begin(queued, plain_requests(queued), batch)
     lost, refused = ConnectionLostError(A, "reset"), WrongTypeError("WRONGTYPE")
     batch.settle(batch.shares(0)[0], [b"0", refused], lost, now_ms=0)
     again = share_at(batch, REPLICA, now_ms=1_000)  # which may have taken over

@@ -14,6 +14,7 @@ from pycluster.client.errors import (
 )
 from pycluster.client.options import ClientOptions, ReadFrom
 from pycluster.client.protocol.command_table import Access
+from pycluster.client.protocol.request import Request
 from pycluster.client.routing.router import Router
 
 TABLE = [[0, 16_383, [b"10.0.0.1", 2, b"id"]]]
@@ -179,3 +180,10 @@ def test_a_malformed_answer_about_a_command_is_an_error() -> None:
     next(steps)
     with pytest.raises(UnexpectedReplyError):
         steps.send(b"OK")
+
+
+@pytest.mark.parametrize("key", ["", "plain", "{tag}a", "a}b", "é", "\udcff", b"{tag}b", 7, None])
+def test_the_slots_of_many_requests_are_those_of_each_alone(key):
+    one = router()
+    requests = [Request(("GET", each), each, Access.READ) for each in ("a", key, "key:1")]
+    assert one.slots_of(requests) == [one.slot_of(request) for request in requests]

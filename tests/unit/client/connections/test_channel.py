@@ -1,0 +1,46 @@
+"""Replies of a pipeline, however they are cut, and whatever comes between them."""
+
+import socket
+
+import pytest
+
+from pycluster.client.address import Address
+from pycluster.client.connections.channel import Channel
+from pycluster.client.errors import ProtocolError
+from pycluster.client.options import ClientOptions
+
+PUSH = b">2\r\n+invalidate\r\n_\r\n"
+STREAM = PUSH + b"$1\r\na\r\n" + PUSH + PUSH + b"_\r\n*1\r\n$1\r\nb\r\n" + PUSH + b"$1\r\nc\r\n+next\r\n"
+
+
+@pytest.fixture
+def ends():
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        yield Channel(ours, Address("here", 1), ClientOptions(decode_responses=True)), theirs
+
+
+@pytest.mark.parametrize("piece_bytes", [1, 7, len(STREAM)])
+@pytest.mark.parametrize("last_is_binary", [False, True])
+def test_push_messages_are_no_replies_and_later_replies_stay(ends, piece_bytes, last_is_binary):
+    channel, server = ends
+    channel.keep_pushes()
+    replies: list[object] = []
+    for start in range(0, len(STREAM), piece_bytes):
+        server.sendall(STREAM[start : start + piece_bytes])
+        channel.receive()
+        is_whole = channel.next_replies([False, False, False, last_is_binary], replies)
+        assert is_whole is (len(replies) == 4)
+    assert replies == ["a", None, ["b"], b"c" if last_is_binary else "c"]
+    assert [channel.next_push() for _ in range(4)] == [["invalidate", None]] * 4
+    assert channel.next_reply(False) == "next"
+
+
+def test_replies_before_a_broken_one_are_kept(ends):
+    channel, server = ends
+    server.sendall(b":1\r\n" + PUSH + b":2\r\n?\r\n")
+    channel.receive()
+    replies: list[object] = []
+    with pytest.raises(ProtocolError):
+        channel.next_replies([False] * 4, replies)
+    assert replies == [1, 2]
