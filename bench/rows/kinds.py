@@ -159,10 +159,14 @@ class CollectionMemory(Work):
 
 @attrs.frozen(kw_only=True)
 class Stall(Work):
-    """The longest wait of another client while one grows, shrinks and deletes a collection of ``members``."""
+    """The longest wait of another client while one grows, shrinks and deletes a collection of ``members``.
+
+    ``is_control``: it writes as many, but the same few again and again. What is left is the machine's share.
+    """
 
     structure: Structure
     huge_pages: bool = True
+    is_control: bool = False
     members: int = 10_000_000
     members_quick: int = 200_000
 
@@ -274,8 +278,8 @@ class PlainPort(Work):
     """redis-benchmark at the plain port of a cluster, and at a node alone."""
 
     command: Literal["get", "set"]
-    requests: int = 1_000_000
-    requests_quick: int = 100_000
+    requests: int = 250_000
+    requests_quick: int = 25_000
 
 
 @attrs.frozen(kw_only=True)

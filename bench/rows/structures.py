@@ -142,6 +142,13 @@ COLLECTION_WORKS: tuple[AnyWork, ...] = (
     attrs.evolve(
         _stall("list"), name="stall-small-pages", title="the same with huge-pages no", huge_pages=False
     ),
+    Stall(
+        name="stall-control",
+        title="the same beside as many writes to a hash that does not grow",
+        figures=(Figure(name="longest wait", unit="ms"),),
+        structure="hash",
+        is_control=True,
+    ),
     LargeGet(
         name="stall-large-get",
         title="longest wait of another client beside a GET of 500 MB",

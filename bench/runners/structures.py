@@ -17,6 +17,9 @@ MEMBERS_PER_COMMAND = 50
 COMMANDS_PER_BATCH = 20
 SCORE_BYTES = 8
 FREEING_S = 5.0
+STARTING_S = 0.5
+"""A node answers while it still loads its modules: that is not the collection's doing."""
+CONTROL_MEMBERS = 1_000
 
 _WRITE_VERBS: dict[Structure, str] = {"hash": "HSET", "set": "SADD", "sorted-set": "ZADD", "list": "RPUSH"}
 _REMOVE_VERBS: dict[Structure, str] = {"hash": "HDEL", "set": "SREM", "sorted-set": "ZREM", "list": "LPOP"}
@@ -103,6 +106,10 @@ def stall(work: Stall, server: Server, *, quick: bool) -> Numbers:
     members = work.members_quick if quick else work.members
     with contextlib.closing(Connection(server.port)) as connection:
         connection.run((("FLUSHALL",), ("SET", "key:000000000000", "x")))
+        time.sleep(STARTING_S)
+        if work.is_control:
+            same = list(_writes(work.structure, "small", CONTROL_MEMBERS)) * (members // CONTROL_MEMBERS)
+            return {"longest wait": longest_wait_ms(server.port, lambda: _send_all(connection, iter(same)))}
         numbers = {}
         commands = _writes(work.structure, "large", members)
         numbers["grow"] = longest_wait_ms(server.port, lambda: _send_all(connection, commands))

@@ -21,8 +21,8 @@ from pycluster.bench.servers import BenchError, ServerKind, info, running
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
-TURNS = 5
-"""How often the two take turns in one round."""
+TURNS = 20
+"""How often the two take turns in one round. Turns are short: a machine's speed changes within seconds."""
 SERVED_S = 3.3
 """An owner has served for longer than three seconds before it is killed."""
 WATCH_S = 0.7
@@ -42,8 +42,11 @@ def plain_port(work: PlainPort, kind: ServerKind, *, quick: bool, core: int | No
         if core is not None:
             os.sched_setaffinity(pid, {core})
         run = partial(_load, work, requests)
-        for _ in range(TURNS):
-            (one, one_cpu), (other, other_cpu) = run(port, pid), run(alone.port, alone.pid)
+        for turn in range(TURNS):
+            if turn % 2:
+                (other, other_cpu), (one, one_cpu) = run(alone.port, alone.pid), run(port, pid)
+            else:
+                (one, one_cpu), (other, other_cpu) = run(port, pid), run(alone.port, alone.pid)
             ratios.append((one / other, one_cpu / other_cpu))
     throughputs, cpus = zip(*ratios, strict=True)
     return {"throughput": statistics.median(throughputs), "cpu per op": statistics.median(cpus)}
