@@ -22,8 +22,12 @@ impl Engine {
         if let Some(left_ms) = ends_in_ms {
             server.ends_at_us = Some(Now::read().monotonic_us + left_ms * 1_000);
         }
-        server.pauses.pause_writes(reason, keyspace);
         server.replication.acknowledgement_wanted = true;
+        if reason == WritePause::HANDOVER {
+            // That question is the last thing in the stream.
+            server.stream_turn();
+        }
+        server.pauses.pause_writes(reason, keyspace);
         self.reactor.waker().wake();
         Ok(server.stream.log.end())
     }

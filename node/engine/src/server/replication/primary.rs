@@ -1,6 +1,6 @@
 //! What of the stream is kept, and sent to those who follow.
 
-use crate::clients::ReplicaState;
+use crate::clients::{ReplicaState, WritePause};
 use crate::keyspace::Keyspace;
 use crate::replication::{History, measure_unsent, new_history_id};
 use crate::server::Server;
@@ -92,8 +92,10 @@ impl Server {
 
     /// Put a command for replicas into the stream that changes no data.
     pub fn send_to_replicas(&mut self, words: &[&[u8]]) {
-        // On a replica the stream is its primary's.
-        if !self.replication.is_replica() && !self.replication.ended {
+        // On a replica the stream is its primary's. In a hand-over it stands still: the next owner takes no more once it
+        // has reached the end, and would be behind.
+        let stands_still = self.replication.ended || self.pauses.writes.contains(WritePause::HANDOVER);
+        if !self.replication.is_replica() && !stands_still {
             self.replication.progress.append_idle(&mut self.stream.log, words);
         }
     }
