@@ -176,7 +176,7 @@ class Errand:
     Attributes:
         seal: Take nothing more from the owner and show the offset; a version of the shard's entry, 0 if not
             wanted.
-        reach: Do so when this offset is reached, or nothing more comes.
+        reach: Do so when this offset is reached; 0: when nothing more comes.
         pause: Accept no more writes and show the offset; a version as well.
         copies: Confirm writes only with enough copies among these runs too, and say when they have all.
     """

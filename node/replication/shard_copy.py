@@ -245,6 +245,9 @@ class ShardCopy:
                     self._engine.pause_writes("handover")
             if errand.seal and errand.seal != self._sealed:
                 await self._run_stream(errand.reach)
+                if errand.reach and int(self._engine.replication()["offset"]) < errand.reach:
+                    # The link has broken. The next one brings the rest, and the errand comes again.
+                    continue
                 # The charter may have decided meanwhile.
                 if errand.seal >= self._entry_version:
                     self._sealed = errand.seal

@@ -5,9 +5,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
+from trio.testing import wait_all_tasks_blocked
 
+from pycluster.cluster.charter.charter import Run
 from pycluster.cluster.copies import COUNTS_WITHIN_MS, Place
-from pycluster.cluster.messages.runs import RunData
+from pycluster.cluster.messages.runs import Errand, RunData
 from pycluster.node import _engine
 from pycluster.node.process.loading import Stored
 from pycluster.node.process.turns import Turns
@@ -25,6 +28,7 @@ class CopyingEngine:
     def __init__(self) -> None:
         self.link = "down"
         self.role = "replica"
+        self.offset = 7
         self.data_version, self.shard_id = 0, ""
         self.settings = {"save": "3600 1", "stop-writes-on-bgsave-error": "yes", NO_FAILOVER: "no"}
         self.written = {"rdb_last_bgsave_status": "ok", "aof_last_write_status": "ok"}
@@ -36,8 +40,14 @@ class CopyingEngine:
         return self.written
 
     def replication(self) -> Mapping[str, Any]:
-        place = (self.data_version, "history", 7, self.shard_id)
-        return {"role": self.role, "link": self.link, "place": place, "counting": [FOLLOWER]}
+        place = (self.data_version, "history", self.offset, self.shard_id)
+        return {
+            "role": self.role,
+            "link": self.link,
+            "offset": self.offset,
+            "place": place,
+            "counting": [FOLLOWER],
+        }
 
     def set_data_version(self, version: int, shard_id: str) -> None:
         self.data_version, self.shard_id = version, shard_id
@@ -218,3 +228,20 @@ def test_a_primary_of_an_earlier_version_is_the_one_at_the_owners_address(tmp_pa
     node.belong(HERE)
     node.sync(run="")
     assert node.say().place.version == 1
+
+
+async def test_a_copy_whose_link_breaks_in_a_hand_over_goes_on_following_until_it_has_everything(tmp_path):
+    node = Node(tmp_path, None)
+    node.belong(HERE)
+    errand = Errand(run=Run(node_id=FOLLOWER, run_id=FOLLOWER), seal=1, reach=9)
+    async with trio.open_nursery() as tasks:
+        tasks.start_soon(node.copy.run)
+        node.copy.handle_errand(errand)
+        await wait_all_tasks_blocked()
+        assert not node.copy.is_sealed
+        node.engine.offset = 9
+        node.sync()
+        node.copy.handle_errand(errand)
+        await wait_all_tasks_blocked()
+        assert (node.say().seal, node.say().offset) == (1, 9)
+        tasks.cancel_scope.cancel()
