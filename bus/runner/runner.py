@@ -153,7 +153,8 @@ class HostRunner:
         if movers := moved_between(changed):
             self._tasks.start_soon(self._send_on, movers, partial(self._have_sent_on, movers))
         elif movers := handed_over_in(changed, self.published.view):
-            # Nobody reports when the clients have arrived at the new owner.
+            # Another shard may hand over at the same moment. Nobody reports when the clients have arrived.
+            movers |= self._movers
             self._tasks.start_soon(self._send_on, movers, lambda: False)
         elif changed and all(node.node_id in self._movers for _, node in changed):
             return
