@@ -81,7 +81,10 @@ impl Engine {
             let server = &mut core.server;
             server.access.load_users(&mut server.clients, users, &server.config.requirepass);
         }
-        if let Err(error) = remove_stale_files(Path::new(&core.server.config.dir)) {
+        let directory = Path::new(&core.server.config.dir);
+        let rewritten = Some(directory.join(&core.server.config.aof.folder)).filter(|folder| folder.is_dir());
+        let folders = std::iter::once(directory).chain(rewritten.as_deref());
+        for error in folders.filter_map(|folder| remove_stale_files(folder).err()) {
             log_lines::add(&format!("cannot remove old temporary files: {error}"));
         }
         Ok(Self { core, reactor, secured: None, closed: false })

@@ -10,7 +10,7 @@ use std::sync::mpsc::{Receiver, Sender};
 use super::file::Output;
 use super::{Data, DiskError, FileId, FilePlan, Job, Outcome, Report, Waker};
 
-/// Compared with the serving thread, it has a third of the weight.
+/// Added to that of the serving thread: compared with that, it has a third of the weight.
 const NICENESS: i32 = 5;
 
 /// While no more than this waits, the thread gives way after each job: where it shares a core, a request would wait for
@@ -43,7 +43,7 @@ impl Worker {
     /// Do what is asked for until all senders are gone.
     pub fn run(mut self) {
         // Where there is no core to spare, the serving thread comes first. It may be forbidden, and is no need.
-        let _ = rustix::process::setpriority_process(None, NICENESS);
+        let _ = rustix::process::nice(NICENESS);
         while let Ok(job) = self.jobs.recv() {
             self.perform(job);
         }

@@ -1,0 +1,32 @@
+"""What the writing of images leaves behind, and how it shares a core."""
+
+import os
+from pathlib import Path
+
+import pytest
+import redis
+from support.ports import free_port
+from support.server_program import serving
+
+
+def test_a_start_removes_the_image_of_a_rewrite_that_was_killed(tmp_path):
+    (tmp_path / "appendonlydir").mkdir()
+    # Numbers of processes end far below.
+    left = tmp_path / "appendonlydir" / "temp-4000000000.rdb"
+    left.write_bytes(b"half")
+    with serving("--port", str(free_port()), "--dir", str(tmp_path), "--appendonly", "yes"):
+        assert not left.exists()
+
+
+def test_the_thread_that_writes_is_nicer_than_the_one_that_serves(tmp_path):
+    port = free_port()
+    with serving("--port", str(port), "--dir", str(tmp_path)) as node, redis.Redis(port=port) as client:
+        niceness = max(10, os.getpriority(os.PRIO_PROCESS, node.pid))
+        os.setpriority(os.PRIO_PROCESS, node.pid, niceness)
+        # Python answers this one, when the main thread has taken over from that which serves at first.
+        with pytest.raises(redis.ResponseError, match="config file"):
+            client.config_rewrite()
+        client.save()
+        threads = Path(f"/proc/{node.pid}/task").iterdir()
+        (writing,) = [each for each in threads if (each / "comm").read_text() == "pycluster-image\n"]
+        assert os.getpriority(os.PRIO_PROCESS, int(writing.name)) == min(niceness + 5, 19)
