@@ -62,10 +62,17 @@ class ArgumentError(UsageError, TypeError):
 
     def __init__(self, position: int, value: object) -> None:
         kind = type(value).__name__
-        super().__init__(
-            f"argument {position} is {kind}; send bytes, str, int or float (bool and None are ambiguous)"
-        )
+        why = " (bool and None are ambiguous)" if value is None or isinstance(value, bool) else ""
+        super().__init__(f"argument {position} is {kind}; send bytes, str, int or float{why}")
         self.position, self.kind = position, kind
+
+
+class UnencodableError(UsageError, UnicodeEncodeError):
+    """A command's argument is a str that UTF-8 has no bytes for: it has half of a surrogate pair."""
+
+    def __reduce__(self) -> tuple[Callable[..., ClusterError], tuple[Any, ...], dict[str, Any]]:
+        # Its text is made of fields that only its constructor sets.
+        return type(self), self.args, self.__dict__
 
 
 class UnsupportedCommandError(UsageError):

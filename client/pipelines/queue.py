@@ -16,7 +16,7 @@ from pycluster.client.errors import (
     UsageError,
 )
 from pycluster.client.protocol.blocking_commands import FOREVER_MS
-from pycluster.client.protocol.request import Operation, Part, Request
+from pycluster.client.protocol.request import BroadcastRequest, Operation, Part, Request, SplitRequest
 from pycluster.client.protocol.resp import pack_all
 from pycluster.client.protocol.volley import Volley
 from pycluster.client.routing.acknowledgement import follow
@@ -36,7 +36,7 @@ class _Done:
 DONE: Final[Awaitable[None]] = _Done()
 
 
-@attrs.define(eq=False)
+@attrs.define(eq=False, repr=False)
 class Queued(Generic[R]):
     """A command in a pipeline, which will have its result.
 
@@ -77,7 +77,12 @@ class Queued(Generic[R]):
     def name(self) -> str:
         """The command's name, for messages."""
         operation = self.operation
-        return str(operation.args[0]) if isinstance(operation, Request) else type(operation).__name__
+        if isinstance(operation, Request | BroadcastRequest):
+            return str(operation.args[0])
+        return operation.name if isinstance(operation, SplitRequest) else type(operation).__name__
+
+    def __repr__(self) -> str:
+        return f"<queued {self.name}>" if self.outcome is UNANSWERED else f"<{self.name}: {self.outcome!r}>"
 
 
 @attrs.define

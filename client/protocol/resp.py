@@ -10,7 +10,7 @@ from typing import Any, Final, TypeAlias
 
 import hiredis
 
-from pycluster.client.errors import ArgumentError, error_from_reply
+from pycluster.client.errors import ArgumentError, UnencodableError, error_from_reply
 
 Argument: TypeAlias = bytes | bytearray | memoryview | str | int | float
 """The types of a command's arguments. str is sent as UTF-8, numbers as Python writes them."""
@@ -31,6 +31,7 @@ def pack(args: Sequence[Argument]) -> bytes:
     Raises:
         ArgumentError: an argument is of another type than :data:`Argument`; bool too, since nobody knows
             whether ``True`` should be stored as ``1`` or as ``True``.
+        UnencodableError: a str has no form in UTF-8.
     """
     for arg in args:
         # hiredis accepts other types too. With numbers, the interpreter crashes if a signal handler raises at
@@ -47,7 +48,7 @@ def pack(args: Sequence[Argument]) -> bytes:
     try:
         return _pack(args if type(args) is tuple else tuple(args))
     except ValueError:  # text with surrogates, which decode_responses makes from undecodable bytes
-        return _pack(tuple([encode(arg) for arg in args]))
+        return _pack(tuple([encode(arg, position) for position, arg in enumerate(args)]))
 
 
 def pack_all(commands: Sequence[tuple[Argument, ...]]) -> list[bytes]:
@@ -64,11 +65,15 @@ def template(name: str, count: int) -> bytes:
 
 
 def encode(value: Argument, position: int = 0) -> bytes:
-    """The bytes one argument is sent as; raises ArgumentError, which names ``position``."""
+    """The bytes one argument is sent as; raises ArgumentError or UnencodableError for ``position``."""
     if type(value) is bytes:
         return value
     if isinstance(value, str):
-        return value.encode("utf-8", "surrogateescape")
+        try:
+            return value.encode("utf-8", "surrogateescape")
+        except UnicodeEncodeError as exc:
+            reason = f"{exc.reason}, in argument {position}"
+            raise UnencodableError(exc.encoding, value, exc.start, exc.end, reason) from None
     if isinstance(value, int) and not isinstance(value, bool):
         return int.__repr__(value).encode("ascii")  # an enum's own repr contains its name
     if isinstance(value, float):
@@ -81,7 +86,7 @@ def encode(value: Argument, position: int = 0) -> bytes:
 def encode_all(values: Iterable[Argument]) -> list[bytes]:
     """:func:`encode` for many arguments, the first at position 1."""
     return [
-        value.encode("utf-8", "surrogateescape") if type(value) is str else encode(value, position)
+        value.encode() if type(value) is str and value.isascii() else encode(value, position)
         for position, value in enumerate(values, start=1)
     ]
 

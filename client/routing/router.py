@@ -69,8 +69,8 @@ class Router:
         key = request.key
         if key is None:
             return None
-        if type(key) is str:  # nearly all keys are of this type
-            return key_slot(key.encode("utf-8", "surrogateescape"))
+        if type(key) is str and key.isascii():  # as nearly all keys are
+            return key_slot(key.encode())
         return key_slot(encode(key, 1))
 
     def address_of(self, request: Request[Any]) -> Address | None:

@@ -9,8 +9,8 @@ from pycluster.client.connections.channel import Channel
 from pycluster.client.errors import ProtocolError
 from pycluster.client.options import ClientOptions
 
-PUSH = b">2\r\n+invalidate\r\n_\r\n"
-STREAM = PUSH + b"$1\r\na\r\n" + PUSH + PUSH + b"_\r\n*1\r\n$1\r\nb\r\n" + PUSH + b"$1\r\nc\r\n+next\r\n"
+PUSH = b">1\r\n:%d\r\n"
+STREAM = b"%b$1\r\na\r\n%b%b_\r\n*1\r\n$1\r\nb\r\n%b$1\r\nc\r\n+next\r\n" % tuple(PUSH % n for n in range(4))
 
 
 @pytest.fixture
@@ -32,13 +32,13 @@ def test_push_messages_are_no_replies_and_later_replies_stay(ends, piece_bytes, 
         is_whole = channel.next_replies([False, False, False, last_is_binary], replies)
         assert is_whole is (len(replies) == 4)
     assert replies == ["a", None, ["b"], b"c" if last_is_binary else "c"]
-    assert [channel.next_push() for _ in range(4)] == [["invalidate", None]] * 4
+    assert [channel.next_push() for _ in range(4)] == [[0], [1], [2], [3]]
     assert channel.next_reply(False) == "next"
 
 
 def test_replies_before_a_broken_one_are_kept(ends):
     channel, server = ends
-    server.sendall(b":1\r\n" + PUSH + b":2\r\n?\r\n")
+    server.sendall(b":1\r\n" + PUSH % 0 + b":2\r\n?\r\n")
     channel.receive()
     replies: list[object] = []
     with pytest.raises(ProtocolError):

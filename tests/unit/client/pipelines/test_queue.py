@@ -11,6 +11,7 @@ from pycluster.client.errors import (
     NotExecutedError,
     PipelineError,
     PipelineFullError,
+    UnencodableError,
     UnexpectedReplyError,
     WrongTypeError,
 )
@@ -97,6 +98,30 @@ def test_a_command_that_cannot_be_encoded_does_not_hinder_the_others() -> None:
     carry_out([bad, good], {"a": 1})
     assert isinstance(bad.outcome, ArgumentError)
     assert good.result() == 1
+
+
+@pytest.mark.parametrize(
+    ("operation", "position"),
+    [
+        (Request(("SET", "k", "\ud800"), "k", Access.WRITE), 2),
+        (Request(("GET", "\ud800"), "\ud800", Access.READ), 1),
+        (SplitRequest("MGET", [("b",), ("\ud800",)], Access.READ, replies.in_order), 2),
+    ],
+)
+def test_nor_does_text_without_a_form_in_utf_8(operation, position):
+    bad, good = Queued(operation), Queued(incr("a"))
+    carry_out([bad, good], {"a": 1})
+    assert good.result() == 1
+    assert isinstance(bad.outcome, UnencodableError)
+    with pytest.raises(UnicodeEncodeError, match=f"surrogates not allowed, in argument {position}"):
+        bad.result()
+
+
+def test_a_handle_shows_its_command_and_its_result():
+    many = Queued(SplitRequest("MGET", [("b",)], Access.READ, replies.in_order))
+    one = Queued(incr("a"))
+    carry_out([one], {"a": 1})
+    assert (repr(many), repr(one)) == ("<queued MGET>", "<INCR: 1>")
 
 
 def test_a_reply_that_makes_no_sense_does_not_hinder_the_others() -> None:

@@ -185,5 +185,5 @@ def test_a_malformed_answer_about_a_command_is_an_error() -> None:
 @pytest.mark.parametrize("key", ["", "plain", "{tag}a", "a}b", "é", "\udcff", b"{tag}b", 7, None])
 def test_the_slots_of_many_requests_are_those_of_each_alone(key):
     one = router()
-    requests = [Request(("GET", each), each, Access.READ) for each in ("a", key, "key:1")]
+    requests = [Request[Any](("GET", each), each, Access.READ) for each in ("a", key, "key:1")]
     assert one.slots_of(requests) == [one.slot_of(request) for request in requests]
