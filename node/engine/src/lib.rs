@@ -49,6 +49,7 @@ pub mod server;
 pub mod slot;
 #[cfg(test)]
 mod testing;
+mod text;
 pub mod tls;
 pub mod tracking;
 mod version;

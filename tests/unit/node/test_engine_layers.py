@@ -11,7 +11,7 @@ SOURCE = Path(__file__).parents[3] / "node" / "engine" / "src"
 # From below. Modules of one layer may import each other.
 LAYERS = (
     # What knows nothing of Redis's data.
-    "bits clock descriptors glob log_lines long_double memory scheduling slot tls version",
+    "bits clock descriptors glob log_lines long_double memory scheduling slot text tls version",
     "geo hyperloglog resp",
     "collections evict keyspace lua rdb",
     "segmented",

@@ -22,8 +22,7 @@ pub(super) fn replconf(call: &mut Call<'_>) -> CommandResult {
                 introduce(call).port = port as u16;
             }
             b"ip-address" => {
-                let host = String::from_utf8_lossy(value).into_owned();
-                introduce(call).host = Some(host);
+                introduce(call).host = Some(host_name(value)?);
             }
             b"capa" if value.eq_ignore_ascii_case(b"eof") => introduce(call).reads_to_mark = true,
             b"capa" if value.eq_ignore_ascii_case(b"psync2") => introduce(call).knows_history_change = true,
@@ -67,6 +66,22 @@ pub(super) fn replconf(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
+/// A replica's announced address, which appears in INFO, ROLE and the log.
+fn host_name(value: &[u8]) -> Result<String, CommandError> {
+    const BYTES_MAX: usize = 255;
+    if value.len() > BYTES_MAX {
+        let text = format!(
+            "ERR REPLCONF ip-address provided by replica instance is too long: {} bytes",
+            value.len()
+        );
+        return Err(CommandError::new(text));
+    }
+    if !value.iter().all(|byte| byte.is_ascii_alphanumeric() || b".-_:%[]".contains(byte)) {
+        return Err(CommandError::text("ERR REPLCONF ip-address must be a host name or an IP address"));
+    }
+    Ok(String::from_utf8_lossy(value).into_owned())
+}
+
 fn introduce<'c>(call: &'c mut Call<'_>) -> &'c mut ReplicaLink {
     call.session.replica.get_or_insert_default()
 }
@@ -108,6 +123,22 @@ fn is_asked(call: &mut Call<'_>) -> CommandResult {
 #[cfg(test)]
 mod tests {
     use crate::testing::Node;
+
+    #[test]
+    fn client_text_cannot_inject_info_fields() {
+        let mut node = Node::alone();
+        for address in [&b"a\r\nrole:x"[..], b"a,port=1", b"\x1b[2J", &[b'a'; 256]] {
+            let reply = node.run_words(&[b"REPLCONF", b"ip-address", address]);
+            assert!(reply.starts_with(b"-ERR REPLCONF ip-address "), "{}", address.escape_ascii());
+        }
+        node.run_words(&[b"EVAL", b"return redis.error_reply('E\\27[2J x')", b"0"]);
+        node.core.set_primary("a\r\ninjected:1", 1);
+        let info = node.run("INFO");
+        assert!(
+            info.contains("\r\nmaster_host:a\\x0d\\x0ainjected:1\r\n") && !info.contains('\x1b'),
+            "{info}"
+        );
+    }
 
     #[test]
     fn options_are_taken_in_any_number_and_unknown_ones_refused() {

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use crate::config::format_memory;
+use crate::text::escape_controls;
 
 /// The fields of a section.
 #[derive(Debug, Default)]
@@ -14,9 +15,10 @@ impl Fields {
         self.add_raw(name.into().into_bytes(), value);
     }
 
-    /// Add a field whose name may be no text.
-    pub fn add_raw(&mut self, name: Vec<u8>, value: impl Display) {
-        self.0.push((name, value.to_string()));
+    /// Add a field whose name may not be UTF-8. Names and values can come from clients, and must not begin another field.
+    pub fn add_raw(&mut self, mut name: Vec<u8>, value: impl Display) {
+        name.iter_mut().filter(|byte| byte.is_ascii_control()).for_each(|byte| *byte = b'_');
+        self.0.push((name, escape_controls(value.to_string())));
     }
 
     /// Add several fields of the same value, for what does not exist here and is a number.
