@@ -1,6 +1,6 @@
 //! Memcached's requests: a line of words, and behind some a block of data as long as the line says.
 
-use super::parser::{Parser, Progress, RequestLimits};
+use super::parser::{Parser, Progress, RequestLimits, UNAUTHENTICATED_BULK_BYTES_MAX};
 use super::protocol_error::ProtocolError;
 
 /// The longest line, but for those that name keys to be got: there may be many.
@@ -23,7 +23,7 @@ pub fn advance(parser: &mut Parser, bytes: &[u8], limits: &RequestLimits) -> Res
             return Err(other_protocol(bytes));
         }
         let Some(line) = parser.take_line(bytes) else {
-            return if is_endless(bytes) {
+            return if is_endless(bytes, limits) {
                 Err(TOO_LONG)
             } else {
                 Ok(Progress::Incomplete { keep: bytes.len() })
@@ -31,6 +31,9 @@ pub fn advance(parser: &mut Parser, bytes: &[u8], limits: &RequestLimits) -> Res
         };
         split(parser, line);
         match block(parser, bytes) {
+            Block::Of(length) if limits.unauthenticated && length > UNAUTHENTICATED_BULK_BYTES_MAX => {
+                return Err(UNAUTHENTICATED);
+            }
             Block::Of(length) => parser.expect_block(length, limits),
             Block::Wrong(reason) => {
                 parser.refuse(reason);
@@ -46,6 +49,7 @@ pub fn advance(parser: &mut Parser, bytes: &[u8], limits: &RequestLimits) -> Res
 }
 
 const TOO_LONG: ProtocolError = ProtocolError::text("CLIENT_ERROR line too long");
+const UNAUTHENTICATED: ProtocolError = ProtocolError::text("CLIENT_ERROR unauthenticated");
 const HTTP: ProtocolError =
     ProtocolError::text("CLIENT_ERROR this port speaks memcached's protocol, not HTTP");
 
@@ -59,9 +63,9 @@ fn other_protocol(bytes: &[u8]) -> ProtocolError {
 
 /// Whether a line that has not come whole is too long to be one.
 #[cold]
-fn is_endless(bytes: &[u8]) -> bool {
+fn is_endless(bytes: &[u8], limits: &RequestLimits) -> bool {
     let names_keys = [&b"get "[..], b"gets ", b"gat ", b"gats "].iter().any(|name| bytes.starts_with(name));
-    bytes.len() > if names_keys { KEYS_BYTES_MAX } else { LINE_BYTES_MAX }
+    bytes.len() > if names_keys && !limits.unauthenticated { KEYS_BYTES_MAX } else { LINE_BYTES_MAX }
 }
 
 #[cold]

@@ -14,7 +14,7 @@ const BULK_BYTES_MAX: u64 = 512 << 20;
 const ARGS_MAX: i64 = i32::MAX as i64;
 /// Arguments and their length as long as the client has not said the password.
 const UNAUTHENTICATED_ARGS_MAX: i64 = 10;
-const UNAUTHENTICATED_BULK_BYTES_MAX: u64 = 16 << 10;
+pub(super) const UNAUTHENTICATED_BULK_BYTES_MAX: u64 = 16 << 10;
 /// Room for arguments that is reserved on a client's word alone.
 const ARGS_RESERVED_MAX: usize = 64;
 /// From this size on a bulk string is received into an allocation of its own, which the keyspace can then take over.
