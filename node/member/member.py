@@ -330,12 +330,13 @@ class Member:
             self._replication.lead()
         if topology != self._topology:
             self._set_topology(topology)
+        # A replica would refuse these clients' writes and serve them stale reads. They reconnect and reach
+        # the new primary.
+        if not leads and self._plain_port is not None:
+            self._plain_port.close()
         if not leads and not self._copy.is_sealed:
             self._follow(primary)
         self._copy.handle_role(me.shard_id, leads=leads)
-        # Paused writes would be refused here: their clients reconnect, and find the new owner.
-        if not leads and self._plain_port is not None:
-            self._plain_port.close()
         self._copy.end_pause(me.entry_version)
         if leads and self._plain_port is not None:
             self._plain_port.open()

@@ -4,6 +4,7 @@ mod counted;
 mod held_keys;
 mod imported;
 mod memcached;
+mod memcached_login;
 mod prepared;
 mod queued;
 mod refusal;
@@ -45,7 +46,7 @@ pub fn run(
     args: Args<'_>,
     prepared: &Prepared,
 ) -> Outcome {
-    let mark = reply.mark();
+    let start = ReplyStart::of(reply);
     if session.flags.contains(SessionFlags::REPLY_SKIP_NEXT) {
         session.flags.remove(SessionFlags::REPLY_SKIP_NEXT);
         session.flags.insert(SessionFlags::REPLY_SKIP);
@@ -66,7 +67,7 @@ pub fn run(
             Outcome::Done
         }
     };
-    finish(core, session, reply, mark, outcome, prepared);
+    finish(core, session, reply, start, outcome, prepared);
     outcome
 }
 
@@ -80,11 +81,27 @@ pub fn go_on(
     prepared: &Prepared,
 ) -> Outcome {
     let Ok(entry) = well_formed(prepared.entry, args) else { return Outcome::Done };
-    let mark = reply.mark();
+    let start = ReplyStart::of(reply);
     let Core { keyspace, server, .. } = core;
     let outcome = execute(keyspace, server, session, reply, args, entry, None, prepared.first_key);
-    finish(core, session, reply, mark, outcome, prepared);
+    finish(core, session, reply, start, outcome, prepared);
     outcome
+}
+
+/// Where the reply to a request begins in the client's output.
+#[derive(Clone, Copy)]
+struct ReplyStart {
+    mark: Mark,
+    bytes: usize,
+    /// The client learns something even from an empty reply, as in the quiet mode of memcached's meta commands.
+    is_silence_an_answer: bool,
+}
+
+impl ReplyStart {
+    #[inline]
+    fn of(reply: &Reply) -> Self {
+        Self { mark: reply.mark(), bytes: reply.queue.len(), is_silence_an_answer: false }
+    }
 }
 
 /// See to what follows a request.
@@ -93,7 +110,7 @@ fn finish(
     core: &mut Core,
     session: &mut Session,
     reply: &mut Reply,
-    mark: Mark,
+    start: ReplyStart,
     outcome: Outcome,
     prepared: &Prepared,
 ) {
@@ -101,7 +118,17 @@ fn finish(
     if session.flags.intersects(SILENT | SessionFlags::ASKING) {
         end_asking(session, outcome, prepared);
         if session.flags.intersects(SILENT) {
-            silence(session, reply, mark, outcome);
+            silence(session, reply, start.mark, outcome);
+        }
+    }
+    // Before pushes are appended: they must survive if an error replaces the reply.
+    if session.reveals > 0 {
+        if outcome == Outcome::Done {
+            let range = start.bytes..reply.queue.len();
+            core.server
+                .defer_reply(session, (start.is_silence_an_answer || !range.is_empty()).then_some(range));
+        } else {
+            core.server.postpone_reply(session);
         }
     }
     core.server.pubsub.deliver_pending(session, reply);
@@ -199,11 +226,12 @@ fn from_primary(
     outcome
 }
 
-/// The slot of the keys of a client's transaction, if the command is to run that.
+/// The slot of all keys that a client's transaction uses and watches, if the command is EXEC and there is one such slot.
 #[cold]
 fn slot_of_exec(spec: &CommandSpec, session: &Session) -> Option<SlotIndex> {
     let transaction = session.transaction.as_deref().filter(|_| spec.name == "exec")?;
-    transaction.commands().iter().find_map(|command| command.slot)
+    let slot = transaction.commands().iter().find_map(|command| command.slot)?;
+    transaction.watches().all(|watch| watch.name.slot == slot).then_some(slot)
 }
 
 /// Check that the command may run now and here, and run it. Without `SPECIAL` the client has none of the flags of that
@@ -242,6 +270,9 @@ fn checked<const SPECIAL: bool>(
         && let ("exec", Some(transaction)) = (spec.name, &session.transaction)
     {
         flags |= transaction.flags();
+        if transaction.watches_len() > 0 {
+            flags |= Flags::READS_DATA;
+        }
         // EXEC itself is served where data is too old, but not for the sake of a command that is not.
         if is_guarded(&core.server) && !transaction.may_be_stale() {
             flags.remove(Flags::STALE);

@@ -28,6 +28,18 @@ pub struct DeferredReply {
     pub until: Until,
     /// When it waits no longer, on the monotonic clock in microseconds.
     pub deadline_us: Option<u64>,
+    /// The request has changed data itself; otherwise it has only read an unconfirmed change.
+    pub is_write: bool,
+    /// The range is exactly one complete reply, so an error can replace it without desynchronising the client.
+    pub is_one_reply: bool,
+}
+
+impl DeferredReply {
+    /// A mark that delays the output from `start` on until `deadline_us` at the latest, and never replaces it.
+    pub fn delay(start: u64, offset: u64, until: Until, deadline_us: u64) -> Self {
+        let deadline_us = Some(deadline_us);
+        Self { start, end: start, offset, until, deadline_us, is_write: false, is_one_reply: false }
+    }
 }
 
 impl DeferredReplies {
@@ -56,7 +68,8 @@ impl DeferredReplies {
             Some(last)
                 if last.deadline_us.is_none() && last.until == mark.until && last.end == mark.start =>
             {
-                (last.end, last.offset) = (mark.end, mark.offset);
+                (last.end, last.offset) = (mark.end, last.offset.max(mark.offset));
+                (last.is_write, last.is_one_reply) = (last.is_write || mark.is_write, false);
             }
             // Other nodes hear of them together.
             Some(last)

@@ -9,6 +9,27 @@ pub enum Until {
     Heard,
     /// The save of this number has ended, whatever came of it; as before when its time is over.
     Saved,
+    /// Nothing can confirm the offset any more, because its replication history has ended. The reply becomes an error.
+    Never,
+}
+
+/// A connection's writes that no replica is known to have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnwaitedWrites {
+    None,
+    Some,
+    /// A full sync has replaced the data since, so replicas that acknowledge the current history may lack them.
+    Lost,
+}
+
+impl UnwaitedWrites {
+    /// Count another write.
+    #[inline]
+    pub fn add(&mut self) {
+        if *self == Self::None {
+            *self = Self::Some;
+        }
+    }
 }
 
 /// When a write is durable.
@@ -52,16 +73,21 @@ impl ReachedOffsets {
 
     /// Whether what is waited for has been reached up to `offset`.
     pub fn cover(&self, offset: u64, until: Until) -> bool {
-        let durability = match until {
-            Until::Durable(durability) => durability,
-            Until::Heard => return self.heard >= offset,
-            Until::Saved => return self.saved >= offset,
+        match until {
+            Until::Durable(durability) => self.durable(durability).is_some_and(|durable| durable >= offset),
+            Until::Heard => self.heard >= offset,
+            Until::Saved => self.saved >= offset,
+            Until::Never => false,
+        }
+    }
+
+    /// The offset up to which the stream has this durability; `None` if there are too few replicas.
+    pub fn durable(&self, durability: Durability) -> Option<u64> {
+        let replicated = match usize::from(durability.replicas).checked_sub(1) {
+            Some(last) => *self.acknowledged.get(last)?,
+            None => u64::MAX,
         };
-        let Some(last) = usize::from(durability.replicas).checked_sub(1) else {
-            return !durability.on_disk || self.on_disk >= offset;
-        };
-        self.acknowledged.get(last).is_some_and(|acknowledged| *acknowledged >= offset)
-            && (!durability.on_disk || self.on_disk >= offset)
+        Some(if durability.on_disk { replicated.min(self.on_disk) } else { replicated })
     }
 
     /// Number of replicas that have acknowledged the stream up to `offset`.

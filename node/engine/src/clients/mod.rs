@@ -28,7 +28,7 @@ pub use challenge::{Challenge, relay_token};
 pub use client::{Client, ClientKey, PIECE_WORK, Watched};
 pub use control::{Asker, ControlQueue, ControlRequest, ReplyValue};
 pub use deferred::{DeferredReplies, DeferredReply};
-pub use durability::{Durability, ReachedOffsets, Until};
+pub use durability::{Durability, ReachedOffsets, Until, UnwaitedWrites};
 pub use line::ClientLine;
 pub use memory::ClientMemory;
 pub use partial_reply::PartialReply;

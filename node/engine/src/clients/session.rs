@@ -8,7 +8,7 @@ use super::deferred::DeferredReplies;
 use super::subscriptions::Subscriptions;
 use super::{
     Blocked, Challenge, ClientKey, ClientTracking, PartialReply, ReplicaLink, Topic, TrackingMode,
-    Transaction,
+    Transaction, UnwaitedWrites,
 };
 use crate::acl::{User, superuser};
 use crate::clock::Now;
@@ -226,8 +226,12 @@ pub struct Session {
     pub ack_replicas: Option<u8>,
     /// The end of the stream behind its last command.
     pub written_to: u64,
-    /// The latest change to the slots that its last command has looked at, where reads wait for changes to be confirmed.
-    pub shows_to: u64,
+    /// Whether it has writes that a later WAIT or WAITAOF would vouch for.
+    pub unwaited_writes: UnwaitedWrites,
+    /// The stream offset of the latest change that the reply to its running request reveals; 0 if there is none.
+    pub reveals: u64,
+    /// It speaks memcached's protocol and has sent no request yet.
+    pub is_before_first_request: bool,
 }
 
 impl Session {
@@ -265,7 +269,9 @@ impl Session {
             replica: None,
             ack_replicas: None,
             written_to: 0,
-            shows_to: 0,
+            unwaited_writes: UnwaitedWrites::None,
+            reveals: 0,
+            is_before_first_request: false,
         }
     }
 
@@ -278,6 +284,7 @@ impl Session {
     /// Take what the client sends from now on for memcached's protocol, spoken to this database.
     pub fn speak_memcached(&mut self, reply: &mut Reply, db: usize) {
         self.db = db;
+        self.is_before_first_request = true;
         self.lib_name = b"memcached".to_vec();
         reply.protocol = Protocol::Memcached;
     }

@@ -6,8 +6,10 @@ use crate::command_table::{Entry, FirstKey};
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::handler;
 use crate::keyspace::{Keys, Keyspace};
+use crate::replication::NOT_APPENDED;
 use crate::resp::{Args, Reply};
 use crate::server::Server;
+use crate::server::clients::Executed;
 use crate::server::observe::{self, Finished};
 use crate::slot::SlotIndex;
 
@@ -62,8 +64,10 @@ pub fn execute_as(
     let touch = !session.flags.contains(SessionFlags::NO_TOUCH);
     let is_replicated = server.stream.is_wanted()
         && !session.flags.intersects(SessionFlags::PRIMARY | SessionFlags::UNREPLICATED);
+    let mut added_bytes = 0;
     if is_replicated {
         server.stream.begin();
+        added_bytes = server.stream.added_bytes();
     }
     let mut call = Call {
         spec,
@@ -84,13 +88,18 @@ pub fn execute_as(
     let queued_bytes = call.reply.queue.len();
     let result = run(&mut call);
     let (dirty, failed) = (call.dirty, result.is_err() || call.has_failed);
+    let mut has_written = false;
     if is_replicated {
         call.replicate_changes();
+        has_written = server.stream.added_bytes() != added_bytes;
+        if has_written {
+            session.reveals = NOT_APPENDED;
+        }
     }
     keyspace.stats.dirty += dirty;
     server.settle(keyspace);
-    if let (Some(slot), true) = (slot, server.confirms_reads()) {
-        session.shows_to = session.shows_to.max(server.slot_shown(slot, is_replicated && dirty > 0));
+    if server.confirms_reads() {
+        server.record_access(session, Executed { spec, args, first_key, has_written });
     }
     session.last_command = Some(spec);
     if session.waiting == Waiting::Keys {

@@ -2,16 +2,19 @@
 
 use base64ct::{Base64, Encoding};
 
+use super::memcached_login::{is_login, log_in};
 use super::prepared::Prepared;
-use super::{Asking, checked, finish, special};
+use super::refusal;
+use super::{Asking, ReplyStart, checked, finish, special};
 use crate::clients::{Session, SessionFlags};
 use crate::command_table::{CommandError, Entry, FirstKey};
+use crate::commands::Outcome;
 use crate::commands::call::Call;
 use crate::commands::memcached::{Kind, Verb, find};
-use crate::commands::{Outcome, handler, registry};
 use crate::keyspace::ValueType;
-use crate::resp::{Arg, Args, Mark, Reply};
+use crate::resp::{Args, Reply};
 use crate::server::Core;
+use crate::server::clients::Asked;
 
 /// Look up what a request is for, hash its first key, and start to load the memory in which the key is looked for.
 #[inline]
@@ -46,10 +49,11 @@ pub fn run_memcached(
     args: Args<'_>,
     prepared: &Prepared,
 ) -> Outcome {
-    let mark = reply.mark();
     let verb = find(args.get(0));
-    let outcome = if session.flags.contains(SessionFlags::UNAUTHENTICATED)
-        && core.server.access.is_unauthenticated(session)
+    let is_silence_an_answer = verb.is_some_and(|verb| verb.kind == Kind::Meta);
+    let start = ReplyStart { is_silence_an_answer, ..ReplyStart::of(reply) };
+    let outcome = if core.server.access.is_unauthenticated(session)
+        || (session.is_before_first_request && is_login(core, args))
     {
         log_in(core, session, reply, args)
     } else {
@@ -69,11 +73,12 @@ pub fn run_memcached(
             None => refuse(core, reply, args.get(0)),
         }
     };
+    session.is_before_first_request &= outcome == Outcome::Postponed;
     let may_be_silent = verb.is_none_or(|verb| matches!(verb.kind, Kind::Usual | Kind::Plain));
     if may_be_silent && args.len() > 1 && args.get(args.len() - 1) == b"noreply" && outcome == Outcome::Done {
-        reply.truncate(mark);
+        reply.truncate(start.mark);
     }
-    finish(core, session, reply, mark, outcome, prepared);
+    finish(core, session, reply, start, outcome, prepared);
     outcome
 }
 
@@ -95,10 +100,28 @@ fn run(
 ) -> Outcome {
     let run = |call: &mut Call<'_>| verb.run(call, words);
     if session.flags.intersects(SessionFlags::SPECIAL) {
+        if let Err(error) = permit_other_commands(core, session, reply, verb, asking.args, words) {
+            refusal::refuse(core, session, reply, asking.entry.spec.name, Some(asking.entry.id), error);
+            return Outcome::Done;
+        }
         special(core, session, reply, asking, run)
     } else {
         checked::<false>(core, session, reply, asking, run)
     }
+}
+
+/// Check the user's permissions for a request that does the work of several Redis commands.
+#[inline(never)]
+fn permit_other_commands(
+    core: &mut Core,
+    session: &Session,
+    reply: &Reply,
+    verb: &Verb,
+    args: Args<'_>,
+    words: Args<'_>,
+) -> Result<(), CommandError> {
+    verb.other_entries(words)
+        .try_for_each(|entry| core.server.permit_user(Asked { session, reply, entry, args }))
 }
 
 /// The key that a request has in base64.
@@ -205,31 +228,4 @@ fn is_replaceable(core: &Core, db: usize, key: &[u8]) -> bool {
     let key = core.keyspace.hash_key(key);
     let found = core.keyspace.glance(db, &key, core.server.now.unix_ms());
     found.is_none_or(|entry| entry.value_type() == ValueType::String)
-}
-
-/// The only thing that is done for a client that has to log in: `set KEY FLAGS EXPTIME BYTES`, with the user's name and the
-/// password for a value.
-#[cold]
-fn log_in(core: &mut Core, session: &mut Session, reply: &mut Reply, args: Args<'_>) -> Outcome {
-    if args.get(0) != b"set" {
-        core.server.stats.count_error(CommandError::NO_AUTH.code());
-        reply.error_bytes(CommandError::NO_AUTH.as_bytes());
-        return Outcome::Done;
-    }
-    let login = args.get(2);
-    let Some(blank) = login.iter().position(|byte| *byte == b' ') else {
-        reply.error("CLIENT_ERROR bad authentication token format");
-        return Outcome::Done;
-    };
-    let words: [Arg; 3] =
-        [b"AUTH", &login[..blank], &login[blank + 1..]].map(|word| Arg::from(word.to_vec()));
-    let Some(entry) = registry().find(b"auth") else { return Outcome::Done };
-    let asking = Asking { args: Args::owned(&words), entry, first_key: None, flags: entry.spec.flags };
-    checked::<false>(core, session, reply, asking, |call| {
-        let mark: Mark = call.reply.mark();
-        handler(entry.id)(call)?;
-        call.reply.truncate(mark);
-        call.reply.raw(b"STORED\r\n");
-        Ok(())
-    })
 }

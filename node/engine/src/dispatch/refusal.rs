@@ -25,6 +25,11 @@ pub(super) fn refuse(
     } else if session.flags.contains(SessionFlags::MULTI) {
         core.server.transaction(session).refuse();
     }
+    // These two errors report that keys of a migrating slot are missing. No other refusal depends on the data.
+    session.reveals = 0;
+    if matches!(error.code(), b"ASK" | b"TRYAGAIN") {
+        core.server.reveal(session, None);
+    }
     core.server.stats.count_error(error.code());
     if let Some(id) = id {
         core.server.stats.command(id).rejected += 1;

@@ -59,7 +59,6 @@ impl Engine {
         }
         server.replication.copies = copies;
         server.replication.acknowledged = true;
-        server.forget_confirmed();
         self.reactor.waker().wake();
         Ok(())
     }

@@ -197,7 +197,6 @@ fn the_other_node_is_asked_in_the_pause_for_the_copies_that_it_has_then() {
     pair.pause();
     for sync_set in [Vec::new(), vec![vec![b'a'; 40]]] {
         pair.target.core.server.replication.copies.sync_set = Some(sync_set);
-        pair.target.core.server.forget_confirmed();
         let begun = std::time::Instant::now();
         while begun.elapsed().as_millis() < 60 {
             assert!(!pair.run_until(|_| true).is_level);
@@ -206,6 +205,20 @@ fn the_other_node_is_asked_in_the_pause_for_the_copies_that_it_has_then() {
     pair.target.core.server.replication.copies.sync_set = Some(Vec::new());
     drop(replica);
     assert_eq!(pair.run_until(|state| state.is_level).problem, None);
+}
+
+#[test]
+fn reads_of_migrating_slots_pause_only_in_acknowledged_mode() {
+    for (consistency, is_paused) in [(Consistency::Acknowledged, true), (Consistency::Eventual, false)] {
+        let mut pair = Pair::new();
+        pair.begin();
+        pair.pause();
+        pair.source.core.server.config.replication.consistency = consistency;
+        for (line, uses_slot) in [("GET {moved}", true), ("DBSIZE", true), ("GET {stays}", false)] {
+            let mut client = pair.source.connect();
+            assert_eq!(pair.source.run(&mut client, line).is_empty(), is_paused && uses_slot, "{line}");
+        }
+    }
 }
 
 #[test]

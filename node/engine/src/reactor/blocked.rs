@@ -119,11 +119,12 @@ fn run_again(core: &mut Core, key: ClientKey) {
         client.session.waiting = Waiting::No;
         let args = client.parser.args(&client.input[..length]);
         let prepared = dispatch::prepare(core, &client.session, args);
-        // What it is given is not durable before what gave it is, also if it changes nothing itself.
-        let from_bytes = client.reply.queue.len();
+        if !core.server.confirms_reads() {
+            // Changes are not tracked by slot, but a woken read still waits for the durability of the write that woke it.
+            client.session.reveals = core.server.stream.log.end();
+        }
         let outcome = dispatch::run(core, &mut client.session, &mut client.reply, args, &prepared);
         if outcome == Outcome::Done {
-            core.server.defer(&mut client, from_bytes);
             drop_request(&mut client);
         }
     }
@@ -138,10 +139,8 @@ pub(super) fn go_on_with_script(core: &mut Core, key: ClientKey) {
         client.session.waiting = Waiting::No;
         let args = client.parser.args(&client.input[..length]);
         let prepared = dispatch::prepare(core, &client.session, args);
-        let from_bytes = client.reply.queue.len();
         let outcome = dispatch::go_on(core, &mut client.session, &mut client.reply, args, &prepared);
         if outcome == Outcome::Done {
-            core.server.defer(&mut client, from_bytes);
             drop_request(&mut client);
         }
     }
@@ -171,7 +170,7 @@ fn answer_in_vain(core: &mut Core, client: &mut Client, release: Release) {
     let entry = client.ready.and_then(|length| {
         core.server.command(&client.session, client.parser.args(&client.input[..length]).get(0))
     });
-    let mark = client.reply.mark();
+    let (mark, start) = (client.reply.mark(), client.reply.queue.len());
     let failed = release != Release::TimedOut;
     if failed {
         client.reply.error(match release {
@@ -196,6 +195,9 @@ fn answer_in_vain(core: &mut Core, client: &mut Client, release: Release) {
         client.reply.truncate(mark);
     }
     client.session.flags.remove(SessionFlags::REPLY_SKIP_NEXT);
+    // A timeout reveals that the keys were empty, possibly because of an unconfirmed pop.
+    let range = start..client.reply.queue.len();
+    core.server.defer_reply(&mut client.session, (!failed && !range.is_empty()).then_some(range));
 }
 
 /// Forget the request that has been answered.

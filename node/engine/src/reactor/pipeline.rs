@@ -115,16 +115,7 @@ impl Reactor {
                     return Ok(at..bytes.len());
                 }
                 if let Some((args, prepared)) = lookahead.get(index, bytes) {
-                    let (end, from_bytes) = (core.server.stream.log.end(), client.reply.queue.len());
                     let outcome = D::run(core, &mut client.session, &mut client.reply, args, prepared);
-                    let log = &core.server.stream.log;
-                    // An empty one was begun at the data's place by a command that needs it, and has nothing to wait for.
-                    if log.end() != end && !log.is_empty() {
-                        client.session.shows_to = 0;
-                        core.server.defer(client, from_bytes);
-                    } else {
-                        core.server.defer_read(client, from_bytes);
-                    }
                     self.serve_waiting(core);
                     if outcome == Outcome::Postponed {
                         if client.session.waiting == Waiting::Turn {

@@ -107,6 +107,7 @@ impl Reactor {
         let (synced, now_us) = (server.aof.loadable_offset(), server.now.monotonic_us);
         for (key, wait, reached) in server.replication.take_ended_waits(&server.clients, synced, now_us) {
             let Some(client) = core.server.clients.get_mut(key) else { continue };
+            wait.finish(&mut client.session, reached);
             let flags = &mut client.session.flags;
             let silent = flags.intersects(SessionFlags::REPLY_OFF | SessionFlags::REPLY_SKIP_CONTROL);
             flags.remove(SessionFlags::REPLY_SKIP_CONTROL);

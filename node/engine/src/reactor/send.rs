@@ -68,7 +68,8 @@ impl Reactor {
         let mut sent = 0u64;
         let sendable = client.sendable_bytes();
         let mut left = sendable.min(bytes_max);
-        if left > 0 && core.server.lease.ended_since() && Self::is_late(client) {
+        // Deferred replies count too: the next batch would not notice that they were made without a lease.
+        if !client.reply.queue.is_empty() && core.server.lease.ended_since() && Self::is_late(client) {
             return Err(Closed);
         }
         if client.transport.has_unsent() {

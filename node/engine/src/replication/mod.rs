@@ -4,6 +4,7 @@
 //! was away for a moment gets again. Its bytes lie once in the [`Log`], however many read them. On a replica the stream
 //! is its primary's, byte for byte, so that its own replicas count the same offsets.
 
+mod change_offsets;
 mod copies;
 mod data_version;
 mod full_sync;
@@ -23,6 +24,7 @@ mod upstream;
 mod waits;
 
 pub use crate::rdb::write::is_history_id;
+pub use change_offsets::{ChangeOffsets, NOT_APPENDED};
 pub use copies::Copies;
 pub use data_version::DataVersion;
 pub use full_sync::{FullSync, FullSyncError, free_elsewhere};

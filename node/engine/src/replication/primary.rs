@@ -69,6 +69,10 @@ impl Replication {
     /// Close all replicas; they come back and ask for the rest of the stream.
     pub fn close_replicas(&self, clients: &mut Clients) {
         for key in &self.replicas {
+            // Until the connection is closed, its offsets must not confirm writes of the next history.
+            if let Some(link) = clients.get_mut(*key).and_then(|client| client.session.replica.as_mut()) {
+                (link.acknowledged, link.synced) = (0, 0);
+            }
             clients.kill(*key);
         }
     }

@@ -90,6 +90,18 @@ impl Stream {
         self.tap.as_deref_mut()
     }
 
+    /// A number that changes whenever a command is added, even inside a transaction that is not in the log yet.
+    #[inline]
+    pub fn added_bytes(&self) -> u64 {
+        self.log.end() + self.gathered.len() as u64
+    }
+
+    /// Whether no command, transaction or script is running, so that the log contains every change.
+    #[inline]
+    pub fn is_between_commands(&self) -> bool {
+        self.depth == 0
+    }
+
     /// A command begins, within another one or not.
     #[inline]
     pub fn begin(&mut self) {

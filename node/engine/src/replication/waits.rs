@@ -2,11 +2,15 @@
 
 use super::Replication;
 use crate::changes::{Release, UNBLOCKED};
-use crate::clients::{ClientKey, Clients, Session, SessionFlags, Waiting};
+use crate::clients::{ClientKey, Clients, Session, SessionFlags, UnwaitedWrites, Waiting};
 use crate::resp::Reply;
 
 /// What a client is answered that wants its writes on this node's disk while there is no append-only file.
 pub const NO_AOF: &str = "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
+
+/// The error for WAIT and WAITAOF on a connection whose writes belong to an earlier replication history.
+const WRITES_LOST: &str =
+    "NOACK a full sync has replaced this node's data since this connection's writes; they may be lost";
 
 /// A client that waits (WAIT, WAITAOF).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +78,13 @@ impl ReplicaWait {
         reached.replicas as i64 >= self.wanted && (self.on_disk != Some(true) || reached.here)
     }
 
+    /// Record that replicas have the client's writes, if that is how the wait ends.
+    pub fn finish(&self, session: &mut Session, reached: Reached) {
+        if reached.replicas > 0 && self.is_met(reached) {
+            session.unwaited_writes = UnwaitedWrites::None;
+        }
+    }
+
     /// Write what a client is answered that has waited so long.
     pub fn answer(&self, reply: &mut Reply, reached: Reached) {
         match self.released {
@@ -99,8 +110,13 @@ impl Replication {
         wait: ReplicaWait,
         synced: Option<u64>,
     ) {
+        if session.unwaited_writes == UnwaitedWrites::Lost {
+            session.unwaited_writes = UnwaitedWrites::None;
+            return reply.error(WRITES_LOST);
+        }
         let reached = self.reached(clients, &wait, synced);
         if wait.is_met(reached) || session.flags.contains(SessionFlags::IN_EXEC) {
+            wait.finish(session, reached);
             wait.answer(reply, reached);
             return;
         }

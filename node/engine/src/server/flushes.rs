@@ -34,6 +34,7 @@ impl Core {
             server.stream.add(db, [&b"FLUSHDB"[..]].into_iter());
             server.stream.add(db, [b"ECHO".as_slice(), &flush_record(db, None)].into_iter());
             server.stream.end();
+            server.record_change(|| None);
         }
         server.settle(keyspace);
     }

@@ -34,7 +34,7 @@ use crate::clients::{
 };
 use crate::clock::{Now, Rng};
 use crate::command_table::{CommandSpec, Registry, RenamedCommands};
-use crate::config::{Config, Consistency};
+use crate::config::Config;
 use crate::disk::Owner;
 use crate::evict::Advisor;
 use crate::export::Export;
@@ -46,9 +46,8 @@ use crate::migration::Migrations;
 use crate::observe::{CommandLogs, CommandStats, LatencyEvent, LatencyMonitor, LifePage, Stats};
 use crate::ownership::{Imports, Lease, Topology};
 use crate::pubsub::PubSub;
-use crate::replication::{History, Replication, Stream, new_history_id};
+use crate::replication::{ChangeOffsets, History, Replication, Stream, new_history_id};
 use crate::scripts::{Functions, Libraries, Scripts};
-use crate::slot::{SLOT_COUNT, SlotIndex};
 use crate::tls::TlsSetup;
 use crate::tracking::Tracking;
 use clients::DeferredClients;
@@ -151,8 +150,8 @@ pub struct Server {
     pub aof_reload: Option<ClientKey>,
     pub life: LifePage,
     pub lease: Lease,
-    /// The end of the stream behind the latest change of each slot; empty where nobody waits for that.
-    slot_changes: Vec<u64>,
+    /// Where in the stream each slot was changed last; maintained by a primary in acknowledged mode.
+    change_offsets: ChangeOffsets,
     pub loading: Loading,
 }
 
@@ -227,7 +226,7 @@ impl Server {
             aof_reload: None,
             life: LifePage::default(),
             lease: Lease::default(),
-            slot_changes: Vec::new(),
+            change_offsets: ChangeOffsets::default(),
             loading: Loading::default(),
         }
     }
@@ -244,32 +243,6 @@ impl Server {
         const GOLDEN_RATIO: f64 = 0.618_033_988_749_895;
         let port = self.ports.first().filter(|_| self.is_member);
         port.map_or(0.0, |port| (f64::from(*port) * GOLDEN_RATIO).fract())
-    }
-
-    /// Whether a reply that shows a change waits until the change is confirmed. A replica shows what it has.
-    #[inline]
-    pub fn confirms_reads(&self) -> bool {
-        self.is_member
-            && self.config.replication.consistency == Consistency::Acknowledged
-            && !self.replication.is_replica()
-    }
-
-    /// Forget where slots were changed: offsets of another history may follow.
-    pub fn forget_shown(&mut self) {
-        self.slot_changes.clear();
-        self.forget_confirmed();
-    }
-
-    /// Where in the stream a slot was changed last; `changed`: just now.
-    pub fn slot_shown(&mut self, slot: SlotIndex, changed: bool) -> u64 {
-        if self.slot_changes.is_empty() {
-            self.slot_changes = vec![0; usize::from(SLOT_COUNT)];
-        }
-        let Some(latest) = self.slot_changes.get_mut(slot.index()) else { return 0 };
-        if changed {
-            *latest = self.stream.log.end();
-        }
-        *latest
     }
 
     /// Note how long something took, if that was long.

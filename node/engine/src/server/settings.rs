@@ -63,5 +63,6 @@ impl Server {
             self.replication.stream_kept = true;
             self.begin_backlog(keyspace);
         }
+        self.follow_consistency();
     }
 }

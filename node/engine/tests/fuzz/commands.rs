@@ -123,6 +123,11 @@ impl<'a> Choices<'a> {
         let on_keys = self.below(4) > 0;
         let rows = registry().all().filter(|spec| !on_keys || !spec.key_specs.is_empty());
         let spec = self.of(&rows.collect::<Vec<&CommandSpec>>());
+        self.command_of(spec)
+    }
+
+    /// A form of this command, valid or not.
+    pub fn command_of(&mut self, spec: &CommandSpec) -> Command {
         let mut words: Command = spec.name.split('|').map(|word| word.as_bytes().to_vec()).collect();
         self.arguments(spec.usage, &mut words);
         let extra = self.below(4 * EXTRA_ARGS_MAX);

@@ -32,7 +32,7 @@ pub(super) fn importlink(call: &mut Call<'_>) -> CommandResult {
                 call.session.ack_replicas =
                     Some(call.server.replication.has_copies(&call.server.clients).into());
             }
-            call.session.shows_to = call.server.stream.log.end();
+            call.session.reveals = call.server.stream.log.end();
             Ok(())
         }
         _ => Err(CommandError::SYNTAX),

@@ -61,7 +61,7 @@ const TABLE: &[Command] = &[Command::container(
             .tips(CHANGING)
             .usage("node-id")
             .about("3.0.0", "Return how many nodes report a node as failing."),
-        row("cluster|countkeysinslot", 3, countkeysinslot, Flags::STALE)
+        row("cluster|countkeysinslot", 3, countkeysinslot, Flags::STALE.union(Flags::READS_DATA))
             .usage("slot")
             .about("3.0.0", "Return how many keys of a slot this node holds."),
         row("cluster|delslots", -3, ask_python, CHANGES)
@@ -78,7 +78,7 @@ const TABLE: &[Command] = &[Command::container(
         row("cluster|forget", 3, ask_python, CHANGES)
             .usage("node-id")
             .about("3.0.0", "Remove a node from the cluster."),
-        row("cluster|getkeysinslot", 4, getkeysinslot, Flags::STALE)
+        row("cluster|getkeysinslot", 4, getkeysinslot, Flags::STALE.union(Flags::READS_DATA))
             .tips(CHANGING)
             .usage("slot count")
             .about("3.0.0", "List some keys of a slot."),

@@ -39,6 +39,8 @@ pub struct Verb {
     like: Entry,
     /// The same where a word behind the key begins with one of these letters.
     like_with: &'static [(&'static [u8], &'static str)],
+    /// Further commands that the user needs permission for if a flag begins with one of these letters.
+    also_with: &'static [(&'static [u8], &'static str)],
     /// How many of the words are that command's arguments.
     pub args_len: usize,
     /// How many words there may be, data included.
@@ -68,11 +70,26 @@ impl Verb {
     fn new(name: &'static str, like: &'static str, words: (usize, usize), run: Run) -> Self {
         let (words_min, words_max) = words;
         let (flags, kind) = (Flags::empty(), Kind::Usual);
-        Self { name, like: row(like), like_with: &[], args_len: 2, words_min, words_max, flags, kind, run }
+        Self {
+            name,
+            like: row(like),
+            like_with: &[],
+            also_with: &[],
+            args_len: 2,
+            words_min,
+            words_max,
+            flags,
+            kind,
+            run,
+        }
     }
 
     fn like_with(self, like_with: &'static [(&'static [u8], &'static str)]) -> Self {
         Self { like_with, ..self }
+    }
+
+    fn also_with(self, also_with: &'static [(&'static [u8], &'static str)]) -> Self {
+        Self { also_with, ..self }
     }
 
     fn args(self, args_len: usize) -> Self {
@@ -107,14 +124,17 @@ impl Verb {
                 _ => self.like,
             },
             _ => {
-                let has_any = |letters: &[u8]| {
-                    let mut words = args.iter_from(self.args_len);
-                    words.any(|word| word.first().is_some_and(|letter| letters.contains(letter)))
-                };
-                let found = self.like_with.iter().find(|(letters, _)| has_any(letters));
+                let found =
+                    self.like_with.iter().find(|(letters, _)| has_flag(args.skip(self.args_len), letters));
                 found.map_or(self.like, |(_, like)| row(like))
             }
         }
+    }
+
+    /// The commands that a meta request needs permission for in addition to [`Self::entry`]; `words` begin with its key.
+    pub fn other_entries(&self, words: Args<'_>) -> impl Iterator<Item = Entry> {
+        let needed = self.also_with.iter().filter(move |(letters, _)| has_flag(words.skip(1), letters));
+        needed.map(|(_, name)| row(name))
     }
 
     /// Run a request.
@@ -125,6 +145,12 @@ impl Verb {
     pub fn run(&self, call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
         (self.run)(call, words)
     }
+}
+
+/// Whether one of these meta flags begins with one of `letters`.
+#[inline]
+fn has_flag(flags: Args<'_>, letters: &[u8]) -> bool {
+    flags.iter_from(0).any(|word| word.first().is_some_and(|letter| letters.contains(letter)))
 }
 
 /// A command's row.
@@ -145,7 +171,8 @@ static VERBS: LazyLock<Vec<Verb>> = LazyLock::new(|| {
         Verb::new("mg", "get", (2, ANY), meta::get)
             .kind(Kind::Meta)
             .numbers()
-            .like_with(&[(b"N", "set"), (b"T", "getex")]),
+            .like_with(&[(b"N", "set"), (b"T", "getex")])
+            .also_with(&[(b"N", "get"), (b"T", "getex")]),
         Verb::new("ms", "set", (4, ANY), meta::set).args(3).kind(Kind::Meta),
         Verb::new("add", "set", (6, 7), store::add).args(3),
         Verb::new("cas", "set", (7, 8), store::cas).args(3),

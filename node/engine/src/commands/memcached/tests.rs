@@ -319,6 +319,67 @@ fn who_has_to_log_in_does_so_by_what_looks_like_a_value() {
 }
 
 #[test]
+fn unauthenticated_client_is_disconnected_before_it_sends_a_long_request() {
+    let mut host = Host::alone();
+    let mut redis = host.connect();
+    host.run(&mut redis, "CONFIG SET requirepass secret");
+    for (request, error) in [
+        ("set k 0 0 16385\r\n".to_owned(), "unauthenticated"),
+        ("ms k 1000000\r\n".to_owned(), "unauthenticated"),
+        (format!("get{}", " a".repeat(1_100)), "line too long"),
+    ] {
+        let mut wire = host.connect_memcached(0);
+        wire.send_bytes(request.as_bytes());
+        host.turn();
+        assert_eq!(wire.received(), format!("CLIENT_ERROR {error}\r\n<closed>"));
+    }
+    let mut wire = host.connect_memcached(0);
+    let after_login = format!("set k 0 0 14\ndefault secret\nset k 0 0 20000\n{}", "x".repeat(20_000));
+    expect(&mut host, &mut wire, &[(&after_login, "STORED\nSTORED\n")]);
+}
+
+#[test]
+fn write_only_user_cannot_read_a_value() {
+    for rules in ["%W~* +@all", "~* +set +append +del +expire"] {
+        let mut host = Host::alone();
+        let mut redis = host.connect();
+        host.run(&mut redis, &format!("SET k hidden\nSET n 41\nACL SETUSER app on >secret {rules}"));
+        let mut wire = host.connect_memcached(0);
+        expect(&mut host, &mut wire, &[("set x 0 0 10\napp secret", "STORED\n"), ("ms new 1\nx", "HD\n")]);
+        let reads = "mg k v N30,mg k N30 T30 v,mg aw== b v N30,mg k v T30,mg k v,get k,gets k,gat 0 k,me k,ma n v,incr n 0";
+        for request in reads.split(',') {
+            assert!(host.run(&mut wire, request).starts_with("CLIENT_ERROR "), "{rules}: {request}");
+        }
+    }
+}
+
+#[test]
+fn login_is_not_stored_by_a_server_that_needs_none() {
+    let mut host = Host::alone();
+    let mut redis = host.connect();
+    host.run(&mut redis, "ACL SETUSER app on >secret ~* +@all");
+    for (key, seconds, value, answer, is_stored) in [
+        ("login", 0, "default secret", "STORED\n", false),
+        ("auth", 0, "default two words", "STORED\n", false),
+        ("login", 0, "unknown secret", "CLIENT_ERROR authentication failure\n", false),
+        ("any", 0, "app secret", "STORED\n", false),
+        ("theme", 0, "default dark", "STORED\n", true),
+        ("login", 60, "hello world", "STORED\n", true),
+        ("auth", 0, "{\"user\": 1}", "STORED\n", true),
+    ] {
+        let mut wire = host.connect_memcached(0);
+        expect(&mut host, &mut wire, &[(&format!("set {key} 0 {seconds} {}\n{value}", value.len()), answer)]);
+        assert_eq!(host.run(&mut redis, &format!("DEL {key}")) == ":1\r\n", is_stored, "{key}: {value}");
+    }
+    let mut wire = host.connect_memcached(0);
+    expect(
+        &mut host,
+        &mut wire,
+        &[("mn\nset login 0 0 3\na b\nget login", "MN\nSTORED\nVALUE login 0 3\na b\nEND\n")],
+    );
+}
+
+#[test]
 fn the_meta_protocol_answers_what_it_is_asked_for() {
     let mut host = Host::alone();
     let mut wire = host.connect_memcached(0);

@@ -228,7 +228,7 @@ pub(super) const TABLE: &[Command] = &[Command::container(
             .tips(ALL_SHARDS)
             .usage("library-name")
             .about("7.0.0", "Remove a library and its functions."),
-        row("function|dump", 2, Flags::NOSCRIPT, dump)
+        row("function|dump", 2, Flags::NOSCRIPT.union(Flags::READS_DATA), dump)
             .about("7.0.0", "Give all libraries as one payload, for another server."),
         row("function|flush", -2, CHANGES, flush)
             .tips(ALL_SHARDS)
@@ -238,7 +238,7 @@ pub(super) const TABLE: &[Command] = &[Command::container(
         row("function|kill", 2, WHILE_BUSY, kill)
             .tips(ONE_OF_ALL)
             .about("7.0.0", "End the function that runs, if it has not changed anything."),
-        row("function|list", -2, Flags::NOSCRIPT, list)
+        row("function|list", -2, Flags::NOSCRIPT.union(Flags::READS_DATA), list)
             .tips(&["nondeterministic_output_order"])
             .usage("[LIBRARYNAME library-name-pattern] [WITHCODE]")
             .about("7.0.0", "List the libraries and their functions."),

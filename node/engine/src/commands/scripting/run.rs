@@ -181,7 +181,7 @@ fn leave(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
 /// Answer with what the script has returned.
 fn finish(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
     let result = running.machine.finish(call.reply);
-    call.session.shows_to = call.session.shows_to.max(running.session.shows_to);
+    call.session.reveals = call.session.reveals.max(std::mem::take(&mut running.session.reveals));
     give_back(call, running.machine, running.function.is_some());
     call.server.scripts.session = Some(running.session);
     match result {

@@ -1,7 +1,7 @@
 //! MULTI, EXEC and DISCARD.
 
 use super::{ALWAYS, FAST, row};
-use crate::clients::{PartialReply, QueuedCommand, SessionFlags, Transaction, Waiting};
+use crate::clients::{PartialReply, QueuedCommand, SessionFlags, Transaction, Waiting, Watch};
 use crate::command_table::{CommandError, Flags};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -41,13 +41,13 @@ fn exec(call: &mut Call<'_>) -> CommandResult {
     let Some(mut transaction) = call.session.transaction.take() else {
         return Err(CommandError::text("ERR EXEC without MULTI"));
     };
-    let changed = transaction.watches().any(|watch| {
-        let mut keys = call.keys.in_database(watch.name.db);
-        call.server.watches.has_changed(watch) || (watch.existed && !keys.exists(&watch.name.hashed()))
-    });
+    let changed = transaction.watches().find(|watch| has_changed(call, watch)).map(|watch| watch.name.slot);
+    if changed.is_some() {
+        call.server.reveal(call.session, changed);
+    }
     call.server.unwatch(&mut transaction);
     let refused = transaction.refused;
-    if !refused && !changed {
+    if !refused && changed.is_none() {
         call.session.flags.insert(SessionFlags::IN_EXEC);
         call.reply.array(transaction.commands().len());
         return run_queued(call, begun, transaction, 0);
@@ -58,6 +58,17 @@ fn exec(call: &mut Call<'_>) -> CommandResult {
     }
     call.reply.null_array();
     Ok(())
+}
+
+/// Whether a watched key has changed. One whose slot has moved to another shard may have changed there.
+fn has_changed(call: &mut Call<'_>, watch: &Watch) -> bool {
+    let (server, slot) = (&*call.server, watch.name.slot);
+    let has_moved = server.identity.cluster
+        && !server.topology.is_of_shard(slot)
+        && server.topology.open_slot(slot).is_none();
+    has_moved
+        || server.watches.has_changed(watch)
+        || (watch.existed && !call.keys.in_database(watch.name.db).exists(&watch.name.hashed()))
 }
 
 /// How far this EXEC has come, if a script in it was left.

@@ -6,8 +6,9 @@
 #[cfg(test)]
 mod tests;
 
-use crate::clients::{Client, ClientKey, DeferredReply, Durability, ReachedOffsets, Session, Until};
-use crate::config::Consistency;
+use crate::clients::{
+    Client, ClientKey, DeferredReply, Durability, ReachedOffsets, Session, SessionFlags, Until,
+};
 use crate::observe::Stats;
 use crate::pubsub::Announcements;
 use crate::resp::Reply;
@@ -22,9 +23,6 @@ const SAVED_WITHIN_US: u64 = 5_000_000;
 /// Replies whose time is over that are seen to between the requests of others.
 const ENDED_AT_ONCE_MAX: usize = 1_000;
 
-/// Deadlines are multiples of this many microseconds, so that writes that follow each other closely end together.
-const DEADLINE_STEP_US: u64 = 1_000;
-
 /// The clients whose replies are deferred.
 #[derive(Debug, Default)]
 pub struct DeferredClients {
@@ -37,8 +35,11 @@ pub struct DeferredClients {
     heard: u64,
     /// The last save that had ended then.
     saved: u64,
-    /// Changes up to there are known to be so durable.
+    /// The highest offset of this history that has reached the configured durability, and that durability. A confirmed change
+    /// stays confirmed when its replicas disconnect: failover never promotes a node that lacks it.
     pub(super) confirmed: (u64, Durability),
+    /// Whether `consistency` was `acknowledged` when the settings were last applied.
+    pub(super) is_acknowledged: bool,
 }
 
 impl DeferredClients {
@@ -74,24 +75,42 @@ impl Client {
             && let Some(mark) = deferred.take_overdue(now_us)
         {
             ended += 1;
-            match mark.until {
+            let cause = match mark.until {
                 Until::Durable(Durability { replicas: wanted, .. }) => {
                     let have = reached.replicas_at(mark.offset);
-                    let mut error = Reply::new(self.reply.protocol);
-                    error.error(&format!(
-                        "NOACK the write is confirmed by {have} of {wanted} replicas within {timeout_ms} ms; it may \
-                         still happen"
-                    ));
-                    let error = error.take_all();
-                    let place =
-                        mark.start.wrapping_add(before) as usize..mark.end.wrapping_add(before) as usize;
-                    deferred.shift =
-                        deferred.shift.wrapping_add(error.len() as u64).wrapping_sub(place.len() as u64);
-                    edits.push((place, error));
-                    stats.count_error(b"NOACK");
+                    Some(format!("is confirmed by {have} of {wanted} replicas within {timeout_ms} ms"))
                 }
-                Until::Heard => announcements.wait_for_nobody(),
-                Until::Saved => {}
+                Until::Never => {
+                    Some("was not confirmed before this node stopped being the primary".to_owned())
+                }
+                Until::Heard => {
+                    announcements.wait_for_nobody();
+                    None
+                }
+                Until::Saved => None,
+            };
+            if let Some(cause) = cause {
+                let mut error = Reply::new(self.reply.protocol);
+                error.error(&if mark.is_write {
+                    self.session.unwaited_writes.add();
+                    format!("NOACK the write {cause}; it may still happen")
+                } else {
+                    format!("NOACK the reply depends on a write that {cause}; try again")
+                });
+                let error = error.take_all();
+                stats.count_error(b"NOACK");
+                let start = mark.start.wrapping_add(before) as usize;
+                if !mark.is_one_reply {
+                    // The client could not match later replies to its requests, so the error is the last one.
+                    edits.push((start..self.reply.queue.len(), error));
+                    deferred.marks.clear();
+                    self.session.flags.insert(SessionFlags::KILLED | SessionFlags::REPLY_OFF);
+                    break;
+                }
+                let place = start..mark.end.wrapping_add(before) as usize;
+                deferred.shift =
+                    deferred.shift.wrapping_add(error.len() as u64).wrapping_sub(place.len() as u64);
+                edits.push((place, error));
             }
             deferred.release(reached);
         }
@@ -103,79 +122,47 @@ impl Client {
 }
 
 impl Server {
-    /// What the settings and the client itself ask for.
-    #[inline]
-    fn durability_of(&self, session: &Session) -> Durability {
-        let settings = &self.config.replication;
-        let replicas = session.ack_replicas.unwrap_or(match settings.consistency {
-            Consistency::Eventual => 0,
-            Consistency::Acknowledged => settings.ack_replicas as u8,
-        });
-        Durability { replicas, on_disk: self.aof.defers_replies() }
-    }
-
-    /// Whether the replies to a client's writes wait for replicas or for the disk.
-    pub fn defers_writes(&self, session: &Session) -> bool {
-        !self.durability_of(session).is_none()
-    }
-
-    /// Defer what a client is sent, from its first `from_bytes` waiting bytes on, until the stream is durable up to its
-    /// end, if the client or the settings ask for that.
-    #[inline]
-    pub fn defer(&mut self, client: &mut Client, from_bytes: usize) {
-        let durability = self.durability_of(&client.session);
-        if !durability.is_none() {
-            self.defer_until(client, from_bytes, durability, self.stream.log.end());
-        }
-    }
-
-    /// The copies that confirm changes are others: what is confirmed is to be seen anew.
-    pub fn forget_confirmed(&mut self) {
-        self.deferred_clients.confirmed = (0, Durability::default());
-    }
-
-    /// Defer the reply to a read that shows a change which is not confirmed yet: it would be gone after a failure that
-    /// the change does not survive.
-    #[inline]
-    pub fn defer_read(&mut self, client: &mut Client, from_bytes: usize) {
-        let shown = std::mem::take(&mut client.session.shows_to);
-        if shown > 0 {
-            self.defer_shown(client, from_bytes, shown);
-        }
-    }
-
-    fn defer_shown(&mut self, client: &mut Client, from_bytes: usize, shown: u64) {
-        let durability = self.durability_of(&client.session);
+    /// Whether the stream has `durability` up to `offset`.
+    pub(super) fn is_confirmed(&mut self, offset: u64, durability: Durability) -> bool {
         let (confirmed, how) = self.deferred_clients.confirmed;
-        if shown <= confirmed && how == durability {
-            return;
+        if offset <= confirmed && durability.replicas <= how.replicas && durability.on_disk <= how.on_disk {
+            return true;
         }
-        let reached = ReachedOffsets::new(
-            self.replication.acknowledged_by_copies(&self.clients),
-            self.aof.durable_offset(),
-            0,
-        );
-        if reached.cover(shown, Until::Durable(durability)) {
-            self.deferred_clients.confirmed = (shown, durability);
-        } else {
-            self.defer_until(client, from_bytes, durability, shown);
-        }
+        self.reached_offsets().cover(offset, Until::Durable(durability))
     }
 
-    #[cold]
-    fn defer_until(&mut self, client: &mut Client, from_bytes: usize, durability: Durability, offset: u64) {
-        let waiting_bytes = client.reply.queue.len();
-        if waiting_bytes <= from_bytes {
-            return;
+    /// Collect how far replicas, the disk and other nodes are, and advance the confirmed offset.
+    fn reached_offsets(&mut self) -> ReachedOffsets {
+        let acknowledged = self.replication.acknowledged_by_copies(&self.clients);
+        let (on_disk, heard) = (self.aof.durable_offset(), self.pubsub.announcements.heard());
+        let reached = ReachedOffsets::new(acknowledged, on_disk, heard).with_saved(self.saves.ended_count);
+        if self.confirms_reads() {
+            let durability = self.configured_durability();
+            let (before, how) = self.deferred_clients.confirmed;
+            let before = if how.replicas >= durability.replicas { before } else { 0 };
+            let now = reached.durable(durability).unwrap_or(0).min(self.stream.log.end());
+            self.deferred_clients.confirmed = (before.max(now), durability);
         }
-        let sent = client.session.bytes_out;
-        let (start, end) = (sent + from_bytes as u64, sent + waiting_bytes as u64);
-        let timeout_us = self.config.replication.ack_timeout_ms as u64 * 1_000;
-        let deadline_us = self.now.monotonic_us + timeout_us;
-        let deadline_us = (durability.replicas > 0).then(|| deadline_us.next_multiple_of(DEADLINE_STEP_US));
-        let until = Until::Durable(durability);
-        self.push_deferred(&mut client.session, DeferredReply { start, end, offset, until, deadline_us });
-        self.replication.acknowledgement_wanted |= deadline_us.is_some();
+        reached
+    }
+
+    /// Fail the deferred replies whose durability `is_unreachable`, unless they are confirmed by now. Their errors are sent in
+    /// order, like those of a timeout.
+    pub fn fail_deferred(&mut self, is_unreachable: impl Fn(Durability) -> bool) {
+        let (reached, now_us) = (self.reached_offsets(), self.now.monotonic_us);
+        for key in &self.deferred_clients.clients {
+            let Some(client) = self.clients.get_mut(*key) else { continue };
+            if client.session.deferred.release(&reached) {
+                self.clients.touch(*key);
+            }
+            let Some(client) = self.clients.get_mut(*key) else { continue };
+            for mark in &mut client.session.deferred.marks {
+                if matches!(mark.until, Until::Durable(durability) if is_unreachable(durability)) {
+                    (mark.until, mark.deadline_us) = (Until::Never, Some(now_us));
+                }
+            }
+        }
+        self.deferred_clients.note_deadline(Some(now_us));
     }
 
     /// Defer what a client is sent behind its first `from_bytes` waiting bytes until other nodes have heard of what
@@ -183,22 +170,18 @@ impl Server {
     pub fn defer_confirmation(&mut self, session: &mut Session, from_bytes: usize) {
         let Some(offset) = self.pubsub.announcements.unheard() else { return };
         let start = session.bytes_out + from_bytes as u64;
-        let deadline_us = Some(self.now.monotonic_us + HEARD_WITHIN_US);
-        let mark = DeferredReply { start, end: start, offset, until: Until::Heard, deadline_us };
-        self.push_deferred(session, mark);
+        let deadline_us = self.now.monotonic_us + HEARD_WITHIN_US;
+        self.push_deferred(session, DeferredReply::delay(start, offset, Until::Heard, deadline_us));
     }
 
     /// Defer what a client is sent behind its first `from_bytes` waiting bytes until the next save has ended.
     pub fn defer_until_saved(&mut self, session: &mut Session, from_bytes: usize) {
         let (start, offset) = (session.bytes_out + from_bytes as u64, self.saves.count + 1);
-        let deadline_us = Some(self.now.monotonic_us + SAVED_WITHIN_US);
-        self.push_deferred(
-            session,
-            DeferredReply { start, end: start, offset, until: Until::Saved, deadline_us },
-        );
+        let deadline_us = self.now.monotonic_us + SAVED_WITHIN_US;
+        self.push_deferred(session, DeferredReply::delay(start, offset, Until::Saved, deadline_us));
     }
 
-    fn push_deferred(&mut self, session: &mut Session, mark: DeferredReply) {
+    pub(super) fn push_deferred(&mut self, session: &mut Session, mark: DeferredReply) {
         session.deferred.push(mark);
         if !session.deferred.listed {
             session.deferred.listed = true;
@@ -209,7 +192,10 @@ impl Server {
 
     /// Send what has been confirmed, and answer what was not in time.
     pub fn release_deferred(&mut self) {
-        if self.deferred_clients.clients.is_empty() {
+        // An acknowledgement also confirms changes that no reply waits for yet, such as expiries.
+        if self.deferred_clients.clients.is_empty()
+            && !(self.replication.acknowledged && self.confirms_reads())
+        {
             return;
         }
         let now_us = self.now.monotonic_us;
@@ -223,9 +209,7 @@ impl Server {
         }
         let before = &mut self.deferred_clients;
         (before.on_disk, before.heard, before.saved) = (on_disk, heard, saved);
-        let reached =
-            ReachedOffsets::new(self.replication.acknowledged_by_copies(&self.clients), on_disk, heard)
-                .with_saved(saved);
+        let reached = self.reached_offsets();
         let timeout_ms = self.config.replication.ack_timeout_ms;
         let mut ended_max = ENDED_AT_ONCE_MAX;
         self.deferred_clients.next_deadline_us = None;

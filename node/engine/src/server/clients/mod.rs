@@ -3,6 +3,7 @@
 mod access;
 mod blocking;
 mod command_names;
+mod confirmation;
 mod deferred;
 mod output_limit;
 mod pause;
@@ -11,5 +12,6 @@ mod pubsub;
 mod tracking;
 mod transactions;
 
+pub use confirmation::Executed;
 pub use deferred::DeferredClients;
 pub use permission::{Asked, is_guarded};

@@ -2,6 +2,7 @@
 
 use crate::keyspace::{Effect, Keyspace};
 use crate::server::Server;
+use crate::slot::key_slot;
 
 impl Server {
     /// Begin or stop writing changes to the replication stream.
@@ -41,6 +42,12 @@ impl Server {
                 Effect::Missed { .. } | Effect::Created { .. } => {}
             }
             self.stream.end();
+            if let Effect::Expired { key, .. }
+            | Effect::Evicted { key, .. }
+            | Effect::FieldsExpired { key, .. } = effect
+            {
+                self.record_change(|| Some(key_slot(key)));
+            }
         }
         self.effects_replicated = effects.len();
     }

@@ -42,7 +42,8 @@ impl Core {
                 server.replication.history = History::new(new_history_id(&mut server.rng));
             }
             server.end_waits_of_primary();
-            server.forget_shown();
+            // A reply that waits only for the fsync can still succeed: the append-only file continues until a full sync.
+            server.fail_deferred(|durability| durability.replicas > 0);
         }
         let mut upstream = Upstream::new(host.to_owned(), port, server.now.monotonic_us);
         upstream.down_since_us = down_since_us;
@@ -73,6 +74,7 @@ impl Core {
         session.flags.insert(SessionFlags::PRIMARY | SessionFlags::REPLY_OFF);
         session.db = server.replication.upstream_db;
         if !full {
+            server.forget_changes();
             let is_another = !replication_id.is_empty() && replication_id != server.replication.history.id;
             if is_another {
                 server.replication.history.shift(replication_id, server.stream.log.end());
@@ -102,6 +104,7 @@ impl Core {
         self.server.libraries = sync.take_libraries();
         let FullSync { keyspace, history, offset, .. } = sync;
         let (stream_db, version, shard) = (sync.stream_db, sync.version, sync.shard);
+        self.server.end_history(offset);
         self.server.pause_aof(&mut self.keyspace);
         let old = std::mem::replace(&mut self.keyspace, keyspace);
         free_elsewhere(old);

@@ -5,7 +5,7 @@ use crate::testing::Host;
 const ONE: Until = Until::Durable(Durability { replicas: 1, on_disk: false });
 
 fn mark(start: u64, end: u64, offset: u64, deadline_us: Option<u64>) -> DeferredReply {
-    DeferredReply { start, end, offset, until: ONE, deadline_us }
+    DeferredReply { start, end, offset, until: ONE, deadline_us, is_write: true, is_one_reply: true }
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn replies_without_a_deadline_become_one() {
 #[test]
 fn the_reply_to_a_transaction_that_writes_is_deferred_from_its_beginning_on() {
     let mut deferred = DeferredReplies::default();
-    let heard = DeferredReply { start: 20, end: 20, offset: 1, until: Until::Heard, deadline_us: Some(9) };
+    let heard = DeferredReply::delay(20, 1, Until::Heard, 9);
     deferred.push(heard);
     deferred.push(heard);
     deferred.push(mark(10, 30, 50, Some(9)));

@@ -5,6 +5,10 @@ use crate::command_table::{CommandError, Flags};
 use crate::replication::LinkState;
 use crate::server::Server;
 
+const UNCONFIRMED_DATA: CommandError = CommandError::text(
+    "MASTERDOWN this former primary has unconfirmed writes, and serves no data until it has synced with the new primary",
+);
+
 /// Whether [`check`] may find something.
 #[inline]
 pub fn is_guarded(server: &Server) -> bool {
@@ -25,7 +29,7 @@ pub(super) fn check(server: &Server, session: &Session, flags: Flags) -> Result<
     let Some(upstream) = &server.replication.upstream else {
         // In acknowledged mode, what is read may have been changed elsewhere since.
         let shows_old = server.confirms_reads()
-            && flags.contains(Flags::READONLY)
+            && flags.intersects(Flags::USES_DATA)
             && !session.flags.contains(SessionFlags::READONLY);
         if server.lease.is_over() && (writes || shows_old) {
             return Err(server.lease.error());
@@ -38,6 +42,9 @@ pub(super) fn check(server: &Server, session: &Session, flags: Flags) -> Result<
     };
     if writes && settings.read_only {
         return Err(CommandError::READ_ONLY);
+    }
+    if flags.intersects(Flags::USES_DATA) && server.has_unconfirmed_changes() {
+        return Err(UNCONFIRMED_DATA);
     }
     if upstream.link != LinkState::Up && !settings.serve_stale_data && !flags.contains(Flags::STALE) {
         return Err(CommandError::MASTER_DOWN);

@@ -1,0 +1,59 @@
+//! Logins in memcached's text protocol: `set KEY FLAGS EXPTIME BYTES` with `USER PASSWORD` as its value.
+
+use super::{Asking, checked};
+use crate::clients::Session;
+use crate::command_table::CommandError;
+use crate::commands::{Outcome, handler, registry};
+use crate::resp::{Arg, Args, Reply};
+use crate::server::Core;
+
+/// The keys that mark a `set` as a login where the server would not need one.
+const LOGIN_KEYS: [&[u8]; 2] = [b"login", b"auth"];
+
+/// Whether the first request of a connection that need not log in is a login nevertheless, so that its password is not stored.
+///
+/// The protocol cannot tell a login from a `set`. A request counts as one if its value is a valid login, or if it has one of
+/// the [`LOGIN_KEYS`], no expiry, and a value of two words.
+#[cold]
+pub(super) fn is_login(core: &Core, args: Args<'_>) -> bool {
+    let Some((name, password)) = credentials(args).filter(|_| args.get(0) == b"set") else { return false };
+    let is_valid =
+        core.server.access.users.log_in(name, password).is_some_and(|user| !user.needs_no_password());
+    let is_name =
+        !name.is_empty() && name.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-_.@".contains(byte));
+    let is_two_words = is_name && !password.is_empty() && !password.iter().any(u8::is_ascii_whitespace);
+    let is_default_user = name == core.server.access.users.default_user().name();
+    is_valid
+        || (LOGIN_KEYS.contains(&args.get(1)) && args.get(4) == b"0" && (is_two_words || is_default_user))
+}
+
+/// Run a login, which is the only request that an unauthenticated client may send.
+#[cold]
+pub(super) fn log_in(core: &mut Core, session: &mut Session, reply: &mut Reply, args: Args<'_>) -> Outcome {
+    if args.get(0) != b"set" {
+        core.server.stats.count_error(CommandError::NO_AUTH.code());
+        reply.error_bytes(CommandError::NO_AUTH.as_bytes());
+        return Outcome::Done;
+    }
+    let Some((name, password)) = credentials(args) else {
+        reply.error("CLIENT_ERROR bad authentication token format");
+        return Outcome::Done;
+    };
+    let words: [Arg; 3] = [b"AUTH", name, password].map(|word| Arg::from(word.to_vec()));
+    let Some(entry) = registry().find(b"auth") else { return Outcome::Done };
+    let asking = Asking { args: Args::owned(&words), entry, first_key: None, flags: entry.spec.flags };
+    checked::<false>(core, session, reply, asking, |call| {
+        let mark = call.reply.mark();
+        handler(entry.id)(call)?;
+        call.reply.truncate(mark);
+        call.reply.raw(b"STORED\r\n");
+        Ok(())
+    })
+}
+
+/// The user name and the password in the value of a `set`.
+fn credentials(args: Args<'_>) -> Option<(&[u8], &[u8])> {
+    let value = args.get(2);
+    let blank = memchr::memchr(b' ', value)?;
+    Some((&value[..blank], &value[blank + 1..]))
+}

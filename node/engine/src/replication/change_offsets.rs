@@ -1,0 +1,95 @@
+//! The stream offset of the latest change to each hash slot, which a read of that slot has to see confirmed.
+//!
+//! Slots stand in for keys because they need a fixed 128 KiB however many keys change. Nodes outside a cluster use them too,
+//! across all databases.
+
+use crate::slot::{SLOT_COUNT, SlotIndex};
+
+/// The offset of a change that is not in the log yet, because its transaction or script is still running.
+pub const NOT_APPENDED: u64 = u64::MAX;
+
+/// For each slot, the offset at which its latest change ends; 0 for a slot without changes.
+#[derive(Debug, Default)]
+pub struct ChangeOffsets {
+    /// Empty until the first change, so that eventual mode pays nothing.
+    slots: Vec<u64>,
+    /// The latest change that may concern any key, such as `FLUSHALL`, `SWAPDB` or `FUNCTION LOAD`.
+    unkeyed: u64,
+    /// The latest change of all.
+    latest: u64,
+    /// The slots that are at [`NOT_APPENDED`], each once.
+    pending: Vec<SlotIndex>,
+}
+
+impl ChangeOffsets {
+    /// The offset of the latest change that may concern a key of `slot`, or any key if that is `None`.
+    #[inline]
+    pub fn latest(&self, slot: Option<SlotIndex>) -> u64 {
+        match slot {
+            Some(slot) => self.slots.get(slot.index()).copied().unwrap_or(0).max(self.unkeyed),
+            None => self.latest,
+        }
+    }
+
+    /// The offset of the latest change that may concern every key.
+    #[inline]
+    pub fn latest_unkeyed(&self) -> u64 {
+        self.unkeyed
+    }
+
+    /// Record a change to `slot`, or to any key if that is `None`. [`Self::set_appended`] supplies its offset later.
+    pub fn record(&mut self, slot: Option<SlotIndex>) {
+        self.latest = NOT_APPENDED;
+        let Some(slot) = slot else {
+            self.unkeyed = NOT_APPENDED;
+            return;
+        };
+        if self.slots.is_empty() {
+            self.slots = vec![0; usize::from(SLOT_COUNT)];
+        }
+        if std::mem::replace(&mut self.slots[slot.index()], NOT_APPENDED) != NOT_APPENDED {
+            self.pending.push(slot);
+        }
+    }
+
+    /// Give the changes recorded since the last call their offset: the log contains them and ends at `end`.
+    #[inline]
+    pub fn set_appended(&mut self, end: u64) {
+        if self.latest != NOT_APPENDED {
+            return;
+        }
+        self.latest = end;
+        self.unkeyed = self.unkeyed.min(end);
+        for slot in self.pending.drain(..) {
+            self.slots[slot.index()] = end;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_gets_its_offset_when_its_transaction_is_appended() {
+        let (first, second) = (SlotIndex::new(1), SlotIndex::new(2));
+        let mut offsets = ChangeOffsets::default();
+        offsets.record(first);
+        offsets.record(first);
+        assert_eq!([first, second, None].map(|slot| offsets.latest(slot)), [NOT_APPENDED, 0, NOT_APPENDED]);
+        offsets.set_appended(40);
+        offsets.set_appended(50);
+        assert_eq!([first, second, None].map(|slot| offsets.latest(slot)), [40, 0, 40]);
+    }
+
+    #[test]
+    fn an_unkeyed_change_concerns_every_slot() {
+        let (first, second) = (SlotIndex::new(1), SlotIndex::new(2));
+        let mut offsets = ChangeOffsets::default();
+        offsets.record(None);
+        offsets.set_appended(40);
+        offsets.record(first);
+        offsets.set_appended(50);
+        assert_eq!([first, second, None].map(|slot| offsets.latest(slot)), [50, 40, 50]);
+    }
+}

@@ -1,0 +1,198 @@
+//! The rule of acknowledged mode: no reply may reveal an unconfirmed change.
+//!
+//! While a request runs, [`Session::reveals`] collects the highest stream offset that its reply depends on: the request's own
+//! writes, and the latest changes to the data that it has read. [`Server::defer_reply`] then holds the reply back until that
+//! offset is confirmed. Offsets belong to one replication history, so everything that refers to one ends with that history.
+
+#[cfg(test)]
+mod tests;
+
+use crate::clients::{DeferredReply, Durability, Session, Until, UnwaitedWrites};
+use crate::command_table::{BeginSearch, CommandSpec, FirstKey, Flags, for_each_key};
+use crate::config::Consistency;
+use crate::replication::{ChangeOffsets, NOT_APPENDED};
+use crate::resp::Args;
+use crate::server::Server;
+use crate::slot::{SlotIndex, key_slot};
+
+/// Deadlines are multiples of this many microseconds, so that writes that follow each other closely time out together.
+const DEADLINE_STEP_US: u64 = 1_000;
+
+/// A command that has run.
+#[derive(Clone, Copy)]
+pub struct Executed<'a> {
+    pub spec: &'a CommandSpec,
+    pub args: Args<'a>,
+    pub first_key: Option<FirstKey>,
+    /// It has added something to the replication stream.
+    pub has_written: bool,
+}
+
+impl Server {
+    /// Defer a reply until every change that it reveals is confirmed. `reply` is its range in the client's unsent output; it is
+    /// empty where the absence of a reply is the answer.
+    #[inline]
+    pub fn defer_reply(&mut self, session: &mut Session, reply: Option<std::ops::Range<usize>>) {
+        let offset = std::mem::take(&mut session.reveals);
+        let durability = self.durability_of(session);
+        if offset == NOT_APPENDED && (durability.replicas == 0 || reply.is_none()) {
+            session.unwaited_writes.add();
+        }
+        if let Some(reply) = reply.filter(|_| offset > 0 && !durability.is_none()) {
+            self.defer_until_confirmed(session, reply, offset, durability);
+        }
+    }
+
+    #[inline(never)]
+    fn defer_until_confirmed(
+        &mut self,
+        session: &mut Session,
+        reply: std::ops::Range<usize>,
+        offset: u64,
+        durability: Durability,
+    ) {
+        let is_write = offset == NOT_APPENDED;
+        let offset = offset.min(self.stream.log.end());
+        if !is_write && self.is_confirmed(offset, durability) {
+            return;
+        }
+        let timeout_us = self.config.replication.ack_timeout_ms as u64 * 1_000;
+        let deadline_us = (self.now.monotonic_us + timeout_us).next_multiple_of(DEADLINE_STEP_US);
+        let mark = DeferredReply {
+            start: session.bytes_out + reply.start as u64,
+            end: session.bytes_out + reply.end as u64,
+            offset,
+            until: Until::Durable(durability),
+            deadline_us: (durability.replicas > 0).then_some(deadline_us),
+            is_write,
+            is_one_reply: session.partial_reply.is_none(),
+        };
+        self.push_deferred(session, mark);
+        self.replication.acknowledgement_wanted |= durability.replicas > 0;
+    }
+
+    /// Keep the dependencies of a request that has to wait, for the reply that it gets later.
+    #[cold]
+    pub fn postpone_reply(&self, session: &mut Session) {
+        if self.stream.is_between_commands() {
+            session.reveals = session.reveals.min(self.stream.log.end());
+        }
+    }
+
+    /// Whether replies to reads wait for the changes that they reveal. A replica serves the data that it has.
+    #[inline]
+    pub fn confirms_reads(&self) -> bool {
+        self.config.replication.consistency == Consistency::Acknowledged && !self.replication.is_replica()
+    }
+
+    /// Whether the replies to a client's writes wait for replicas or for the disk.
+    pub fn defers_writes(&self, session: &Session) -> bool {
+        !self.durability_of(session).is_none()
+    }
+
+    /// Record which data a command has changed, and which changes its reply reveals. Call it if [`Self::confirms_reads`].
+    #[inline(never)]
+    pub fn record_access(&mut self, session: &mut Session, command: Executed<'_>) {
+        let Executed { spec, args, first_key, has_written } = command;
+        if spec.flags.intersects(Flags::USES_DATA) {
+            let offsets = &mut self.change_offsets;
+            let mut has_keys = false;
+            let found = for_each_key(spec, args, |_, index| {
+                let known = first_key.filter(|key| key.index == index).map(|key| key.slot);
+                let slot = Some(known.unwrap_or_else(|| key_slot(args.get(index))));
+                has_keys = true;
+                session.reveals = session.reveals.max(offsets.latest(slot));
+                if has_written {
+                    offsets.record(slot);
+                }
+            });
+            let has_keys = has_keys && found.is_ok();
+            if spec.flags.contains(Flags::NO_MANDATORY_KEYS) {
+                // A script's commands record their own keys. The function that it calls may be unconfirmed itself.
+                session.reveals = session.reveals.max(offsets.latest_unkeyed());
+            } else if !has_keys || spec.key_specs.iter().any(|keys| keys.begin == BeginSearch::Unknown) {
+                session.reveals = session.reveals.max(offsets.latest(None));
+            }
+            if has_written && !has_keys && spec.flags.contains(Flags::WRITE) {
+                offsets.record(None);
+            }
+        }
+        self.note_appended();
+    }
+
+    /// Record a change that no command has made, such as an expiry, after adding it to the stream. `slot` is `None` if the
+    /// change may concern any key.
+    pub fn record_change(&mut self, slot: impl FnOnce() -> Option<SlotIndex>) {
+        if self.confirms_reads() {
+            self.change_offsets.record(slot());
+            self.note_appended();
+        }
+    }
+
+    /// Make the reply to the running request depend on the latest change to `slot`, or to any key if that is `None`.
+    pub fn reveal(&self, session: &mut Session, slot: Option<SlotIndex>) {
+        if self.confirms_reads() {
+            session.reveals = session.reveals.max(self.change_offsets.latest(slot));
+        }
+    }
+
+    #[inline]
+    fn note_appended(&mut self) {
+        if self.stream.is_between_commands() {
+            self.change_offsets.set_appended(self.stream.log.end());
+        }
+    }
+
+    /// Follow the setting `consistency`. Changes from before acknowledged mode began are unconfirmed until replicas have them.
+    pub fn follow_consistency(&mut self) {
+        let is_acknowledged = self.config.replication.consistency == Consistency::Acknowledged;
+        let was_acknowledged = std::mem::replace(&mut self.deferred_clients.is_acknowledged, is_acknowledged);
+        if is_acknowledged != was_acknowledged {
+            self.forget_changes();
+            if !self.stream.log.is_empty() {
+                self.record_change(|| None);
+            }
+        }
+    }
+
+    /// Whether this former primary has changes that were never confirmed, and that the new primary may lack.
+    pub fn has_unconfirmed_changes(&self) -> bool {
+        self.change_offsets.latest(None) > self.deferred_clients.confirmed.0
+    }
+
+    /// Forget this node's own changes: its data is a prefix of another primary's history from now on.
+    pub fn forget_changes(&mut self) {
+        self.change_offsets = ChangeOffsets::default();
+        self.deferred_clients.confirmed = Default::default();
+    }
+
+    /// End everything that refers to an offset of the current history, before a full sync replaces it by one at `offset`.
+    pub fn end_history(&mut self, offset: u64) {
+        self.fail_deferred(|_| true);
+        self.forget_changes();
+        for client in self.clients.others_mut() {
+            let session = &mut client.session;
+            (session.reveals, session.written_to) = (0, session.written_to.min(offset));
+            if session.unwaited_writes == UnwaitedWrites::Some {
+                session.unwaited_writes = UnwaitedWrites::Lost;
+            }
+        }
+    }
+
+    /// The durability that the settings ask for.
+    #[inline]
+    pub(super) fn configured_durability(&self) -> Durability {
+        let replicas = if self.confirms_reads() { self.config.replication.ack_replicas as u8 } else { 0 };
+        Durability { replicas, on_disk: self.aof.defers_replies() }
+    }
+
+    /// The durability that the settings or the client (`CLIENT CONSISTENCY`) ask for.
+    #[inline]
+    fn durability_of(&self, session: &Session) -> Durability {
+        let configured = self.configured_durability();
+        match session.ack_replicas {
+            Some(replicas) if !self.replication.is_replica() => Durability { replicas, ..configured },
+            _ => configured,
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! The parts of the rule that need a reactor. `tests/acknowledged_replies.rs` covers every command of the table.
+
+use crate::clients::WritePause;
+use crate::replication::Handshake;
+use crate::server::Core;
+use crate::testing::{Host, Scratch, Wire};
+
+const WRITE_LOST: &str =
+    "-NOACK the write was not confirmed before this node stopped being the primary; it may still happen\r\n";
+const READ_LOST: &str = "-NOACK the reply depends on a write that was not confirmed before this node stopped being the \
+                         primary; try again\r\n";
+
+/// A primary in acknowledged mode, and the link of a replica that acknowledges only when the test says so.
+struct Primary {
+    host: Host,
+    replica: Wire,
+}
+
+impl Primary {
+    fn of(mut host: Host) -> Self {
+        let (mut client, mut replica) = (host.connect(), host.connect());
+        assert_eq!(host.run(&mut client, "CONFIG SET consistency acknowledged ack-timeout 60000"), "+OK\r\n");
+        let id = host.core.server.replication.history.id.clone();
+        assert_eq!(host.run(&mut replica, &format!("PSYNC {id} 1")), "+CONTINUE\r\n");
+        Self { host, replica }
+    }
+
+    fn new() -> Self {
+        Self::of(Host::alone())
+    }
+
+    /// Send commands on a new connection, and assert what it receives immediately.
+    fn send(&mut self, lines: &str, immediately: &str) -> Wire {
+        let mut wire = self.host.connect();
+        assert_eq!(self.host.run(&mut wire, lines), immediately, "{lines}");
+        wire
+    }
+
+    fn confirm(&mut self) {
+        self.replica.send(&format!("REPLCONF ACK {}", self.host.core.server.stream.log.end()));
+        self.host.turn();
+    }
+
+    fn demote(&mut self) {
+        self.host.core.set_primary("there", 1);
+        self.host.turn();
+    }
+}
+
+#[test]
+fn demotion_fails_deferred_replies_in_order_without_waiting_for_the_timeout() {
+    let mut primary = Primary::new();
+    let mut client = primary.send("PING\nSET k v\nECHO between\nGET k\nGET other", "+PONG\r\n");
+    primary.demote();
+    assert_eq!(client.received(), format!("{WRITE_LOST}$7\r\nbetween\r\n{READ_LOST}$-1\r\n"));
+}
+
+#[test]
+fn former_primary_with_unconfirmed_writes_serves_no_data_until_it_has_synced() {
+    let mut primary = Primary::new();
+    primary.send("SET k v", "");
+    primary.demote();
+    let mut client = primary.send("PING", "+PONG\r\n");
+    for line in ["GET k", "DBSIZE", "EVAL_RO \"return 1\" 0"] {
+        assert!(primary.host.run(&mut client, line).starts_with("-MASTERDOWN this former primary"), "{line}");
+    }
+    let (replication_id, offset) = ("b".repeat(40), primary.host.core.server.stream.log.end());
+    let handshake = Handshake { replication_id, offset, full: false, data_version: None, version_since: 0 };
+    let _link = primary.host.follow(handshake, b"");
+    assert_eq!(primary.host.run(&mut client, "GET k"), "$1\r\nv\r\n");
+}
+
+#[test]
+fn unconfirmed_write_stays_hidden_when_its_node_is_promoted_again_without_a_sync() {
+    let mut primary = Primary::new();
+    primary.send("SET k v", "");
+    primary.demote();
+    primary.host.core.become_primary();
+    primary.send("GET other\nGET k", "$-1\r\n");
+}
+
+#[test]
+fn confirmed_data_stays_readable_after_the_replica_disconnects() {
+    let mut primary = Primary::new();
+    primary.send("CLIENT CONSISTENCY EVENTUAL\nSET k v", "+OK\r\n+OK\r\n");
+    primary.confirm();
+    primary.replica.end();
+    primary.host.turn();
+    assert!(primary.host.core.server.replication.replicas.is_empty());
+    primary.send("GET k\nDBSIZE", "$1\r\nv\r\n:1\r\n");
+}
+
+#[test]
+fn writes_from_before_acknowledged_mode_are_hidden_until_confirmed() {
+    let mut primary = Primary::new();
+    let lines = "CONFIG SET consistency eventual\nSET k v\nCONFIG SET consistency acknowledged\nGET k";
+    let mut client = primary.send(lines, "+OK\r\n+OK\r\n+OK\r\n");
+    primary.confirm();
+    assert_eq!(client.received(), "$1\r\nv\r\n");
+}
+
+#[test]
+fn woken_reader_waits_for_the_write_that_woke_it() {
+    let mut primary = Primary::new();
+    let mut reader = primary.send("XREAD BLOCK 0 STREAMS s $", "");
+    primary.send("MULTI\nXADD s 1-1 f v\nEXEC", "+OK\r\n+QUEUED\r\n");
+    assert_eq!(reader.received(), "");
+    primary.confirm();
+    assert!(reader.received().contains("1-1"));
+}
+
+#[test]
+fn timeout_of_a_blocking_command_waits_for_the_pop_that_emptied_its_key() {
+    let mut primary = Primary::new();
+    primary.send("RPUSH jobs a", "");
+    primary.confirm();
+    primary.send("LPOP jobs", "");
+    let mut worker = primary.send("BLPOP jobs 0.001", "");
+    while primary.host.core.server.blocking.clients().count() > 0 {
+        primary.host.wait();
+    }
+    assert_eq!(worker.received(), "");
+    primary.demote();
+    assert_eq!(worker.received(), READ_LOST);
+}
+
+#[test]
+fn failed_watch_waits_for_the_write_that_made_it_fail() {
+    let mut primary = Primary::new();
+    let mut watcher = primary.send("WATCH k\nMULTI", "+OK\r\n+OK\r\n");
+    primary.send("SET k v", "");
+    assert_eq!(primary.host.run(&mut watcher, "EXEC"), "");
+    primary.confirm();
+    assert_eq!(watcher.received(), "*-1\r\n");
+}
+
+#[test]
+fn exec_fails_if_the_slot_of_a_watched_key_has_moved() {
+    let mut host = Host::member(16_384);
+    let mut client = host.connect();
+    // The key `a` is in slot 15495, and `b` in slot 3300.
+    assert_eq!(host.run(&mut client, "WATCH a\nMULTI\nSET b 1"), "+OK\r\n+OK\r\n+QUEUED\r\n");
+    host.serve_slots_below(8_000);
+    assert_eq!(host.run(&mut client, "EXEC"), "*-1\r\n");
+}
+
+#[test]
+fn background_expiry_is_hidden_until_confirmed_and_delays_no_other_slot() {
+    let mut primary = Primary::new();
+    primary.send("SET k v PX 100000", "");
+    primary.confirm();
+    let Core { keyspace, server, .. } = &mut primary.host.core;
+    keyspace.expire_step(server.now.unix_ms() + 200_000, || true);
+    server.settle(keyspace);
+    let mut client = primary.send("EXISTS other\nEXISTS k", ":0\r\n");
+    primary.confirm();
+    assert_eq!(client.received(), ":0\r\n");
+}
+
+#[test]
+fn published_messages_delay_no_reads() {
+    let mut primary = Primary::new();
+    let mut subscriber = primary.send("SUBSCRIBE news", "*3\r\n$9\r\nsubscribe\r\n$4\r\nnews\r\n:1\r\n");
+    primary.send("PUBLISH news hello", "");
+    assert!(subscriber.received().contains("hello"));
+    primary.send("DBSIZE", ":0\r\n");
+}
+
+#[test]
+fn invalidation_message_survives_when_an_error_replaces_the_reply_before_it() {
+    let mut primary = Primary::new();
+    let mut client = primary.host.connect();
+    primary.host.run(&mut client, "HELLO 3\nCLIENT TRACKING ON\nGET k");
+    assert_eq!(primary.host.run(&mut client, "SET k v"), "");
+    primary.demote();
+    assert_eq!(client.received(), format!("{WRITE_LOST}>2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nk\r\n"));
+}
+
+#[test]
+fn memcached_replies_and_quiet_successes_wait_for_confirmation() {
+    for (request, error) in [
+        ("get other k", READ_LOST),
+        ("gat 0 k", WRITE_LOST),
+        ("add k 0 0 1\nx", READ_LOST),
+        ("mg gone v q", READ_LOST),
+        ("ms other 1 q\nx", WRITE_LOST),
+    ] {
+        let mut primary = Primary::new();
+        primary.send("SET gone v", "");
+        primary.confirm();
+        primary.send("SET k v EX 100\nDEL gone", "");
+        let mut client = primary.host.connect_memcached(0);
+        assert_eq!(primary.host.run(&mut client, &format!("{request}\nmn")), "", "{request}");
+        primary.demote();
+        assert_eq!(client.received(), format!("SERVER_ERROR {}MN\r\n", &error[1..]), "{request}");
+    }
+}
+
+#[test]
+fn connection_is_closed_if_a_failed_reply_is_incomplete() {
+    let mut primary = Primary::of(Host::member(16_384));
+    // Python answers CLUSTER MYID, and the rest of the reply to EXEC follows that answer.
+    let mut client = primary.send("MULTI\nINCR k\nCLUSTER MYID\nEXEC", "+OK\r\n+QUEUED\r\n+QUEUED\r\n");
+    primary.demote();
+    assert_eq!(client.received(), format!("{WRITE_LOST}<closed>"));
+}
+
+#[test]
+fn full_sync_fails_replies_that_wait_for_the_fsync() {
+    let (mut host, directory) = (Host::alone(), Scratch::new());
+    let mut client = host.connect();
+    host.core.server.config.dir = directory.path().to_string_lossy().into_owned();
+    assert_eq!(host.run(&mut client, "CONFIG SET appendonly yes appendfsync always"), "+OK\r\n");
+    // The stream is handed to the writer thread only after the batch, so nothing is durable yet.
+    let key = host.core.server.clients.keys()[0];
+    let mut taken = host.core.server.clients.take(key).unwrap();
+    for _ in 0..2 {
+        let words = [b"INCR".to_vec(), b"n".to_vec()].map(crate::resp::Arg::from);
+        let args = crate::resp::Args::owned(&words);
+        let prepared = crate::dispatch::prepare(&host.core, &taken.session, args);
+        crate::dispatch::run(&mut host.core, &mut taken.session, &mut taken.reply, args, &prepared);
+    }
+    host.core.server.clients.put(taken);
+    host.core.server.end_history(0);
+    host.turn();
+    assert_eq!(client.received(), format!("{WRITE_LOST}<closed>"));
+}
+
+#[test]
+fn switchover_pauses_reads_only_in_acknowledged_mode() {
+    let reads = ["GET k", "DBSIZE", "EVAL \"#!lua flags=no-writes\\nreturn 1\" 0", "WATCH k\nMULTI\nEXEC"];
+    for (consistency, is_paused) in [("acknowledged", true), ("eventual", false)] {
+        for lines in reads {
+            let mut primary = Primary::new();
+            primary.send(&format!("CONFIG SET consistency {consistency}"), "+OK\r\n");
+            let Core { keyspace, server, .. } = &mut primary.host.core;
+            server.pauses.pause_writes(WritePause::HANDOVER, keyspace);
+            let mut client = primary.send("PING", "+PONG\r\n");
+            let replies = primary.host.run(&mut client, lines).replace("+OK\r\n", "");
+            assert_eq!(replies.is_empty(), is_paused, "{consistency}: {lines}");
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! Engines in acknowledged mode without sockets. The test carries replies and the replication stream by hand.
+
+use std::fs::File;
+
+use pycluster_engine::clients::{Client, ClientKey, Session, SessionFlags};
+use pycluster_engine::clock::{Now, Rng};
+use pycluster_engine::commands::registry;
+use pycluster_engine::config::Config;
+use pycluster_engine::dispatch;
+use pycluster_engine::evict::SampledEvictor;
+use pycluster_engine::keyspace::{ExpiryMode, Keyspace};
+use pycluster_engine::ownership::Topology;
+use pycluster_engine::replication::Handshake;
+use pycluster_engine::resp::{Arg, Args, Parser, Progress, RequestLimits};
+use pycluster_engine::server::{Core, Identity, Server};
+use pycluster_engine::slot::SLOT_COUNT;
+
+/// The kind of port that a node's clients use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Port {
+    Cluster,
+    Plain,
+}
+
+pub struct Node {
+    pub core: Core,
+}
+
+/// A replication link: its client at each end, and how much of the stream it has carried.
+pub struct Link {
+    at_primary: ClientKey,
+    at_replica: ClientKey,
+    position: u64,
+}
+
+impl Node {
+    /// An empty primary whose clock stands still. All nodes have the same hash seeds, so they iterate in the same order.
+    pub fn new(port: Port, seed: u64) -> Self {
+        let now = Now { unix_us: 1_700_000_000_000_000, monotonic_us: 1 };
+        let cluster = port == Port::Cluster;
+        let identity = Identity { node_id: "a".repeat(40), run_id: format!("{seed:040}"), cluster };
+        let databases = if cluster { 1 } else { 2 };
+        let mut config = Config::default();
+        let settings = [
+            ("consistency", "acknowledged"),
+            ("databases", &databases.to_string()),
+            ("dir", env!("CARGO_TARGET_TMPDIR")),
+            ("proto-max-bulk-len", "1048576"),
+            ("save", ""),
+        ];
+        config.set_at_start(settings).expect("valid settings");
+        let mut core = Core {
+            keyspace: Keyspace::new([1, 2, 3, 4], databases),
+            server: Server::new(identity, config, registry(), Rng::from_seed(seed), now),
+            evictor: Box::new(SampledEvictor::default()),
+        };
+        core.server.is_member = true;
+        core.set_now(now);
+        core.server.apply_settings(&mut core.keyspace);
+        if cluster {
+            let (owners, endpoints) = (vec![0; 2 * usize::from(SLOT_COUNT)], vec![("here".to_owned(), 1)]);
+            core.server.topology =
+                Topology::new(&owners, endpoints, Some(0), false, None).expect("a topology");
+        }
+        Self { core }
+    }
+
+    /// Add a client. Its descriptor is never used.
+    pub fn connect(&mut self) -> ClientKey {
+        let server = &mut self.core.server;
+        let id = server.clients.next_id();
+        let key = server.clients.reserve(id);
+        let mut session = Session::new(id, key, -1, "client:1".to_owned(), "here:1".to_owned(), server.now);
+        server.access.greet(&mut session);
+        let descriptor = File::open("/dev/null").expect("a descriptor").into();
+        server.clients.put(Box::new(Client::new(descriptor, session)));
+        key
+    }
+
+    /// Run a command, and do what the reactor does after a batch of requests.
+    pub fn run(&mut self, key: ClientKey, words: &[impl AsRef<[u8]>]) {
+        let args: Vec<Arg> = words.iter().map(|word| Arg::from(word.as_ref().to_vec())).collect();
+        self.dispatch(key, Args::owned(&args));
+        self.settle();
+    }
+
+    fn dispatch(&mut self, key: ClientKey, args: Args<'_>) {
+        let mut client = self.core.server.clients.take(key).expect("a client");
+        let prepared = dispatch::prepare(&self.core, &client.session, args);
+        dispatch::run(&mut self.core, &mut client.session, &mut client.reply, args, &prepared);
+        self.core.server.clients.put(client);
+    }
+
+    pub fn settle(&mut self) {
+        let Core { keyspace, server, .. } = &mut self.core;
+        server.settle(keyspace);
+        server.release_deferred();
+        server.replication.acknowledged = false;
+        server.stream_turn();
+        for key in server.replication.replicas.clone() {
+            if let Some(link) =
+                server.clients.get(key).filter(|link| link.session.flags.contains(SessionFlags::KILLED))
+            {
+                server.replication.forget_replica(&link.session, server.now.monotonic_us);
+            }
+        }
+    }
+
+    /// Take the output that the client may be sent now.
+    pub fn receive(&mut self, key: ClientKey) -> Vec<u8> {
+        let client = self.core.server.clients.get_mut(key).expect("a client");
+        let count = client.sendable_bytes();
+        let bytes =
+            client.reply.queue.io_slices_within(count).iter().flat_map(|piece| piece.to_vec()).collect();
+        client.reply.queue.advance(count);
+        client.session.bytes_out += count as u64;
+        bytes
+    }
+
+    /// Whether a reply to the client is deferred.
+    pub fn defers(&self, key: ClientKey) -> bool {
+        !self.core.server.clients.get(key).expect("a client").session.deferred.is_empty()
+    }
+
+    pub fn offset(&self) -> u64 {
+        self.core.server.stream.log.end()
+    }
+
+    /// Become the only in-sync replica of `primary`, by a full sync unless the histories allow a partial resync.
+    pub fn follow(&mut self, primary: &mut Self) -> Link {
+        let is_empty = self.offset() == 0;
+        self.core.set_primary("there", 1);
+        self.settle();
+        let run_id = self.core.server.identity.run_id.clone();
+        primary.core.server.replication.copies.sync_set = Some(vec![run_id.clone().into_bytes()]);
+        let (at_primary, at_replica) = (primary.connect(), self.connect());
+        primary.run(at_primary, &["REPLCONF", "pycluster-run", &run_id]);
+        primary.receive(at_primary);
+        let history = if is_empty { &primary.core } else { &self.core }.server.replication.history.id.clone();
+        primary.run(at_primary, &["PSYNC", &history, &(self.offset() + 1).to_string()]);
+        primary.core.sync_if_due();
+        while primary.core.server.images.running.is_some() {
+            primary.core.image_turn(false);
+        }
+        let received = primary.receive(at_primary);
+        let full = received.starts_with(b"+FULLRESYNC");
+        let offset = if full { primary.offset() } else { self.offset() };
+        let replication_id = primary.core.server.replication.history.id.clone();
+        let mut client = self.core.server.clients.take(at_replica).expect("a client");
+        let handshake = Handshake { replication_id, offset, full, data_version: None, version_since: 0 };
+        self.core.begin_following(&mut client.session, handshake);
+        if let Some(mut sync) =
+            self.core.server.replication.upstream.as_mut().and_then(|link| link.sync.take())
+        {
+            let snapshot = received.splitn(2, |byte| *byte == b'\n').last().expect("a line");
+            sync.feed(snapshot).expect("a snapshot");
+            assert!(sync.is_done());
+            self.core.complete_sync(&mut client.session, *sync);
+        }
+        self.core.server.clients.put(client);
+        Link { at_primary, at_replica, position: offset }
+    }
+}
+
+impl Link {
+    /// Carry the rest of the stream to the replica, and its acknowledgement back.
+    pub fn catch_up(&mut self, primary: &mut Node, replica: &mut Node) {
+        let bytes = primary.core.server.stream.log.pieces_from(self.position).collect::<Vec<_>>().concat();
+        let (mut parser, mut at) = (Parser::default(), 0);
+        let limits = RequestLimits { received_into_place: false, ..RequestLimits::default() };
+        replica.core.keyspace.expiry_mode = ExpiryMode::Ignore;
+        while let Ok(Progress::Complete { consumed }) = parser.advance(&bytes[at..], &limits) {
+            replica.dispatch(self.at_replica, parser.args(&bytes[at..]));
+            parser.reset();
+            at += consumed;
+        }
+        replica.core.keyspace.expiry_mode = ExpiryMode::Hide;
+        assert_eq!(at, bytes.len());
+        replica.core.server.stream.log.append(&bytes);
+        replica.settle();
+        self.position = replica.offset();
+        primary.run(self.at_primary, &["REPLCONF", "ACK", &self.position.to_string()]);
+    }
+}

@@ -1,0 +1,321 @@
+//! No reply reveals an unconfirmed change, for every command in the command table.
+//!
+//! A primary makes changes that never reach its replica, and the replica is promoted. The promoted replica is the oracle: every
+//! reply that the old primary has released must be the reply that the new primary gives. Replies that the old primary has
+//! deferred must become errors, even when it returns as the primary and its new history passes their offsets.
+
+#[path = "fuzz/commands.rs"]
+#[allow(dead_code)]
+mod commands;
+#[path = "acknowledged/node.rs"]
+mod node;
+
+use std::collections::BTreeSet;
+use std::net::TcpListener;
+
+use commands::{Choices, Command};
+use node::{Link, Node, Port};
+use pycluster_engine::clients::ClientKey;
+use pycluster_engine::clock::Rng;
+use pycluster_engine::command_table::{CommandSpec, Flags, Group};
+use pycluster_engine::commands::registry;
+
+/// One key of each type, in slots of their own.
+const DATA: &[&str] = &[
+    "SET string 1",
+    "SET {string}2 x PX 100000",
+    "PFADD hll x y",
+    "RPUSH list x y 12",
+    "SADD set x y 12",
+    "GEOADD zset 13 38 x 13.1 38 y",
+    "HSET hash x 1 y 2",
+    "HPEXPIRE hash 100000 FIELDS 1 y",
+    "XADD stream 0-1 x 1",
+    "XADD stream 1-1 y 2",
+    "XGROUP CREATE stream x 0",
+    "XREADGROUP GROUP x x COUNT 1 STREAMS stream >",
+];
+const KEYS: &[&str] = &["string", "{string}2", "hll", "list", "set", "zset", "hash", "stream"];
+const LIBRARY: &str = "#!lua name=x\nredis.register_function{function_name='x', flags={'no-writes'}, callback=function() return 1 end}";
+
+/// Valid forms of the commands for which arguments generated from the usage line are rarely valid or effective.
+const EXAMPLES: &[&str] = &[
+    "BITFIELD string SET i8 0 1",
+    "BITOP NOT {string}3 string",
+    "CLUSTER COUNTKEYSINSLOT 12291",
+    "CLUSTER FLUSHSLOT 12291",
+    "CLUSTER GETKEYSINSLOT 12291 9",
+    "DELIFEQ string 1",
+    "EVAL return(redis.call('GET','string')) 0",
+    "EVAL_RO return(redis.call('GET',KEYS[1])) 1 string",
+    "FCALL x 0",
+    "FCALL_RO x 0",
+    "FUNCTION DELETE x",
+    "FUNCTION LOAD #!lua\tname=y\nredis.register_function('y',function()end)",
+    "GEOADD zset 14 38 z",
+    "GEORADIUS zset 13 38 100 km STORE {zset}2",
+    "GEORADIUSBYMEMBER zset x 100 km STORE {zset}2",
+    "GEOSEARCHSTORE {zset}2 zset FROMMEMBER x BYRADIUS 100 km",
+    "HPERSIST hash FIELDS 1 y",
+    "PFDEBUG TODENSE hll",
+    "RESTORE-ASKING {string}3 0 DUMPED",
+    "RESTORE {string}3 0 DUMPED",
+    "SORT list BY nosort GET string",
+    "XACKDEL stream x IDS 1 0-1",
+    "XCFGSET stream IDMP-MAXSIZE 3",
+    "XIDMPRECORD stream x y 1-1",
+    "XNACK stream x FAIL IDS 1 0-1",
+    "ZREMRANGEBYLEX zset - +",
+];
+/// The payload of DUMP for the string `x`.
+const DUMPED: &[u8] = b"\x00\x01xP\x00\xed\xaaO\xce#\xba/$";
+
+/// Name prefixes of the commands that describe a node or a connection rather than the data set, and are exempt from the rule (`docs/reliability.md`).
+const DIAGNOSTICS: &[&str] = &[
+    "acl|genpass",
+    "client|",
+    "debug",
+    "function|stats",
+    "hello",
+    "info",
+    "latency|histogram",
+    "memory|doctor",
+    "memory|malloc-stats",
+    "memory|stats",
+    "psync",
+    "replconf",
+    "role",
+    "wait",
+];
+
+/// A primary with an in-sync replica, both with [`DATA`].
+struct Shard {
+    primary: Node,
+    replica: Node,
+    link: Link,
+    /// The requests sent to the primary since the replica's last acknowledgement, each on its own connection.
+    requests: Vec<(ClientKey, Vec<Command>)>,
+}
+
+impl Shard {
+    fn new(port: Port) -> Self {
+        let (mut primary, mut replica) = (Node::new(port, 1), Node::new(port, 2));
+        let link = replica.follow(&mut primary);
+        let mut shard = Self { primary, replica, link, requests: Vec::new() };
+        shard.send(DATA.iter().map(|line| words(line)).collect());
+        shard.send(vec![["FUNCTION", "LOAD", LIBRARY].map(Vec::from).to_vec()]);
+        shard.link.catch_up(&mut shard.primary, &mut shard.replica);
+        for (client, _) in shard.requests.drain(..) {
+            let replies = shard.primary.receive(client);
+            assert!(!shard.primary.defers(client) && !replies.is_empty() && !replies.starts_with(b"-"));
+        }
+        shard
+    }
+
+    /// Send commands on a new connection; returns whether they have changed data.
+    fn send(&mut self, commands: Vec<Command>) -> bool {
+        let (client, before) = (self.primary.connect(), self.primary.core.keyspace.stats.dirty);
+        commands.iter().for_each(|command| self.primary.run(client, command));
+        self.requests.push((client, commands));
+        self.primary.core.keyspace.stats.dirty != before
+    }
+
+    /// Promote the replica and check all replies; returns how many the old primary had released.
+    fn fail_over(mut self, is_diagnostic: bool, comes_back: bool) -> usize {
+        self.replica.core.become_primary();
+        let requests = std::mem::take(&mut self.requests);
+        let history: Vec<String> = requests.iter().map(|(_, commands)| shown(commands)).collect();
+        let (deferred, released): (Vec<_>, Vec<_>) =
+            requests.into_iter().partition(|(client, _)| self.primary.defers(*client));
+        for (client, commands) in &released {
+            let oracle = self.replica.connect();
+            commands.iter().for_each(|command| self.replica.run(oracle, command));
+            let (sent, expected) = (self.primary.receive(*client), self.replica.receive(oracle));
+            let (sent, expected) = (sent.escape_ascii().to_string(), expected.escape_ascii().to_string());
+            assert!(
+                is_diagnostic || sent == expected,
+                "{}: {sent}, not {expected}, in {history:#?}",
+                shown(commands)
+            );
+        }
+        deferred.iter().for_each(|(client, _)| drop(self.primary.receive(*client)));
+        if comes_back {
+            self.return_as_primary();
+        } else {
+            self.primary.core.set_primary("there", 1);
+            self.primary.settle();
+        }
+        for (client, commands) in &deferred {
+            let sent = self.primary.receive(*client);
+            assert!(sent.starts_with(b"-NOACK "), "{}: {}", shown(commands), sent.escape_ascii());
+        }
+        released.len()
+    }
+
+    /// Let the old primary sync with the new one, take over again, and confirm offsets beyond all of its old history.
+    fn return_as_primary(&mut self) {
+        let (old, new) = (&mut self.primary, &mut self.replica);
+        let (old_end, client) = (old.offset(), new.connect());
+        new.run(client, &["SET", "padding", &"x".repeat(old_end as usize)]);
+        old.follow(new).catch_up(new, old);
+        old.core.become_primary();
+        let (mut link, client) = (new.follow(old), old.connect());
+        old.run(client, &["SET", "padding", "y"]);
+        link.catch_up(old, new);
+        assert_eq!(old.receive(client), b"+OK\r\n");
+        assert!(old.offset() > old_end);
+    }
+}
+
+fn words(line: &str) -> Command {
+    let word =
+        |word: &str| if word == "DUMPED" { DUMPED.to_vec() } else { word.replace('\t', " ").into_bytes() };
+    line.split(' ').map(word).collect()
+}
+
+fn shown(commands: &[Command]) -> String {
+    let line =
+        |command: &Command| command.join(&b' ').escape_ascii().take(200).map(char::from).collect::<String>();
+    commands.iter().map(line).collect::<Vec<_>>().join("; ")
+}
+
+/// Seeded forms of a command, on keys of its type. MIGRATE only ever names `migration_port`.
+fn forms(spec: &'static CommandSpec, migration_port: u16) -> impl Iterator<Item = Command> {
+    let prefix = format!("{} ", spec.name.replace('|', " ").to_ascii_uppercase());
+    let examples = EXAMPLES.iter().filter(move |line| line.starts_with(&prefix)).map(|line| words(line));
+    let mut rng =
+        Rng::from_seed(spec.name.bytes().fold(0, |seed, byte| seed * 31 % 1_000_003 + u64::from(byte)));
+    examples.chain(std::iter::repeat_with(move || {
+        if spec.name == "migrate" {
+            return words(&format!("MIGRATE 127.0.0.1 {migration_port} string 0 1"));
+        }
+        let key = match spec.group {
+            Group::String | Group::Bitmap => "string",
+            Group::HyperLogLog => "hll",
+            Group::List => "list",
+            Group::Set => "set",
+            Group::SortedSet | Group::Geo => "zset",
+            Group::Hash => "hash",
+            Group::Stream => "stream",
+            _ => KEYS[rng.below(KEYS.len() as u64) as usize],
+        };
+        let bytes: Vec<u8> = (0..128).map(|_| rng.next_u64() as u8).collect();
+        let rename = |word: Vec<u8>| match &word[..] {
+            b"a" | b"b" | b"{a}1" => key.into(),
+            b"c" => format!("{{{key}}}3").into_bytes(),
+            _ => word,
+        };
+        Choices::new(&bytes).command_of(spec).into_iter().map(rename).collect()
+    }))
+}
+
+/// The command by itself, in a transaction, or called by a script.
+fn wrapped(command: Command, how: usize) -> Vec<Command> {
+    match how % 3 {
+        0 => vec![command],
+        1 => vec![words("MULTI"), command, words("PING"), words("EXEC")],
+        _ => vec![[words("EVAL return(redis.call(unpack(ARGV))) 0"), command].concat()],
+    }
+}
+
+fn local_listener() -> (TcpListener, u16) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let port = listener.local_addr().expect("an address").port();
+    (listener, port)
+}
+
+#[test]
+fn no_command_reveals_an_unconfirmed_deletion() {
+    const FORMS: usize = 12;
+    let (_listener, migration_port) = local_listener();
+    let mut released = 0;
+    for port in [Port::Cluster, Port::Plain] {
+        for spec in registry().all() {
+            let mut shard = Shard::new(port);
+            for (index, key) in KEYS.iter().enumerate() {
+                shard.send(wrapped(words(&format!("DEL {key}")), index));
+            }
+            if spec.group == Group::Scripting {
+                shard.send(vec![words("FUNCTION FLUSH")]);
+            }
+            let is_keyed = !spec.key_specs.is_empty();
+            for (index, command) in forms(spec, migration_port).take(FORMS).enumerate() {
+                shard.send(wrapped(command, if is_keyed { index / 4 } else { 0 }));
+            }
+            released +=
+                shard.fail_over(DIAGNOSTICS.iter().any(|prefix| spec.name.starts_with(prefix)), false);
+        }
+    }
+    assert!(released > 2 * registry().all().count(), "only {released} replies were compared");
+}
+
+#[test]
+fn no_unconfirmed_write_is_acknowledged_or_revealed_to_readers() {
+    const ATTEMPTS_MAX: usize = 400;
+    let writes = || registry().all().filter(|spec| spec.flags.contains(Flags::WRITE));
+    // Without a reactor, MIGRATE never gets to its deletion. FUNCTION RESTORE needs a payload of this very build.
+    let mut ineffective: BTreeSet<&str> = writes().map(|spec| spec.name).collect();
+    for (index, spec) in writes().enumerate().filter(|(_, spec)| spec.name != "migrate") {
+        for (trial, port) in [Port::Cluster, Port::Plain].repeat(3).into_iter().enumerate() {
+            let mut shard = Shard::new(port);
+            let mut attempts = forms(spec, 0).take(ATTEMPTS_MAX);
+            let mut attempt = |command| {
+                shard.requests.clear();
+                shard.send(wrapped(command, trial))
+            };
+            if !attempts.any(&mut attempt) {
+                continue;
+            }
+            ineffective.remove(spec.name);
+            assert!(shard.primary.defers(shard.requests[0].0), "{}", shown(&shard.requests[0].1));
+            let derived = KEYS.iter().flat_map(|key| [format!("{{{key}}}2"), format!("{{{key}}}3")]);
+            for key in KEYS.iter().map(|key| (*key).to_owned()).chain(derived) {
+                shard.send(vec![words(&format!("DUMP {key}")), words(&format!("PEXPIRETIME {key}"))]);
+            }
+            for line in ["DBSIZE", "KEYS *", "FUNCTION LIST"] {
+                shard.send(vec![words(line)]);
+            }
+            let released = shard.fail_over(false, trial == index % 6);
+            assert!(
+                released > 0 || spec.key_specs.is_empty(),
+                "{} has delayed the reads of all keys",
+                spec.name
+            );
+        }
+    }
+    assert_eq!(ineffective, BTreeSet::from(["function|restore", "migrate"]));
+}
+
+#[test]
+fn deferred_replies_are_sent_unchanged_once_the_replica_has_the_write() {
+    for port in [Port::Cluster, Port::Plain] {
+        let mut shard = Shard::new(port);
+        shard.send(wrapped(words("INCR string"), 2));
+        shard.send(vec![words("GET string"), words("LLEN list")]);
+        shard.send(vec![words("LLEN list")]);
+        let clients: Vec<ClientKey> = shard.requests.iter().map(|(client, _)| *client).collect();
+        let receive =
+            |node: &mut Node| clients.iter().map(|client| node.receive(*client)).collect::<Vec<_>>();
+        assert_eq!(receive(&mut shard.primary), [&b""[..], b"", b":3\r\n"]);
+        shard.link.catch_up(&mut shard.primary, &mut shard.replica);
+        assert_eq!(receive(&mut shard.primary), [&b":2\r\n"[..], b"$1\r\n2\r\n:3\r\n", b""]);
+    }
+}
+
+#[test]
+fn wait_does_not_vouch_for_a_write_that_a_failover_has_undone() {
+    for wait in ["WAIT 1 0", "WAITAOF 0 0 0"] {
+        let mut shard = Shard::new(Port::Plain);
+        let (loser, reader) = (shard.primary.connect(), shard.primary.connect());
+        for line in ["CLIENT CONSISTENCY EVENTUAL", "SET lost 1"] {
+            shard.primary.run(loser, &words(line));
+        }
+        assert_eq!(shard.primary.receive(loser), b"+OK\r\n+OK\r\n");
+        shard.replica.core.become_primary();
+        shard.return_as_primary();
+        shard.primary.run(loser, &words(wait));
+        assert!(shard.primary.receive(loser).starts_with(b"-NOACK a full sync has replaced"), "{wait}");
+        shard.primary.run(reader, &words("WAIT 1 0"));
+        assert_eq!(shard.primary.receive(reader), b":1\r\n");
+    }
+}
