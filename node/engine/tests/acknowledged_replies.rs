@@ -74,6 +74,7 @@ const DUMPED: &[u8] = b"\x00\x01xP\x00\xed\xaaO\xce#\xba/$";
 const DIAGNOSTICS: &[&str] = &[
     "acl|genpass",
     "client|",
+    "config|get",
     "debug",
     "function|stats",
     "hello",
@@ -128,9 +129,14 @@ impl Shard {
         let (deferred, released): (Vec<_>, Vec<_>) =
             requests.into_iter().partition(|(client, _)| self.primary.defers(*client));
         for (client, commands) in &released {
+            let sent = self.primary.receive(*client);
+            if sent.is_empty() {
+                // The command is blocked, or waits for Python.
+                continue;
+            }
             let oracle = self.replica.connect();
             commands.iter().for_each(|command| self.replica.run(oracle, command));
-            let (sent, expected) = (self.primary.receive(*client), self.replica.receive(oracle));
+            let expected = self.replica.receive(oracle);
             let (sent, expected) = (sent.escape_ascii().to_string(), expected.escape_ascii().to_string());
             assert!(
                 is_diagnostic || sent == expected,

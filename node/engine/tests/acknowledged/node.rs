@@ -40,11 +40,14 @@ impl Node {
         let cluster = port == Port::Cluster;
         let identity = Identity { node_id: "a".repeat(40), run_id: format!("{seed:040}"), cluster };
         let databases = if cluster { 1 } else { 2 };
+        // SAVE and BGREWRITEAOF lock their directory.
+        let directory = format!("{}/acknowledged-{seed}", env!("CARGO_TARGET_TMPDIR"));
+        std::fs::create_dir_all(&directory).expect("a directory");
         let mut config = Config::default();
         let settings = [
             ("consistency", "acknowledged"),
             ("databases", &databases.to_string()),
-            ("dir", env!("CARGO_TARGET_TMPDIR")),
+            ("dir", &directory),
             ("proto-max-bulk-len", "1048576"),
             ("save", ""),
         ];
