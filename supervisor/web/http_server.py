@@ -1,10 +1,11 @@
-"""As much of HTTP as it takes to serve one page to few readers, who may be slow or silent."""
+"""A small HTTP/1.1 server on h11, with limits on request size, time and connection count."""
 
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 from http import HTTPStatus
 
 import attrs
+import h11
 import trio
 
 from pycluster.runtime.limited_log import LimitedLog
@@ -29,11 +30,6 @@ class Request:
     headers: Mapping[str, str]
     is_local: bool
 
-    @property
-    def keeps_connection(self) -> bool:
-        """Whether there may be another request behind this one."""
-        return self.headers.get("connection", "").lower() != "close"
-
 
 @attrs.frozen(kw_only=True)
 class Response:
@@ -44,21 +40,12 @@ class Response:
     content_type: str = "text/plain; charset=utf-8"
     headers: Mapping[str, str] = attrs.field(factory=dict)
 
-    def encode(self, *, with_body: bool, keeps_connection: bool) -> bytes:
-        """As it is sent."""
-        headers = {
-            "Content-Type": self.content_type,
-            "Content-Length": str(len(self.body)),
-            "Connection": "keep-alive" if keeps_connection else "close",
-            **self.headers,
-        }
-        head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
-        start = f"HTTP/1.1 {self.status} {self.status.phrase}\r\n{head}\r\n"
-        return start.encode("latin-1") + (self.body if with_body else b"")
-
-
-class BadRequestError(Exception):
-    """That was no request, or none that is understood here."""
+    def encode(self, connection: h11.Connection, *, with_body: bool) -> bytes:
+        """Serialize the response as the next one on ``connection``."""
+        headers = {"Content-Type": self.content_type, "Content-Length": str(len(self.body)), **self.headers}
+        head = h11.Response(status_code=self.status, reason=self.status.phrase, headers=[*headers.items()])
+        events = (head, h11.Data(data=self.body if with_body else b""), h11.EndOfMessage())
+        return b"".join(connection.send(event) or b"" for event in events)
 
 
 class HttpServer:
@@ -82,9 +69,10 @@ class HttpServer:
         number = self._count
         with trio.CancelScope() as scope:
             self._readers[number] = scope
+            connection = h11.Connection(h11.SERVER, max_incomplete_event_size=HEAD_BYTES_MAX)
             try:
-                while await self._answer_next(stream, is_local=is_local):
-                    pass
+                while await self._answer_next(stream, connection, is_local=is_local):
+                    connection.start_next_cycle()
             except trio.BrokenResourceError:
                 log.debug("a reader has left")
             except trio.TooSlowError:
@@ -92,62 +80,61 @@ class HttpServer:
             finally:
                 self._readers.pop(number, None)
 
-    async def _answer_next(self, stream: trio.abc.Stream, *, is_local: bool) -> bool:
-        """Whether there may be another request."""
-        keeps_connection = with_body = False
+    async def _answer_next(
+        self, stream: trio.abc.Stream, connection: h11.Connection, *, is_local: bool
+    ) -> bool:
+        """Read one request and send its response; returns whether the connection can be reused."""
+        with_body = True
         try:
-            request = await _read(stream, is_local=is_local)
-            if request is None:
+            head = await _read_head(stream, connection)
+            if head is None:
                 return False
-            keeps_connection, with_body = request.keeps_connection, request.method != "HEAD"
-            if request.method in ("GET", "HEAD"):
-                response = await self._response_to(request)
+            with_body = head.method != b"HEAD"
+            if not isinstance(connection.next_event(), h11.EndOfMessage):
+                response = _final_error(HTTPStatus.BAD_REQUEST, "a request must not have a body")
+            elif head.method in (b"GET", b"HEAD"):
+                response = await self._response_to(_request_of(head, is_local=is_local))
             else:
                 response = Response(status=HTTPStatus.METHOD_NOT_ALLOWED, headers={"Allow": "GET, HEAD"})
-        except BadRequestError as exc:
-            with_body = True
-            response = Response(status=HTTPStatus.BAD_REQUEST, body=f"{exc}\n".encode())
+        except h11.RemoteProtocolError as exc:
+            # h11's message quotes the request, which may contain a password.
+            text = f"expected an HTTP/1.1 request of at most {HEAD_BYTES_MAX} bytes"
+            response = _final_error(HTTPStatus(exc.error_status_hint), text)
         with trio.fail_after(SEND_S):
-            await stream.send_all(response.encode(with_body=with_body, keeps_connection=keeps_connection))
-        return keeps_connection
+            await stream.send_all(response.encode(connection, with_body=with_body))
+        return connection.our_state is h11.DONE and connection.their_state is h11.DONE
 
     async def _response_to(self, request: Request) -> Response:
         """A page that cannot be made fails alone: the process serves others, ``/ready`` among them."""
         try:
             return await self._respond(request)
-        except BadRequestError:
-            raise
         except Exception as exc:
             self._complaints.warning("cannot answer %r: %r", request.path, exc)
             return Response(status=HTTPStatus.INTERNAL_SERVER_ERROR, body=b"see metrics.log\n")
 
 
-async def _read(stream: trio.abc.Stream, *, is_local: bool) -> Request | None:
-    """The next request; None if the reader has left, or is silent for too long."""
-    data = b""
+async def _read_head(stream: trio.abc.Stream, connection: h11.Connection) -> h11.Request | None:
+    """Read the next request line and headers; None if the client disconnects or exceeds ``IDLE_S``."""
     with trio.move_on_after(IDLE_S):
-        while b"\r\n\r\n" not in data:
-            if len(data) > HEAD_BYTES_MAX:
-                raise BadRequestError("the request is too long")
-            received = await stream.receive_some(HEAD_BYTES_MAX)
-            if not received:
-                return None
-            data += received
-        return _parse(data, is_local=is_local)
+        while (event := connection.next_event()) is h11.NEED_DATA:
+            # h11 limits only incomplete heads, so never buffer enough to complete an oversized one.
+            capacity = HEAD_BYTES_MAX - len(connection.trailing_data[0])
+            if capacity <= 0:
+                raise h11.RemoteProtocolError("head too long", HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE)
+            connection.receive_data(bytes(await stream.receive_some(capacity)))
+        return event if isinstance(event, h11.Request) else None
     return None
 
 
-def _parse(data: bytes, *, is_local: bool) -> Request:
-    head, _, rest = data.partition(b"\r\n\r\n")
-    first, *lines = head.decode("latin-1").split("\r\n")
-    words = first.split(" ")
-    if len(words) != 3 or not words[2].startswith("HTTP/1."):
-        raise BadRequestError("this port speaks HTTP/1.1")
-    headers = {
-        name.strip().lower(): value.strip() for name, _, value in (line.partition(":") for line in lines)
-    }
-    if rest or headers.get("content-length", "0") != "0" or "transfer-encoding" in headers:
-        raise BadRequestError("a request has no body here, and waits for the answer to the one before")
-    if words[2] == "HTTP/1.0":
-        headers.setdefault("connection", "close")
-    return Request(method=words[0], path=words[1].partition("?")[0], headers=headers, is_local=is_local)
+def _request_of(head: h11.Request, *, is_local: bool) -> Request:
+    return Request(
+        method=head.method.decode("ascii"),
+        path=head.target.decode("latin-1").partition("?")[0],
+        headers={name.decode("ascii"): value.decode("latin-1") for name, value in head.headers},
+        is_local=is_local,
+    )
+
+
+def _final_error(status: HTTPStatus, text: str) -> Response:
+    """An error response after which the connection is closed."""
+    return Response(status=status, body=f"{text}\n".encode(), headers={"Connection": "close"})

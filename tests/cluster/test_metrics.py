@@ -171,7 +171,7 @@ def test_readers_that_never_read_or_send_nonsense_hold_up_nobody(line: CommandLi
     address = ("127.0.0.1", line.config.metrics_port)
     silent = [socket.create_connection(address) for _ in range(40)]
     for each in silent:
-        each.sendall(b"GET /metrics HTTP/1.1\r\n\r\n")
+        each.sendall(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n")
     with socket.create_connection(address, timeout=20) as nonsense:
         nonsense.sendall(b"\x00nonsense\r\n\r\n")
         assert nonsense.recv(100).startswith(b"HTTP/1.1 400 ")

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 NOT_FOR_NODES = {
-    *("_ssl", "cryptography", "spake2", "idna.core", "asyncio", "anyio", "click", "rich", "psutil"),
+    *("_ssl", "cryptography", "spake2", "idna.core", "asyncio", "anyio", "click", "rich", "psutil", "h11"),
     *("importlib.metadata", "email", "zipfile", "decimal", "bz2", "lzma"),
     *("pycluster.client", "pycluster.supervisor.cli", "pycluster.supervisor.directory.cluster_config"),
 }
