@@ -9,6 +9,7 @@ from pycluster.supervisor.figures.gathering import Gathered, NodeAnswer
 from pycluster.supervisor.figures.hot_keys import HotKey, HotKeysQuestion, keys_of_all
 from pycluster.supervisor.report.key_names import shown
 from pycluster.supervisor.report.node_replies import ProbeError, pack_words
+from pycluster.supervisor.web.credentials import is_denial
 
 ROWS_MAX = 10
 CALLS_ASKED = 20
@@ -27,11 +28,11 @@ class SlowCall:
 
 @attrs.frozen(kw_only=True)
 class Lists:
-    """What one node says."""
+    """One node's lists; a list is None if the user may not run its command."""
 
-    slow: tuple[SlowCall, ...] = ()
-    hot: tuple[HotKey, ...] = ()
-    big: tuple[HotKey, ...] = ()
+    slow: tuple[SlowCall, ...] | None = None
+    hot: tuple[HotKey, ...] | None = None
+    big: tuple[HotKey, ...] | None = None
 
 
 class ListsQuestion:
@@ -39,8 +40,7 @@ class ListsQuestion:
 
     text_errors = "surrogateescape"
 
-    def __init__(self, *, is_plain: bool) -> None:
-        del is_plain
+    def __init__(self) -> None:
         self._hot = HotKeysQuestion.about(["READS", "WRITES"], ROWS_MAX)
         self._big = HotKeysQuestion.about(["MEMORY"], ROWS_MAX)
         slow = pack_words(("SLOWLOG", "GET", str(CALLS_ASKED)))
@@ -54,9 +54,13 @@ class ListsQuestion:
         return Lists(slow=_calls(slow), hot=_keys(self._hot, hot), big=_keys(self._big, big))
 
 
-def slow_calls(now: Gathered[Lists]) -> list[dict[str, Any]]:
-    """The newest slow calls of all nodes, for the page."""
-    calls = [(answer.plan.name, call) for answer in now.answers for call in (answer.figures or Lists()).slow]
+def slow_calls(now: Gathered[Lists | None]) -> list[dict[str, Any]] | None:
+    """The newest slow calls of all nodes, for the page; None if the user may not read them."""
+    if _is_denied(now, lambda lists: lists.slow):
+        return None
+    calls = [
+        (each.plan.name, call) for each in now.answers if each.figures for call in each.figures.slow or ()
+    ]
     newest = sorted(calls, key=lambda each: -each[1].unix_s)[:ROWS_MAX]
     return [
         {
@@ -69,19 +73,21 @@ def slow_calls(now: Gathered[Lists]) -> list[dict[str, Any]]:
     ]
 
 
-def hot_keys(now: Gathered[Lists]) -> list[dict[str, Any]]:
+def hot_keys(now: Gathered[Lists | None]) -> list[dict[str, Any]] | None:
     """The keys that are used the most, for the page."""
     return _named(now, lambda lists: lists.hot, by_size=False)
 
 
-def big_keys(now: Gathered[Lists]) -> list[dict[str, Any]]:
+def big_keys(now: Gathered[Lists | None]) -> list[dict[str, Any]] | None:
     """The biggest keys, for the page."""
     return _named(now, lambda lists: lists.big, by_size=True)
 
 
 def _named(
-    now: Gathered[Lists], part: Callable[[Lists], tuple[HotKey, ...]], *, by_size: bool
-) -> list[dict[str, Any]]:
+    now: Gathered[Lists | None], part: Callable[[Lists], tuple[HotKey, ...] | None], *, by_size: bool
+) -> list[dict[str, Any]] | None:
+    if _is_denied(now, part):
+        return None
     answers = tuple(
         NodeAnswer(plan=answer.plan, host=answer.host, figures=part(answer.figures or Lists()))
         for answer in now.answers
@@ -94,7 +100,15 @@ def _named(
     ]
 
 
-def _calls(reply: object) -> tuple[SlowCall, ...]:
+def _is_denied(now: Gathered[Lists | None], part: Callable[[Lists], object]) -> bool:
+    """Whether all nodes that answered have denied access to a list."""
+    answered = [answer.figures or Lists() for answer in now.answers if not answer.problem]
+    return bool(answered) and all(part(lists) is None for lists in answered)
+
+
+def _calls(reply: object) -> tuple[SlowCall, ...] | None:
+    if is_denial(reply):
+        return None
     if not isinstance(reply, list):
         return ()
     return tuple(
@@ -103,7 +117,9 @@ def _calls(reply: object) -> tuple[SlowCall, ...]:
     )
 
 
-def _keys(question: HotKeysQuestion, replies: Sequence[object]) -> tuple[HotKey, ...]:
+def _keys(question: HotKeysQuestion, replies: Sequence[object]) -> tuple[HotKey, ...] | None:
+    if any(map(is_denial, replies)):
+        return None
     try:
         return question.read(replies)
     except ProbeError:

@@ -5,19 +5,16 @@ import hashlib
 import ipaddress
 import json
 import re
-from collections.abc import Callable
+import socket
+from collections.abc import Callable, Iterable
 from http import HTTPStatus
 from importlib import resources
-from typing import Any
 
 from pycluster.supervisor.console.watch import Watch
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.web.credentials import Credentials
 from pycluster.supervisor.web.door import Door, Verdict
 from pycluster.supervisor.web.http_server import Request, Response
-
-LISTS = {"slow": ("SLOWLOG", "GET", "0"), "hot": ("HOTKEYS", "TOP", "READS", "COUNT", "1")}
-"""What somebody has to be allowed to run who sees a list: it has keys, and what clients have sent."""
-_PARTS = {"slow": ("slow",), "hot": ("hot", "big")}
 
 
 class Site:
@@ -32,7 +29,7 @@ class Site:
     def __init__(self, watch: Watch, config: Callable[[], ClusterConfig], door: Door) -> None:
         self._watch = watch
         self._door = door
-        self._list_doors = {name: Door(config, command) for name, command in LISTS.items()}
+        self._config = config
         page = resources.files(__package__).joinpath("page.html").read_text(encoding="utf-8")
         self._page = page.encode()
         self._headers = {
@@ -45,13 +42,14 @@ class Site:
 
     async def respond(self, request: Request) -> Response:
         """The answer to a request."""
+        if not is_own_host(request.headers.get("host", ""), self._own_names()):
+            # DNS rebinding: another site can point its name here and read the page in its visitors' browsers.
+            # Credentials are no exemption, because a user without a password accepts any password.
+            text = b"unknown Host header: open the console by IP address, host name or localhost\n"
+            return self._response(text, status=HTTPStatus.MISDIRECTED_REQUEST)
         if request.path not in ("/", "/data"):
             return self._response(b"there is only /\n", status=HTTPStatus.NOT_FOUND)
         authorization = request.headers.get("authorization", "")
-        if not authorization and not is_address(request.headers.get("host", "")):
-            # A site elsewhere can have its own name lead here, and would read all in its visitors' browsers.
-            text = b"open this by the address of the host, or as localhost\n"
-            return self._response(text, status=HTTPStatus.MISDIRECTED_REQUEST)
         match await self._door.judge(authorization, is_local=request.is_local):
             case Verdict.REFUSED:
                 text = b"who may run INFO at a node may read this, with the same name and password\n"
@@ -62,15 +60,16 @@ class Site:
                 return self._response(text, status=HTTPStatus.SERVICE_UNAVAILABLE, Refresh="2")
         if request.path == "/":
             return self._response(self._page, content_type="text/html; charset=utf-8")
-        return self._response(await self._data(request), content_type="application/json")
+        return self._response(await self._data(authorization), content_type="application/json")
 
-    async def _data(self, request: Request) -> bytes:
-        data: dict[str, Any] = await self._watch.latest()
-        authorization = request.headers.get("authorization", "")
-        for name, door in self._list_doors.items():
-            may_read = await door.judge(authorization, is_local=request.is_local) is Verdict.ADMITTED
-            lists = await self._watch.lists() if may_read else {}
-            data |= {part: lists.get(part) for part in _PARTS[name]}
+    def _own_names(self) -> list[str]:
+        config = self._config()
+        return [socket.gethostname(), config.public_host, config.console_bind, *config.certificate_names]
+
+    async def _data(self, authorization: str) -> bytes:
+        data = await self._watch.latest()
+        # Always send AUTH, or a remote node might derive the user from this host's TLS certificate.
+        data |= await self._watch.lists(Credentials.parse(authorization) or Credentials())
         return json.dumps(data, separators=(",", ":")).encode()
 
     def _response(
@@ -97,10 +96,10 @@ def policy_of(page: str) -> str:
     return "; ".join(f"{name} {value}" for name, value in {**allowed, **closed}.items())
 
 
-def is_address(host: str) -> bool:
-    """Whether a ``Host`` header names an address or this machine, and no site."""
+def is_own_host(host: str, own_names: Iterable[str] = ()) -> bool:
+    """Whether a ``Host`` header is an IP address, ``localhost`` or one of ``own_names``."""
     name = host if host.endswith("]") else re.sub(r":\d*$", "", host)
-    if name.lower() == "localhost":
+    if name and name.lower() in ("localhost", *map(str.lower, own_names)):
         return True
     try:
         ipaddress.ip_address(name.strip("[]"))

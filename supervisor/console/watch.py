@@ -8,6 +8,7 @@ from typing import Any
 import attrs
 import trio
 
+from pycluster.cluster.messages.local import BusStatus
 from pycluster.cluster.view import Role
 from pycluster.runtime import clock
 from pycluster.runtime.limited_log import LimitedLog
@@ -17,11 +18,12 @@ from pycluster.supervisor.console.trouble import troubles
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.figures.gathering import UNREADABLE, Gathered, Gatherer
+from pycluster.supervisor.figures.gathering import UNREADABLE, Gathered, Gatherer, NodeLinks, endpoints
 from pycluster.supervisor.figures.node_figures import FiguresQuestion, NodeFigures
 from pycluster.supervisor.figures.overview import overview
 from pycluster.supervisor.look.happenings import Happening
 from pycluster.supervisor.look.news import News
+from pycluster.supervisor.web.credentials import AsUser, Credentials
 
 log = logging.getLogger(__name__)
 
@@ -32,8 +34,6 @@ READ_S = 10.0
 """Who has not asked for so long reads no more."""
 NODE_TIMEOUT_S = 1.0
 EVENTS_KEPT = 50
-LISTS_MS = 5_000
-"""How old the lists may be."""
 
 
 class Watch:
@@ -46,7 +46,8 @@ class Watch:
     def __init__(self, directory: ClusterDirectory) -> None:
         self._directory = directory
         self._figures = Gatherer(directory, FiguresQuestion.brief, timeout_s=NODE_TIMEOUT_S, asks_others=True)
-        self._lists = Gatherer(directory, ListsQuestion, timeout_s=NODE_TIMEOUT_S, asks_others=True)
+        self._user_links = NodeLinks(NODE_TIMEOUT_S)
+        self._bus: BusStatus | None = None
         self._news = News(directory)
         self._events: deque[Happening] = deque(maxlen=EVENTS_KEPT)
         self._timeline = Timeline()
@@ -56,8 +57,6 @@ class Watch:
         self._has_seen = trio.Event()
         self._read_s = float("-inf")
         self._reader = trio.Event()
-        self._asking = trio.Lock()
-        self._listed: tuple[int, dict[str, Any]] = (-LISTS_MS, {})
         self._complaints = LimitedLog(log)
 
     async def run(self) -> None:
@@ -92,18 +91,17 @@ class Watch:
             "points": self._timeline.to_plain(),
         }
 
-    async def lists(self) -> dict[str, Any]:
-        """The slow log, and the hot and big keys."""
-        async with self._asking:
-            asked_ms, known = self._listed
-            if clock.monotonic_ms() - asked_ms >= LISTS_MS:
-                now = await self._lists.look()
-                known = {"slow": slow_calls(now), "hot": hot_keys(now), "big": big_keys(now)}
-                self._listed = clock.monotonic_ms(), known
-            return known
+    async def lists(self, credentials: Credentials) -> dict[str, Any]:
+        """Query the slow log and the hot and big keys as this user, so that each node applies its own ACL."""
+        config, question = self._figures.config, AsUser(credentials, ListsQuestion())
+        nodes = endpoints(config, self._bus, as_member=False)
+        answers = await self._user_links.query(nodes, lambda _plan: question)
+        now = Gathered(config=config, answers=answers, bus=self._bus)
+        return {"slow": slow_calls(now), "hot": hot_keys(now), "big": big_keys(now)}
 
     async def _look(self) -> None:
         now, looked_s = await self._figures.look(), trio.current_time()
+        self._bus = now.bus
         self._events.extend(await self._news.look())
         figures = {each.plan.node_id: each.figures for each in now.answers if each.figures}
         before, self._before = self._before, (looked_s, figures)
@@ -121,9 +119,7 @@ class Watch:
             "state": "degraded" if problems and seen.state == "ok" else seen.state,
             "troubles": problems,
             "slots_of": _slots_of(now),
-            "events": [
-                attrs.asdict(each, filter=attrs.filters.exclude("passage")) for each in reversed(self._events)
-            ],
+            "events": [event_fields(each) for each in reversed(self._events)],
         }
         self._has_seen.set()
         point_s, point_figures = self._point_before or before
@@ -131,6 +127,12 @@ class Watch:
             unix_s = clock.unix_ms() // 1_000
             self._timeline.add(point_between(point_figures, now, looked_s - point_s, unix_s=unix_s))
             self._point_before = self._before
+
+
+def event_fields(event: Happening) -> dict[str, Any]:
+    """An event for the page, without quoted log lines and errors, which may contain keys and file names."""
+    reason = {"restart": event.reason.partition(": ")[0], "backup": ""}.get(event.kind, event.reason)
+    return {**attrs.asdict(event, filter=attrs.filters.exclude("passage")), "reason": reason}
 
 
 def _slots_of(now: Gathered[NodeFigures]) -> dict[str, str]:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 
 import attrs
 import trio
@@ -64,6 +64,82 @@ class Gathered(Generic[F]):
     bus: BusStatus | None
 
 
+class Endpoint(NamedTuple):
+    """A node, the ``host`` at which clients reach it, and the ``target`` to connect to."""
+
+    plan: NodePlan
+    host: str
+    target: Target
+
+
+def endpoints(config: ClusterConfig, bus: BusStatus | None, *, as_member: bool = True) -> list[Endpoint]:
+    """The nodes of this host, followed by the nodes of other hosts that ``bus`` lists.
+
+    With ``as_member``, connections log in with the cluster's secret and bypass all ACL rules.
+    """
+    here = {plan.node_id for plan in config.nodes}
+    nodes = [Endpoint(plan, config.public_host, Target.to(config, plan)) for plan in config.staying_nodes]
+    nodes += [
+        Endpoint(
+            NodePlan(node_id=node.node_id, port=node.port, plain_port=node.plain_port),
+            node.host,
+            Target.anywhere(config, node.host, node.port, is_plain=bool(node.plain_port)),
+        )
+        for node in (each.record for each in (bus.nodes if bus else ()))
+        if node.node_id not in here
+    ]
+    if as_member:
+        return nodes
+    return [each._replace(target=attrs.evolve(each.target, secret="")) for each in nodes]
+
+
+class NodeLinks:
+    """One persistent connection per node; several tasks may query at the same time.
+
+    Args:
+        timeout_s: How long a node may take.
+    """
+
+    def __init__(self, timeout_s: float) -> None:
+        self._timeout_s = timeout_s
+        self._links: dict[Target, KeptLink] = {}
+
+    async def query(
+        self, nodes: Sequence[Endpoint], question_for: Callable[[NodePlan], Question[F]]
+    ) -> tuple[NodeAnswer[F], ...]:
+        """Query ``nodes`` concurrently, and close the connections to all other nodes."""
+        unused, targets = self._links, {node.target for node in nodes}
+        self._links = {target: unused.pop(target, None) or KeptLink(target) for target in targets}
+        answers: dict[str, NodeAnswer[F]] = {}
+        async with trio.open_nursery() as tasks:
+            for link in unused.values():
+                tasks.start_soon(link.close)
+            for node in nodes:
+                link = self._links[node.target]
+                tasks.start_soon(self._ask_node, node, link, question_for(node.plan), answers)
+        return tuple(answers[node.plan.node_id] for node in nodes)
+
+    async def _ask_node(
+        self, node: Endpoint, link: KeptLink, question: Question[F], answers: dict[str, NodeAnswer[F]]
+    ) -> None:
+        began_ms = clock.monotonic_ms()
+        answer: Callable[..., NodeAnswer[F]] = partial(NodeAnswer, plan=node.plan, host=node.host)
+        said: Mapping[str, Any]
+        try:
+            replies = await link.ask(
+                question.request,
+                question.replies_count,
+                timeout_s=self._timeout_s,
+                text_errors=question.text_errors,
+            )
+            said = {"figures": question.read(replies)}
+        except ProbeError as exc:
+            said = {"problem": str(exc)}
+        except UNREADABLE as exc:
+            said = {"problem": f"its answer cannot be read: {exc!r:.200}"}
+        answers[node.plan.node_id] = answer(took_s=(clock.monotonic_ms() - began_ms) / 1_000, **said)
+
+
 class Gatherer(Generic[F]):
     """Looks at one host again and again. What was changed in its directory counts from the next look on.
 
@@ -86,10 +162,9 @@ class Gatherer(Generic[F]):
         self._asks_others = asks_others
         self._directory = directory
         self._questions = {is_plain: make_question(is_plain=is_plain) for is_plain in (False, True)}
-        self._timeout_s = timeout_s
         self._config: ClusterConfig | None = None
         self._stamp: tuple[int, int] | None = None
-        self._links: dict[str, KeptLink] = {}
+        self._links = NodeLinks(timeout_s)
         self._bus: BusStatus | None = None
 
     @property
@@ -110,62 +185,15 @@ class Gatherer(Generic[F]):
     async def look(self) -> Gathered[F]:
         """Ask everybody; takes as long as the slowest of them, which has a bound. Raises SupervisorError."""
         config = self.config
-        answers: dict[str, NodeAnswer[F]] = {}
         async with trio.open_nursery() as tasks:
             if self._asks_others:
                 # It knows them.
                 await self._ask_bus()
             else:
                 tasks.start_soon(self._ask_bus)
-            nodes = self._nodes(config)
-            await self._follow({plan.node_id: target for plan, _, target in nodes})
-            for plan, host, _ in nodes:
-                tasks.start_soon(self._ask_node, plan, host, answers)
-        ordered = tuple(answers[plan.node_id] for plan, *_ in nodes)
-        return Gathered(config=config, answers=ordered, bus=self._bus)
-
-    def _nodes(self, config: ClusterConfig) -> list[tuple[NodePlan, str, Target]]:
-        """Who is asked, and where."""
-        here = {plan.node_id for plan in config.nodes}
-        known = self._bus.nodes if self._bus and self._asks_others else ()
-        others = [each.record for each in known if each.record.node_id not in here]
-        return [
-            *((plan, config.public_host, Target.to(config, plan)) for plan in config.staying_nodes),
-            *(
-                (
-                    NodePlan(node_id=node.node_id, port=node.port, plain_port=node.plain_port),
-                    node.host,
-                    Target.anywhere(config, node.host, node.port, is_plain=bool(node.plain_port)),
-                )
-                for node in others
-            ),
-        ]
-
-    async def _follow(self, targets: Mapping[str, Target]) -> None:
-        """Have a link to each node, and no others."""
-        for node_id, link in list(self._links.items()):
-            if targets.get(node_id) != link.target:
-                await self._links.pop(node_id).close()
-        for node_id, target in targets.items():
-            self._links.setdefault(node_id, KeptLink(target))
-
-    async def _ask_node(self, plan: NodePlan, host: str, answers: dict[str, NodeAnswer[F]]) -> None:
-        question, began_ms = self._questions[bool(plan.plain_port)], clock.monotonic_ms()
-        answer: Callable[..., NodeAnswer[F]] = partial(NodeAnswer, plan=plan, host=host)
-        said: Mapping[str, Any]
-        try:
-            replies = await self._links[plan.node_id].ask(
-                question.request,
-                question.replies_count,
-                timeout_s=self._timeout_s,
-                text_errors=question.text_errors,
-            )
-            said = {"figures": question.read(replies)}
-        except ProbeError as exc:
-            said = {"problem": str(exc)}
-        except UNREADABLE as exc:
-            said = {"problem": f"its answer cannot be read: {exc!r:.200}"}
-        answers[plan.node_id] = answer(took_s=(clock.monotonic_ms() - began_ms) / 1_000, **said)
+            nodes = endpoints(config, self._bus if self._asks_others else None)
+            answers = await self._links.query(nodes, lambda plan: self._questions[bool(plan.plain_port)])
+        return Gathered(config=config, answers=answers, bus=self._bus)
 
     async def _ask_bus(self) -> None:
         """Ask who is what; the nodes of all hosts are told only when that has changed."""

@@ -10,7 +10,7 @@ from pycluster.supervisor.figures.node_figures import Histogram, NodeFigures
 
 OF_OBSERVERS = frozenset({
     *("auth", "ping", "info", "cluster|info", "cluster|nodes", "latency|histogram", "latency|latest"),
-    *("config|get", "slowlog|get", "commandlog|len", "hotkeys|top", "replconf", "psync"),
+    *("reset", "config|get", "slowlog|get", "commandlog|len", "hotkeys|top", "replconf", "psync"),
 })  # fmt: skip
 """Commands of those who look at a node or follow it, rather than use it: they are not counted."""
 

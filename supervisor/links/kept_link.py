@@ -15,10 +15,11 @@ REPLIES_BYTES_MAX = 16 * 1024 * 1024
 
 @attrs.define
 class KeptLink:
-    """Asks one node; connects when that is necessary. One task may ask at a time."""
+    """Asks one node; connects when that is necessary. Concurrent tasks take turns."""
 
     target: Target
     _stream: trio.abc.Stream | None = attrs.field(default=None, init=False)
+    _lock: trio.Lock = attrs.field(factory=trio.Lock, init=False)
 
     async def ask(
         self, request: bytes, replies_count: int, *, timeout_s: float, text_errors: str = "replace"
@@ -34,29 +35,35 @@ class KeptLink:
         Raises:
             ProbeError: the node cannot be reached, or does not answer in time.
         """
-        try:
-            with trio.fail_after(timeout_s):
-                if self._stream is not None:
-                    try:
-                        return await self._converse(self._stream, request, replies_count, text_errors)
-                    except (OSError, trio.BrokenResourceError):
-                        # It has closed the connection since, as it does when it starts again.
-                        await self.close()
-                self._stream = await self._connect()
-                return await self._converse(self._stream, request, replies_count, text_errors)
-        except trio.TooSlowError as exc:
-            await self.close()
-            raise ProbeError("no answer") from exc
-        except (OSError, trio.BrokenResourceError, hiredis.ProtocolError, CertificateError) as exc:
-            await self.close()
-            raise ProbeError(str(exc)) from exc
-        except trio.Cancelled:
-            # What it still has to say would be taken for the next answer.
-            await self.close()
-            raise
+        with trio.move_on_after(timeout_s):
+            async with self._lock:
+                return await self._ask(request, replies_count, text_errors)
+        raise ProbeError("no answer")
 
     async def close(self) -> None:
         """Let go of the connection; the next question makes another."""
+        async with self._lock:
+            await self._disconnect()
+
+    async def _ask(self, request: bytes, replies_count: int, text_errors: str) -> list[object]:
+        try:
+            if self._stream is not None:
+                try:
+                    return await self._converse(self._stream, request, replies_count, text_errors)
+                except (OSError, trio.BrokenResourceError):
+                    # It has closed the connection since, as it does when it starts again.
+                    await self._disconnect()
+            self._stream = await self._connect()
+            return await self._converse(self._stream, request, replies_count, text_errors)
+        except (OSError, trio.BrokenResourceError, hiredis.ProtocolError, CertificateError) as exc:
+            await self._disconnect()
+            raise ProbeError(str(exc) or "the connection broke") from exc
+        except trio.Cancelled:
+            # What it still has to say would be taken for the next answer.
+            await self._disconnect()
+            raise
+
+    async def _disconnect(self) -> None:
         stream, self._stream = self._stream, None
         if stream is not None:
             await trio.aclose_forcefully(stream)

@@ -33,6 +33,7 @@ NODE_TIMEOUT_S = 2.0
 """How long a node may take; Prometheus waits ten seconds by default."""
 FRESH_MS = 100
 """Who asks again within this time gets the same page."""
+UP = ("redis_up", "gauge", "Whether the node answers")
 
 
 @attrs.frozen(kw_only=True)
@@ -119,9 +120,7 @@ class Metrics:
                     headers={"WWW-Authenticate": 'Basic realm="pycluster"'},
                 )
             case Verdict.UNKNOWN:
-                return Response(
-                    status=HTTPStatus.SERVICE_UNAVAILABLE, body=b"no node says yet who may read this\n"
-                )
+                return Response(body=self._outage_page(), content_type=CONTENT_TYPE)
         if request.path == "/":
             return Response(body=b"/metrics\n")
         return Response(body=await self._fresh_page(), content_type=CONTENT_TYPE)
@@ -133,6 +132,13 @@ class Metrics:
             return Response(body=b"ready\n")
         text = "; ".join(problems) if is_local else "not ready"
         return Response(status=HTTPStatus.SERVICE_UNAVAILABLE, body=f"{text}\n".encode())
+
+    def _outage_page(self) -> bytes:
+        """Only ``redis_up 0``: no node can authenticate the request, but alerts must still fire."""
+        config, page = self.config(), Page()
+        for plan in config.staying_nodes:
+            page.add(*UP, 0, labels_of(instance=instance_of(config.public_host, plan.port)))
+        return page.encode()
 
     async def _fresh_page(self) -> bytes:
         """What is known now; who asks at the same time gets the same."""
@@ -150,7 +156,7 @@ class Metrics:
         for answer in gathered.answers:
             instance = instance_of(answer.host, answer.plan.port)
             node = labels_of(instance=instance)
-            page.add("redis_up", "gauge", "Whether the node answers", int(answer.figures is not None), node)
+            page.add(*UP, int(answer.figures is not None), node)
             problem = f"{node},{labels_of(err=answer.problem)}"
             name, has_failed = "redis_exporter_last_scrape_error", int(answer.figures is None)
             page.add(name, "gauge", "Why it does not", has_failed, problem)

@@ -1,30 +1,18 @@
-"""Who may read a page: whoever may ask a node for what is on it, with the same name and password."""
+"""Authorizes HTTP requests: a page is served to users who may run INFO on this host's nodes."""
 
-import base64
-import binascii
 import enum
-from collections import OrderedDict
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
-import attrs
-import hiredis
-import trio
-
-from pycluster.runtime import clock
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.links.kept_link import KeptLink
-from pycluster.supervisor.links.probe import Target
+from pycluster.supervisor.figures.gathering import NodeLinks, endpoints
 from pycluster.supervisor.report.node_replies import ProbeError, pack_words
+from pycluster.supervisor.web.credentials import AsUser, Credentials, is_denial
 
-ASKED_AGAIN_MS = 10_000
-"""For so long a node's word counts, and longer while no node answers."""
-KNOWN_MAX = 64
-"""Names with passwords that are remembered."""
-TIMEOUT_S = 1.0
+TIMEOUT_S = 2.0
 
 
 class Verdict(enum.Enum):
-    """What a node says of somebody."""
+    """The result of an authorization check."""
 
     ADMITTED = enum.auto()
     REFUSED = enum.auto()
@@ -33,73 +21,52 @@ class Verdict(enum.Enum):
 
 
 class Door:
-    """Asks a node of this host, as it alone knows its users.
+    """Checks each request with all nodes of this host. Nothing is cached, so a revocation applies at once.
+
+    The connections stay open between checks, so that monitoring continues when a node reaches ``maxclients``.
 
     Args:
-        config: Reads what the cluster is like now.
-        command: What somebody has to be allowed to run.
+        config: Returns the current cluster configuration.
     """
 
-    def __init__(
-        self, config: Callable[[], ClusterConfig], command: tuple[str, ...] = ("INFO", "server")
-    ) -> None:
-        self._command = command
+    def __init__(self, config: Callable[[], ClusterConfig]) -> None:
         self._config = config
-        self._known: OrderedDict[str, tuple[int, Verdict]] = OrderedDict()
+        self._links = NodeLinks(TIMEOUT_S)
 
     async def judge(self, authorization: str, *, is_local: bool) -> Verdict:
-        """Whether somebody is let in; ``authorization`` is the header's value, empty if there is none."""
+        """Authorize a request; ``authorization`` is the header's value, empty if there is none."""
+        try:
+            credentials = Credentials.parse(authorization)
+        except ValueError:
+            return Verdict.REFUSED
         is_protected = self._config().settings.get("protected-mode") == "yes"
-        if is_protected and not is_local and await self._recall("") is Verdict.ADMITTED:
-            # Nodes that need no password serve nobody elsewhere then.
-            return Verdict.REFUSED
-        return await self._recall(authorization)
+        if is_protected and not is_local:
+            # In protected mode, nodes without a password reject all remote clients.
+            anonymous = await self._check(None)
+            if anonymous is not Verdict.REFUSED:
+                return Verdict.REFUSED if anonymous is Verdict.ADMITTED else anonymous
+        return await self._check(credentials)
 
-    async def _recall(self, authorization: str) -> Verdict:
-        asked_ms, verdict = self._known.get(authorization, (0, Verdict.UNKNOWN))
-        now_ms = clock.monotonic_ms()
-        if verdict is not Verdict.UNKNOWN and now_ms - asked_ms < ASKED_AGAIN_MS:
-            return verdict
-        words = _login(authorization)
-        if words is None:
-            return Verdict.REFUSED
-        newer = await self._ask(words)
-        if newer is not Verdict.UNKNOWN:
-            verdict = newer
-            self._known[authorization] = (now_ms, verdict)
-            self._known.move_to_end(authorization)
-            while len(self._known) > KNOWN_MAX:
-                self._known.popitem(last=False)
-        return verdict
-
-    async def _ask(self, login: tuple[str, ...]) -> Verdict:
-        """What the first node says that answers."""
-        config = self._config()
-        commands = [*([login] if login else []), self._command]
-        request = b"".join(map(pack_words, commands))
-        for plan in config.staying_nodes:
-            link = KeptLink(attrs.evolve(Target.to(config, plan), secret=""))
-            try:
-                *_, reply = await link.ask(request, len(commands), timeout_s=TIMEOUT_S)
-            except ProbeError:
-                continue
-            finally:
-                with trio.CancelScope(shield=True):
-                    await link.close()
-            if not isinstance(reply, hiredis.ReplyError):
-                return Verdict.ADMITTED
-            if str(reply).startswith(("NOAUTH", "NOPERM", "WRONGPASS")):
-                return Verdict.REFUSED
-        return Verdict.UNKNOWN
+    async def _check(self, credentials: Credentials | None) -> Verdict:
+        """A page combines the data of all nodes, so every node that answers must grant access."""
+        question = AsUser(credentials, _InfoCheck())
+        nodes = endpoints(self._config(), None, as_member=False)
+        answers = await self._links.query(nodes, lambda _plan: question)
+        granted = [answer.figures for answer in answers if not answer.problem]
+        if not granted:
+            return Verdict.UNKNOWN
+        return Verdict.ADMITTED if all(granted) else Verdict.REFUSED
 
 
-def _login(authorization: str) -> tuple[str, ...] | None:
-    """The command that logs somebody in; empty if nobody is named, None for what we do not understand."""
-    if not authorization:
-        return ()
-    scheme, _, text = authorization.partition(" ")
-    try:
-        name, colon, password = base64.b64decode(text, validate=True).decode().partition(":")
-    except (binascii.Error, UnicodeDecodeError, ValueError):
-        return None
-    return ("AUTH", name or "default", password) if scheme.lower() == "basic" and colon else None
+class _InfoCheck:
+    """Checks that the connection's user may run INFO. A rule such as ``+info|server`` is not enough."""
+
+    request = pack_words(("INFO", "all"))
+    replies_count = 1
+    text_errors = "replace"
+
+    def read(self, replies: Sequence[object]) -> bool:
+        [reply] = replies
+        if not isinstance(reply, str) and not is_denial(reply):
+            raise ProbeError(str(reply))
+        return isinstance(reply, str)

@@ -1,10 +1,12 @@
 """The console, as a browser asks for it."""
 
 import base64
+import contextlib
 import http.client
 import json
 import socket
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
@@ -62,7 +64,6 @@ def test_it_shows_nodes_events_slow_commands_and_keys(line: CommandLine) -> None
     # The history has it a second later.
     leads = f"{primary} leads 0-16383"
     wait_until(lambda: leads in [each["text"] for each in data(line)["events"]], "the first primary")
-    # Lists are up to some seconds old.
     wait_until(lambda: f"GET {ODD_KEY}" in [each["call"] for each in data(line)["slow"]], "the slow log")
     wait_until(lambda: ODD_KEY in [each["key"] for each in data(line)["big"]], "the biggest key")
 
@@ -74,8 +75,80 @@ def test_the_page_may_run_nothing_but_its_own_script(line: CommandLine) -> None:
     assert get(line, "/../cluster.json").status == 404
 
 
-def test_a_foreign_name_that_leads_here_is_no_way_in(line: CommandLine) -> None:
-    assert get(line, "/", Host="rebound.example").status == 421
+@pytest.mark.parametrize("authorization", ["", "nonsense", login("default"), login("nobody")])
+def test_foreign_host_header_is_rejected(line: CommandLine, authorization: str) -> None:
+    assert get(line, Host="rebound.example", Authorization=authorization).status == 421
+
+
+def test_failed_login_does_not_fall_back_to_the_default_user(line: CommandLine) -> None:
+    assert get(line, Authorization=login("nobody")).status == 401
+
+
+def set_user(line: CommandLine, name: str, *rules: str) -> None:
+    for plan in line.config.nodes:
+        with redis.Redis(port=plan.port) as client:
+            client.execute_command("ACL", "SETUSER", name, *rules)
+
+
+def test_key_lists_follow_the_users_current_key_patterns(line: CommandLine) -> None:
+    def big_keys(**headers: str) -> set[str]:
+        return {each["key"] for each in data(line, **headers)["big"]} - {ODD_KEY}
+
+    with redis.Redis(port=line.config.port) as client:
+        client.set("shop:1", "x" * 100_000)
+        client.set("payroll:1", "x" * 100_000)
+        wait_until(
+            lambda: client.get("payroll:1") and "payroll:1" in str(data(line)["hot"]), "the key is hot"
+        )
+    wait_until(lambda: big_keys() == {"shop:1", "payroll:1"}, "both keys are listed")
+    set_user(line, "shop", "on", ">secret", "~shop:*", "%W~payroll:*", "+info", "+hotkeys|top")
+    assert "payroll" not in str(data(line, Authorization=login("shop")))
+    wait_until(lambda: big_keys(Authorization=login("shop")) == {"shop:1"}, "the readable key is listed")
+    set_user(line, "shop", "resetkeys")
+    assert big_keys(Authorization=login("shop")) == set()
+
+
+@pytest.mark.parametrize(
+    "revocation",
+    [
+        ("DELUSER", "ada"),
+        ("SETUSER", "ada", "off"),
+        ("SETUSER", "ada", "resetpass", ">other"),
+        ("SETUSER", "ada", "-info", "+info|server"),
+    ],
+)
+def test_revocation_on_any_node_applies_to_the_next_request(
+    line: CommandLine, revocation: tuple[str, ...]
+) -> None:
+    set_user(line, "ada", "reset", "on", ">secret", "+info")
+    connection = http.client.HTTPConnection("127.0.0.1", line.config.console_port, timeout=20)
+
+    def status() -> int:
+        connection.request("GET", "/data", headers={"Authorization": login("ada")})
+        response = connection.getresponse()
+        response.read()
+        return response.status
+
+    with contextlib.closing(connection), redis.Redis(port=line.config.nodes[-1].port) as client:
+        assert status() == 200
+        client.execute_command("ACL", *revocation)
+        assert status() == 401
+
+
+def test_concurrent_requests_do_not_share_a_login(line: CommandLine) -> None:
+    set_user(line, "ada", "reset", "on", ">secret", "+info")
+    with ThreadPoolExecutor(4) as pool:
+        statuses = pool.map(lambda name: get(line, Authorization=login(name)).status, ["ada", "nobody"] * 10)
+        assert list(statuses) == [200, 401] * 10
+
+
+def test_console_works_when_nodes_reach_maxclients(line: CommandLine) -> None:
+    with contextlib.ExitStack() as stack:
+        for plan in line.config.nodes:
+            client = stack.enter_context(redis.Redis(port=plan.port))
+            stack.callback(client.config_set, "maxclients", client.config_get("maxclients")["maxclients"])
+            client.config_set("maxclients", 1)
+        assert get(line).status == 200
 
 
 def test_it_listens_on_this_host_alone(line: CommandLine) -> None:

@@ -122,8 +122,6 @@ def test_who_may_not_run_info_may_not_read_it(line: CommandLine) -> None:
         client.execute_command("ACL", "SETUSER", "app", "on", ">secret", "+get")
         client.execute_command("ACL", "SETUSER", "default", "-info")
     try:
-        # The one before still knows what was allowed.
-        kill_server(line)
         assert get(line)[0] == 401
         assert get(line, login="app:secret")[0] == 401
         assert get(line, login="prometheus:wrong")[0] == 401
@@ -132,7 +130,6 @@ def test_who_may_not_run_info_may_not_read_it(line: CommandLine) -> None:
         for client in clients:
             client.execute_command("ACL", "SETUSER", "default", "+@all")
             client.close()
-        kill_server(line)
 
 
 def test_everybody_may_ask_whether_the_host_is_ready(line: CommandLine) -> None:
@@ -152,8 +149,7 @@ def test_an_error_of_any_name_is_counted(line: CommandLine) -> None:
     assert get(line, "/ready") == (200, "ready\n")
 
 
-def kill_server(line: CommandLine) -> None:
-    """Have the supervisor start another one."""
+def test_killed_metrics_process_is_restarted(line: CommandLine) -> None:
     before = adoption.owner(line.directory.metrics_pid_file)
     assert before is not None
     before.send_signal(signal.SIGKILL)

@@ -6,15 +6,17 @@ from importlib import resources
 import pytest
 from unit.cluster.plans import CLUSTER_ID
 
-from pycluster.supervisor.console.lists import ListsQuestion, big_keys, hot_keys, slow_calls
-from pycluster.supervisor.console.site import is_address, policy_of
+from pycluster.supervisor.console.lists import Lists, ListsQuestion, big_keys, hot_keys, slow_calls
+from pycluster.supervisor.console.site import is_own_host, policy_of
 from pycluster.supervisor.console.timeline import POINTS_MAX, Point, Timeline, point_between
 from pycluster.supervisor.console.trouble import troubles
+from pycluster.supervisor.console.watch import event_fields
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.figures.gathering import Gathered, NodeAnswer
 from pycluster.supervisor.figures.node_figures import Histogram, NodeFigures
 from pycluster.supervisor.figures.overview import NodeRow, Overview
+from pycluster.supervisor.look.happenings import Happening
 from pycluster.supervisor.plan.ports import read_console_port
 
 CONFIG = ClusterConfig.new(host="127.0.0.1", port=7000, nodes=2, replicas=1, settings={}, log_format="text")
@@ -80,23 +82,36 @@ def test_what_clients_notice_is_said_first() -> None:
 
 
 def test_lists_have_what_keys_and_commands_are_called_as_text() -> None:
-    question = ListsQuestion(is_plain=False)
+    question = ListsQuestion()
     key = ["key", ODD, "db", 0, "slot", 1, "reads-per-second", 5, "writes-per-second", 1, "bytes", 9]
     replies = [[[1, 50, 20_000, ["get", ODD], "127.0.0.1:5", ""]], [key], [], [key]]
-    now = Gathered(
+    now: Gathered[Lists | None] = Gathered(
         config=CONFIG,
         answers=(NodeAnswer(plan=CONFIG.nodes[0], host="h", figures=question.read(replies)),),
         bus=None,
     )
     shown = r"<img src=x onerror=alert(1)>\x0a\xff"
     assert slow_calls(now) == [{"node": "7000", "unix_s": 50, "took_us": 20_000, "call": f"get {shown}"}]
-    assert [each["key"] for each in (*hot_keys(now), *big_keys(now))] == [shown, shown]
+    assert [each["key"] for each in (*(hot_keys(now) or ()), *(big_keys(now) or ()))] == [shown, shown]
 
 
 def test_a_node_of_an_earlier_version_has_a_slow_log_alone() -> None:
     unknown = "ERR unknown command"
-    lists = ListsQuestion(is_plain=True).read([[[1, 50, 20_000, ["get", "a"]]], unknown, unknown, unknown])
-    assert (len(lists.slow), lists.hot, lists.big) == (1, (), ())
+    lists = ListsQuestion().read([[[1, 50, 20_000, ["get", "a"]]], unknown, unknown, unknown])
+    assert (len(lists.slow or ()), lists.hot, lists.big) == (1, (), ())
+
+
+@pytest.mark.parametrize(
+    ("kind", "reason", "shown"),
+    [
+        ("restart", "it keeps ending: cannot load key payroll:7 (node.log)", "it keeps ending"),
+        ("restart", "SIGKILL", "SIGKILL"),
+        ("backup", "cannot read payroll:7", ""),
+        ("primary", "7001 exited in GET", "7001 exited in GET"),
+    ],
+)
+def test_events_do_not_quote_logs(kind: str, reason: str, shown: str) -> None:
+    assert event_fields(Happening(unix_ms=1, kind=kind, text="", reason=reason))["reason"] == shown
 
 
 def test_the_page_is_small_and_runs_only_its_own_script() -> None:
@@ -120,10 +135,12 @@ def test_the_page_is_small_and_runs_only_its_own_script() -> None:
         ("10.0.0.1", True),
         ("rebound.example:8080", False),
         ("", False),
+        ("Cache-1.example:8080", True),
+        ("cache-1.example.rebound.example", False),
     ],
 )
 def test_a_site_elsewhere_is_told_from_an_address(host: str, is_one: bool) -> None:
-    assert is_address(host) is is_one
+    assert is_own_host(host, ["", "cache-1.example"]) is is_one
 
 
 @pytest.mark.parametrize(
