@@ -11,6 +11,7 @@ import trio
 from pycluster.cluster.messages.local import BusStatus
 from pycluster.cluster.view import Role
 from pycluster.runtime import clock
+from pycluster.runtime.info import UNREADABLE
 from pycluster.runtime.limited_log import LimitedLog
 from pycluster.supervisor.console.lists import ListsQuestion, big_keys, hot_keys, slow_calls
 from pycluster.supervisor.console.timeline import STEP_S, Timeline, point_between
@@ -18,7 +19,7 @@ from pycluster.supervisor.console.trouble import troubles
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.figures.gathering import UNREADABLE, Gathered, Gatherer, NodeLinks, endpoints
+from pycluster.supervisor.figures.gathering import Gathered, Gatherer, NodeLinks, endpoints
 from pycluster.supervisor.figures.node_figures import FiguresQuestion, NodeFigures
 from pycluster.supervisor.figures.overview import overview
 from pycluster.supervisor.look.happenings import Happening

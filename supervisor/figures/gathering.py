@@ -9,6 +9,7 @@ import trio
 
 from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
 from pycluster.runtime import clock
+from pycluster.runtime.info import UNREADABLE
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
@@ -21,8 +22,6 @@ F = TypeVar("F")
 F_co = TypeVar("F_co", covariant=True)
 
 BUS_TIMEOUT_S = 0.5
-UNREADABLE = (ArithmeticError, LookupError, TypeError, ValueError)
-"""What is raised where a node's answer has another form than was expected."""
 
 
 class Question(Protocol[F_co]):

@@ -5,8 +5,9 @@ from typing import Self
 
 import attrs
 
+from pycluster.runtime.info import info_fields
 from pycluster.supervisor.links.probe import fields_of
-from pycluster.supervisor.report.node_replies import ProbeError, info_fields, pack_words
+from pycluster.supervisor.report.node_replies import ProbeError, pack_words
 
 LIMITS = (
     "maxclients",
@@ -56,11 +57,12 @@ class NodeFigures:
     """Of the newest call in the slow log: its number there, and microseconds."""
 
     def number(self, field: str) -> float:
-        """A field of INFO that is a number; 0 if there is none."""
+        """A field of INFO that is a counter or a size; 0 if it is missing, malformed or out of range."""
         try:
-            return float(self.info.get(field, "0"))
+            value = float(self.info.get(field, "0"))
         except ValueError:
             return 0.0
+        return value if 0 <= value < 2**64 else 0.0
 
 
 @attrs.frozen

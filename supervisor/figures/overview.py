@@ -8,6 +8,7 @@ import attrs
 from pycluster.cluster.messages.local import BusStatus
 from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.cluster.view import Health, NodeRecord
+from pycluster.runtime.info import UNREADABLE
 from pycluster.supervisor.figures.gathering import Gathered, NodeAnswer
 from pycluster.supervisor.figures.node_figures import NodeFigures
 from pycluster.supervisor.figures.rates import Rates
@@ -178,7 +179,10 @@ def _row(
         state = LOADING
     elif figures.info.get("master_link_status", "up") != "up":
         state = SYNCING
-    problems = [look(figures.info) for look in (disk_problem, memory_problem, link_problem)]
+    try:
+        problems = [look(figures.info) for look in (disk_problem, memory_problem, link_problem)]
+    except UNREADABLE as exc:
+        problems = [f"reports a malformed INFO field: {exc!r:.200}"]
     problem = " and ".join(filter(None, problems))
     return attrs.evolve(
         row,
@@ -225,7 +229,7 @@ def _importance(row: NodeRow) -> tuple[bool, float]:
 
 def short(number: float, step: int = 1_000) -> str:
     """A number in at most five characters, such as ``12.3k``; ``step`` is 1024 for bytes."""
-    units = iter("kMGTPE" if step == 1_000 else "KMGTPE")
+    units = iter("kMGTPEZY" if step == 1_000 else "KMGTPEZY")
     unit = ""
     while number >= step:
         number, unit = number / step, next(units)

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from functools import lru_cache, partial
 
 from pycluster.runtime import clock
-from pycluster.supervisor.figures.gathering import UNREADABLE
+from pycluster.runtime.info import UNREADABLE
 from pycluster.supervisor.figures.node_figures import Histogram, NodeFigures
 from pycluster.supervisor.metrics.exporter_names import COUNTERS, GAUGES
 from pycluster.supervisor.metrics.page import Page, escape, is_number, labels_of
@@ -190,19 +190,20 @@ _OF_COMMANDS = (
 def _lines_of(labels: str, stats: str, percentiles: str, histogram: Histogram | None) -> tuple[str, ...]:
     """What is said of a command in each of these metrics; most have not been called since the last look."""
     counts = _parts(stats)
-    calls, usec = counts["calls"], counts["usec"]
-    values = (calls, int(usec) / 1e6, counts["rejected_calls"], counts["failed_calls"])
+    calls, usec = int(counts["calls"]), int(counts["usec"])
+    values = (calls, usec / 1e6, int(counts["rejected_calls"]), int(counts["failed_calls"]))
     lines = [f"{name}{{{labels}}} {value}" for (name, *_), value in zip(_OF_COMMANDS, values, strict=False)]
     summary, name = [], "redis_latency_percentiles_usec"
     if percentiles:
         for each, value in _parts(percentiles).items():
-            summary.append(f'{name}{{{labels},quantile="{each[1:]}"}} {value}')
+            if is_number(each[1:]) and is_number(value):
+                summary.append(f'{name}{{{labels},quantile="{each[1:]}"}} {value}')
         summary += [f"{name}_sum{{{labels}}} {usec}", f"{name}_count{{{labels}}} {calls}"]
     buckets = _histogram(histogram, usec, labels) if histogram else ""
     return (*lines, buckets, "\n".join(summary))
 
 
-def _histogram(histogram: Histogram, usec: str, labels: str) -> str:
+def _histogram(histogram: Histogram, usec: int, labels: str) -> str:
     counts, seen = dict(histogram.buckets), 0
     bounds = (*BOUNDS_US, *(bound for bound in counts if bound > BOUNDS_US[-1]))
     values = [seen := counts.get(bound, seen) for bound in bounds]

@@ -4,6 +4,8 @@ import re
 
 _SPECIAL = re.compile(r'[\\"\n]')
 _ESCAPES = {"\\": r"\\", '"': r"\"", "\n": r"\n"}
+_NAME = re.compile(r"[a-zA-Z_]\w*", re.ASCII)
+_NUMBER = re.compile(r"-?\d{1,20}(\.\d+)?([eE][-+]?\d{1,2})?", re.ASCII)
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
@@ -20,13 +22,7 @@ def escape(value: str) -> str:
 
 def is_number(text: str) -> bool:
     """Whether Prometheus can read it as a value."""
-    if text.isdecimal():
-        return True
-    try:
-        float(text)
-    except ValueError:
-        return False
-    return True
+    return _NUMBER.fullmatch(text) is not None
 
 
 class Page:
@@ -43,8 +39,10 @@ class Page:
         return lines
 
     def add(self, name: str, kind: str, meaning: str, value: float | str, labels: str = "") -> None:
-        """Add a sample; a ``value`` that is text and no number is left out."""
+        """Add a sample; one with an invalid ``name`` or a non-numeric ``value`` is left out."""
         if isinstance(value, str) and not is_number(value):
+            return
+        if name not in self._metrics and not _NAME.fullmatch(name):
             return
         self.metric(name, kind, meaning).append(
             f"{name}{{{labels}}} {value}" if labels else f"{name} {value}"

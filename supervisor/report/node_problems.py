@@ -84,7 +84,7 @@ def _link_problems(fields: Mapping[str, str]) -> Iterator[str]:
     seconds = int(fields.get("master_link_problem_since_seconds", "0"))
     if seconds >= LINK_PROBLEM_S:
         yield f"has not got on with its primary for {seconds} s: {fields['master_link_problem']}"
-    for number in range(int(fields.get("connected_slaves", "0"))):
+    for number in range(min(int(fields.get("connected_slaves", "0")), len(fields))):
         behind = _parts(fields.get(f"slave{number}_behind", ""))
         if int(behind.get("seconds", "0")) >= LINK_PROBLEM_S:
             replica = _parts(fields[f"slave{number}"])

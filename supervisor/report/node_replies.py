@@ -5,6 +5,8 @@ from collections.abc import Mapping
 import attrs
 import hiredis
 
+from pycluster.runtime.info import UNREADABLE
+from pycluster.runtime.info import info_fields as info_fields
 from pycluster.runtime.text import lines_of
 from pycluster.supervisor.report.databases import DatabaseState, parse_databases
 from pycluster.supervisor.report.node_problems import (
@@ -132,11 +134,12 @@ class Conversation:
                 self._take(reply)
         except hiredis.ProtocolError as exc:
             raise ProbeError(str(exc)) from exc
-        if self._is_plain:
-            return parse_plain(self._replies[0]) if self._replies else None
-        if len(self._replies) < REPLIES:
+        if len(self._replies) < (1 if self._is_plain else REPLIES):
             return None
-        return parse_reply(*self._replies)
+        try:
+            return parse_plain(self._replies[0]) if self._is_plain else parse_reply(*self._replies)
+        except UNREADABLE as exc:
+            raise ProbeError(f"malformed INFO field: {exc!r:.200}") from exc
 
     def _take(self, reply: object) -> None:
         if isinstance(reply, hiredis.ReplyError):
@@ -181,11 +184,6 @@ def parse_plain(info: str) -> NodeReply:
     # A replica that has no primary yet has not heard of its place.
     node_reply = _node_reply(is_primary or primary_port > 0, node_id, {node_id: role}, fields)
     return attrs.evolve(node_reply, databases=databases, uptime_s=int(fields.get("uptime_in_seconds", "0")))
-
-
-def info_fields(info: str) -> dict[str, str]:
-    """The fields of INFO, by name."""
-    return dict(line.partition(":")[::2] for line in lines_of(info))
 
 
 def _node_reply(

@@ -1,0 +1,41 @@
+"""Parses the reply to INFO; no I/O."""
+
+import re
+
+from pycluster.runtime.text import lines_of
+
+UNREADABLE = (ArithmeticError, LookupError, TypeError, ValueError)
+"""The exceptions that reading a malformed field or reply can raise."""
+
+_REPLICA_END = r",port=\d{1,5},state=[\w-]+,offset=-?\d{1,20},lag=-?\d{1,20},type=[\w-]+"
+_ENDS_REPLICA = re.compile(rf"{_REPLICA_END}\Z", re.ASCII)
+_REPLICA = re.compile(rf"(slave\d+):ip=[!-+\--~]*{_REPLICA_END}", re.ASCII)
+_BEHIND = re.compile(r"(slave\d+)_behind:seconds=\d{1,20},bytes=\d{1,20}", re.ASCII)
+
+
+def info_fields(info: str) -> dict[str, str]:
+    """The fields of INFO by name, without fields that a replica has injected through its address."""
+    return dict(line.partition(":")[::2] for line in _without_injected(lines_of(info)))
+
+
+def _without_injected(lines: list[str]) -> list[str]:
+    """Drop every line in the list of replicas that is not a well-formed replica field.
+
+    Earlier releases copy ``REPLCONF ip-address`` into ``slaveN:ip=...`` verbatim, newlines included.
+    The server writes the start of the first entry and the end of the last, so injected text lies in between.
+    """
+    start = next((index for index, line in enumerate(lines) if line.startswith("slave0:ip=")), len(lines))
+    ends = [index for index in range(start, len(lines)) if _ENDS_REPLICA.search(lines[index])]
+    if not ends:
+        return lines
+    end = ends[-1] + 1
+    if end < len(lines) and _BEHIND.fullmatch(lines[end]):
+        end += 1
+    kept, replica = [], ""
+    for line in lines[start:end]:
+        if found := _REPLICA.fullmatch(line):
+            kept.append(line)
+            replica = found[1]
+        elif (found := _BEHIND.fullmatch(line)) and found[1] == replica:
+            kept.append(line)
+    return [*lines[:start], *kept, *lines[end:]]

@@ -1,0 +1,98 @@
+"""Injected or malformed INFO fields do not crash `status`, `doctor`, `top`, `/metrics` or the console."""
+
+import contextlib
+import json
+
+import pytest
+from prometheus_client.parser import text_string_to_metric_families
+
+from pycluster.runtime.info import info_fields
+from pycluster.supervisor.console.timeline import Timeline, point_between
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.figures.gathering import Gathered, NodeAnswer
+from pycluster.supervisor.figures.node_figures import NodeFigures
+from pycluster.supervisor.figures.overview import overview
+from pycluster.supervisor.metrics.node_samples import add_node
+from pycluster.supervisor.metrics.page import Page
+from pycluster.supervisor.report.node_replies import Conversation, ProbeError
+
+CONFIG = ClusterConfig.new(host="127.0.0.1", port=7000, nodes=1, replicas=0, settings={}, log_format="text")
+END = ",port=7001,state=online,offset=5,lag=0,type=replica"
+FIELDS = {
+    "node_id": "a" * 40,
+    "uptime_in_seconds": "10",
+    "connected_clients": "1",
+    "maxclients": "10",
+    "used_memory": "1000",
+    "maxmemory": "2000",
+    "keyspace_hits": "1",
+    "total_commands_processed": "1",
+    "role": "master",
+    "master_link_problem_since_seconds": "0",
+    "connected_slaves": "2",
+    "slave0": f"ip=::1{END}",
+    "slave0_behind": "seconds=9,bytes=1",
+    "slave1": f"ip=replica.example{END}",
+    "slave1_behind": "seconds=9,bytes=1",
+    "master_repl_offset": "6",
+    "advice_hit_rate": "50.0",
+    "cmdstat_get": "calls=1,usec=1,rejected_calls=0,failed_calls=0",
+    "latency_percentiles_usec_get": "p50=1.0",
+    "errorstat_ERR": "count=1",
+    "cluster_enabled": "1",
+    "db0": "keys=1,expires=0,avg_ttl=0",
+}
+MALFORMED = ["", "x", "nan", "inf", "-1", "1e300", "9" * 18, "9" * 400, "\u0663", "1_0", "a=b=c"]
+MALFORMED += ["calls=x,usec=1,rejected_calls=,failed_calls=0", 'p"=x', "1\r\ncluster_a b{:1"]
+
+
+def text_of(fields):
+    return "".join(f"{name}:{value}\r\n" for name, value in fields.items())
+
+
+@pytest.mark.parametrize("replica", ["slave0", "slave1"])
+@pytest.mark.parametrize(
+    "address",
+    [
+        "x\r\nmaxmemory:many\r\nloading:1\r\nx:",
+        "x\nrole:slave\n",
+        "x\n\n# Server\nconnected_slaves:999999999999",
+        "x,offset=many",
+        "\x1b[2J",
+    ],
+)
+def test_replica_address_cannot_inject_fields(replica, address):
+    injected = info_fields(text_of({**FIELDS, replica: f"ip={address}{END}"}))
+    assert injected == {name: value for name, value in FIELDS.items() if not name.startswith(replica)}
+
+
+def test_forged_end_of_a_replica_field_does_not_end_the_injection():
+    injected = info_fields(text_of({**FIELDS, "slave1": f"ip=x{END}\r\nloading:1\r\nslave1:ip=x{END}"}))
+    assert injected == {**FIELDS, "slave1": f"ip=x{END}"}
+
+
+@pytest.mark.parametrize("replica", [FIELDS["slave0"], "ip=10.0.0.1,port=1,state=online,offset=5,lag=0"])
+def test_well_formed_fields_are_unchanged(replica):
+    fields = {**FIELDS, "slave0": replica, "slave1": replica}
+    assert info_fields(text_of(fields)) == fields
+
+
+@pytest.mark.parametrize("field", FIELDS)
+def test_malformed_field_crashes_no_reader(field):
+    for value in MALFORMED:
+        info = text_of({**FIELDS, field: value})
+        with contextlib.suppress(ProbeError):
+            Conversation(is_plain=True).feed(b"$%d\r\n%s\r\n" % (len(info.encode()), info.encode()))
+
+        figures = NodeFigures(info=info_fields(info), cluster={}, histograms={})
+        answer = NodeAnswer(plan=CONFIG.nodes[0], host="h", figures=figures)
+        now = Gathered(config=CONFIG, answers=(answer,), bus=None)
+        seen, timeline = overview({}, now, 1), Timeline()
+        assert seen.lines([], width=100, height=20)
+        timeline.add(point_between({}, now, 1, unix_s=1))
+        json.dumps([seen.to_plain(), timeline.to_plain()], allow_nan=False)
+
+        page = Page()
+        add_node(page, figures, "h:7000")
+        assert page.encode().isascii() or field == "role"
+        assert list(text_string_to_metric_families(page.encode().decode()))
