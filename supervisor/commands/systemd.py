@@ -5,10 +5,12 @@ import importlib
 import os
 import re
 import sys
+import unicodedata
 from pathlib import Path
 
 import click
 
+from pycluster.runtime.redis_conf import quote
 from pycluster.runtime.secret_settings import SECRET_SETTINGS
 from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.commands.option_words import parse_options, read_words
@@ -60,13 +62,15 @@ def systemd(*, user: str, command: tuple[str, ...]) -> None:
     check(name, options)
     for note in (*notes_on_program(Path(sys.prefix)), *notes_on_secrets(name, options)):
         click.echo(note, err=True)
+    program, *arguments = (*own_program(), name, *options)
+    folder = _directory_value(Path.cwd())
     click.echo(
         UNIT.format(
-            description=f"pycluster {name} in {_escaped(str(Path.cwd()))}",
+            description=f"pycluster {name} in {folder}",
             type=NOTIFYING[name],
-            user=user,
-            folder=_escaped(str(Path.cwd())),
-            command=" ".join(map(_quoted, [*own_program(), name, *options])),
+            user=_user_value(user),
+            folder=folder,
+            command=" ".join([_program_word(program), *map(_argument_word, arguments)]),
         ),
         nl=False,
     )
@@ -130,14 +134,51 @@ def _command(name: str) -> click.Command:
     return command
 
 
+def _directory_value(path: Path) -> str:
+    """The value for ``WorkingDirectory=``, which has no quoting or escapes; raises InputError."""
+    text = str(path)
+    if not _is_literal(text):
+        raise InputError(
+            f"a systemd unit cannot name the directory {text!r}, which contains a control character or "
+            "invalid UTF-8: run this command in another directory"
+        )
+    # systemd strips trailing spaces, and a trailing backslash continues the line.
+    return _escaped(f"{text}/" if text.endswith((" ", "\\")) else text)
+
+
+def _user_value(user: str) -> str:
+    """The value for ``User=``; raises InputError. An empty value would run the service as root."""
+    if not user or user != user.strip() or user.endswith("\\") or not _is_literal(user):
+        raise InputError(f"--user {user!r} is not a valid user name")
+    return _escaped(user)
+
+
+def _program_word(path: str) -> str:
+    """The first word of ``ExecStart=``, in which systemd expands no variables; raises InputError."""
+    if not _is_literal(path) or re.search(r"[\"'\\]", path):
+        raise InputError(
+            f"systemd refuses to run {path!r}, which contains a quote, a backslash or a control character: "
+            "install pycluster in another directory"
+        )
+    return _quoted(path)
+
+
+def _argument_word(word: str) -> str:
+    """An argument in ``ExecStart=``."""
+    return _quoted(word.replace("$", "$$"))
+
+
+def _is_literal(text: str) -> bool:
+    """Whether ``text`` can appear in a unit without escapes."""
+    return all(each.isprintable() or unicodedata.category(each) == "Zs" for each in text)
+
+
 def _escaped(text: str) -> str:
-    """A text in which systemd replaces nothing."""
+    """A text in which systemd replaces no specifiers."""
     return text.replace("%", "%%")
 
 
 def _quoted(word: str) -> str:
-    """A word of a command line, as systemd reads it."""
-    word = _escaped(word).replace("$", "$$")
-    if re.fullmatch(r"[\w@%+=:,./$-]+", word, re.ASCII):
-        return word
-    return '"' + word.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n") + '"'
+    """A word of a command line. systemd has the same quoting and C escapes as redis.conf."""
+    word = _escaped(word)
+    return word if re.fullmatch(r"[\w@%+=:,./$-]+", word, re.ASCII) else quote(word)

@@ -1,6 +1,9 @@
 """Units for systemd."""
 
+import os
 import shlex
+import shutil
+import subprocess
 import sys
 from pathlib import Path
 
@@ -97,3 +100,56 @@ def test_an_installation_in_a_cache_gets_a_warning(
     assert unit("witness")[1] == ""
     monkeypatch.setattr(sys, "prefix", str(tmp_path / "archive-v0" / "abc"))
     assert "uv tool install" in unit("witness")[1]
+
+
+def run_in(directory: Path, monkeypatch, capfd, *words: str):
+    """The exit status and output of ``pycluster systemd`` in a new directory."""
+    directory.mkdir()
+    monkeypatch.chdir(directory)
+    with pytest.raises(SystemExit) as ended:
+        main(["systemd", *words])
+    return ended.value.code, capfd.readouterr().out
+
+
+@pytest.mark.parametrize("name", ["a\nExecStartPre=false", "a\rb", "a\x1bb", "a\udcff"])
+def test_directory_that_a_unit_cannot_name_is_rejected(tmp_path, monkeypatch, capfd, name):
+    assert run_in(tmp_path / name, monkeypatch, capfd, "witness") == (2, "")
+
+
+@pytest.mark.parametrize("user", ["", " ", "a\nExecStartPre=false", "a\\"])
+def test_invalid_user_is_rejected(unit, user):
+    fields, errors = unit("--user", user, "witness")
+    assert (fields, "not a valid user name" in errors) == ({}, True)
+
+
+def test_program_path_is_not_escaped_like_an_argument(unit, monkeypatch):
+    monkeypatch.setattr(sys, "executable", "/opt/$a %h/python")
+    assert unit("witness")[0]["ExecStart"] == '"/opt/$a %%h/python" -m pycluster witness'
+    monkeypatch.setattr(sys, "executable", "/opt/it's/python")
+    assert "install pycluster in another directory" in unit("witness")[1]
+
+
+def test_control_characters_in_arguments_become_escapes(unit):
+    command = unit("witness", "--dir", "a\n\r\x1b\x85\udcff")[0]["ExecStart"]
+    assert command.endswith(r' --dir "a\n\r\x1b\xc2\x85\xff"')
+
+
+@pytest.mark.parametrize("name", ["%h $HOME \"a\" 'b' \\n #;\u00e4", "backslash\\", "space "])
+def test_systemd_reads_back_the_directory_and_arguments(tmp_path, monkeypatch, capfd, name):
+    if not shutil.which("systemd-analyze"):
+        pytest.skip("systemd-analyze is missing (Debian: apt install systemd)")
+    words = ("--user", "root", "witness", "--dir", "a\rExecStartPre=x\n%h\\", "--announce-host", ";")
+    file = tmp_path / "cache.service"
+    file.write_text(run_in(tmp_path / name, monkeypatch, capfd, *words)[1])
+    done = subprocess.run(
+        ["systemd-analyze", "verify", "--man=no", file],
+        env={**os.environ, "SYSTEMD_LOG_LEVEL": "debug"},
+        capture_output=True,
+        text=True,
+    )
+    assert done.returncode == 0, done.stderr
+    settings = [line.lstrip("\t") for line in done.stdout.split("\n")]
+    assert f"WorkingDirectory: {tmp_path / name}" in settings
+    assert "Type: exec" in settings
+    [command] = [line for line in settings if line.startswith("Command Line:")]
+    assert command.endswith(r' --dir "a\rExecStartPre=x\n%h\\" --announce-host ";"')
