@@ -17,7 +17,7 @@ from pycluster.supervisor.settings.open_users import (
     open_users,
     outside_addresses,
 )
-from pycluster.supervisor.wording import listed
+from pycluster.supervisor.wording import few, listed
 
 
 def notes_on_password(config: ClusterConfig) -> list[str]:
@@ -40,7 +40,7 @@ def notes_on_memcached(config: ClusterConfig) -> list[str]:
 
 def notes_on_exposure(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
     """Notes on nodes that let others in than they should; blocks."""
-    notes = _notes_on_strangers(directory, config)
+    notes = [*_notes_on_strangers(directory, config), *_notes_on_console(directory, config)]
     if len(secrets_of(config.secret)) > 1:
         notes.append(
             "until all nodes of the cluster run this version, who knows their password can log in as they do"
@@ -52,11 +52,33 @@ def _notes_on_strangers(directory: ClusterDirectory, config: ClusterConfig) -> l
     addresses = outside_addresses(config.bind)
     if not addresses or not config.nodes or _wants_certificate(config):
         return []
-    remedy = f"{command_words('up', directory.path)} --requirepass-file FILE"
-    if COMMON_USER + DEFAULT_USER in config.common:
-        remedy = command_words("acl set default resetpass '>PASSWORD'", directory.path)
-    note = note_on_strangers(addresses, _open_users(directory, config), f"`{remedy}`")
+    note = note_on_strangers(addresses, _open_users(directory, config), _password_command(directory, config))
     return [note] if note else []
+
+
+def _notes_on_console(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+    """Warn about a console that other machines can open without a password."""
+    addresses = outside_addresses(config.console_bind) if config.console_port and config.console_bind else []
+    if not addresses or not config.nodes or _wants_certificate(config):
+        return []
+    users = _open_users(directory, config)
+    if not users:
+        return []
+    remedy = f"require a password for {few(users)}"
+    if users == [DEFAULT_USER]:
+        remedy = f"set a password with {_password_command(directory, config)}"
+    loopback = command_words(f"up --console-port {config.console_port}", directory.path)
+    return [
+        f"the console at {few(addresses)} port {config.console_port} needs no password, and can show "
+        f"key names and command arguments: {remedy}, or bind it to loopback with `{loopback}`"
+    ]
+
+
+def _password_command(directory: ClusterDirectory, config: ClusterConfig) -> str:
+    """The command that sets the default user's password, in backticks."""
+    if COMMON_USER + DEFAULT_USER in config.common:
+        return "`" + command_words("acl set default resetpass '>PASSWORD'", directory.path) + "`"
+    return f"`{command_words('up', directory.path)} --requirepass-file FILE`"
 
 
 def _wants_certificate(config: ClusterConfig) -> bool:

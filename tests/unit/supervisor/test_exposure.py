@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+import attrs
 import pytest
 
 from pycluster.supervisor.commands.node import node
@@ -105,3 +106,22 @@ def test_a_node_alone_says_so_too(
     monkeypatch.setattr("pycluster.node.standalone.run_standalone", lambda _spec: True)
     node.main(["--bind", bind], standalone_mode=False)
     assert ("needs no password: --requirepass-file FILE sets one" in caplog.text) is is_said
+
+
+@pytest.mark.parametrize(
+    ("address", "settings", "remedy"),
+    [
+        ("", {}, None),
+        ("::1", {}, None),
+        ("0.0.0.0", {}, "--requirepass-file FILE"),
+        ("10.0.0.1", {"requirepass": "secret"}, None),
+        ("10.0.0.1", {"protected-mode": "yes"}, None),
+        ("10.0.0.1", {"requirepass": "secret", "user": "ada on nopass +info"}, "require a password for ada"),
+    ],
+)
+def test_public_console_without_a_password_gets_a_warning(tmp_path, address, settings, remedy):
+    config = UpOptions(nodes=1, replicas=0, settings=settings).new_config()
+    config = attrs.evolve(config, console_bind=address, console_port=8080)
+    notes = notes_on_exposure(ClusterDirectory(tmp_path), config)
+    assert len(notes) == (remedy is not None)
+    assert all(remedy in note and "up --console-port 8080" in note for note in notes)
