@@ -13,7 +13,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import IO, Literal
 
+from pycluster.runtime.escaping import escape_line
 from pycluster.runtime.log_file import LogFileHandler
+from pycluster.runtime.text import lines_of
 
 # Standard output and standard error.
 OUTPUT = (1, 2)
@@ -79,6 +81,11 @@ def set_role(*, is_replica: bool) -> None:
     _RedisFormatter.role = "S" if is_replica else "M"
 
 
+def indent_traceback(traceback: str) -> str:
+    """Escape and indent a traceback for a log, in which only entries start in the first column."""
+    return "\n".join(f"  {escape_line(line)}" for line in lines_of(traceback))
+
+
 class _TextFormatter(logging.Formatter):
     def __init__(self, process: str, port: int | None) -> None:
         super().__init__()
@@ -89,9 +96,7 @@ class _TextFormatter(logging.Formatter):
         extra = _extra_fields(record)
         if extra:
             line += "".join(f" {name}={value}" for name, value in extra.items())
-        if record.exc_info:
-            line += "\n" + self.formatException(record.exc_info)
-        return line
+        return _safe_entry(line, self.formatException(record.exc_info) if record.exc_info else "")
 
 
 class _JsonFormatter(logging.Formatter):
@@ -112,7 +117,7 @@ class _JsonFormatter(logging.Formatter):
         }
         if record.exc_info:
             fields["exception"] = self.formatException(record.exc_info)
-        return json.dumps(fields, default=str, ensure_ascii=False)
+        return escape_line(json.dumps(fields, default=str, ensure_ascii=False))
 
 
 class _RedisFormatter(logging.Formatter):
@@ -131,7 +136,7 @@ class _RedisFormatter(logging.Formatter):
         time = f"{moment:%d %b %Y %H:%M:%S}.{moment.microsecond // 1000:03d}"
         sign = "#" if record.levelno >= logging.WARNING else "*" if record.levelno >= logging.INFO else "-"
         line = f"{os.getpid()}:{self.role} {time} {sign} {record.getMessage()}"
-        return f"{line}\n{self.formatException(record.exc_info)}" if record.exc_info else line
+        return _safe_entry(line, self.formatException(record.exc_info) if record.exc_info else "")
 
 
 _FORMATTERS: dict[LogFormat, Callable[[str, int | None], logging.Formatter]] = {
@@ -139,6 +144,11 @@ _FORMATTERS: dict[LogFormat, Callable[[str, int | None], logging.Formatter]] = {
     "json": _JsonFormatter,
     "redis": _RedisFormatter,
 }
+
+
+def _safe_entry(line: str, traceback: str) -> str:
+    """Escape a log line and append its traceback, so that no text in either can pass for another entry."""
+    return f"{escape_line(line)}\n{indent_traceback(traceback)}" if traceback else escape_line(line)
 
 
 def _timestamp(record: logging.LogRecord) -> str:

@@ -46,7 +46,7 @@ from pycluster.node.replication.slot_export import SlotExport
 from pycluster.node.server import Server, prepare_process
 from pycluster.node.spec import STATUS_UNSAVED, NodeSpec
 from pycluster.runtime import clock, logs
-from pycluster.runtime.redis_conf import ConfigFileError
+from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError
 from pycluster.runtime.shared_sockets import offer, offer_path
 
 log = logging.getLogger(__name__)
@@ -75,7 +75,11 @@ def run_member(spec: NodeSpec) -> None:
         os.chdir(spec.directory)
         host_loop = HostLoop()
         has_saved = host_loop.run(partial(serve_member, spec, host_loop=host_loop))
-    except (EngineError, ListenError, ConfigFileError, OSError) as exc:
+    except ConfigFileError as exc:
+        # `up` and `status` quote this entry, and the invalid line itself may contain a password.
+        log.critical("cannot run: line %d of %s: %s", exc.number, KEPT_NAME, exc.reason)
+        sys.exit(1)
+    except (EngineError, ListenError, OSError) as exc:
         log.critical("cannot run: %s", exc)
         sys.exit(1)
     if not has_saved:

@@ -11,6 +11,7 @@ import traceback
 from typing import Any, NoReturn
 
 from pycluster.runtime.frames import FrameDecoder, encode_frame
+from pycluster.runtime.logs import indent_traceback
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.runtime.shared_sockets import DESCRIPTORS_MAX
 from pycluster.supervisor.processes.becoming import Entries, become
@@ -95,7 +96,7 @@ class Nursery:
         except SystemExit as exc:
             status = exc.code if isinstance(exc.code, int) else int(exc.code is not None)
         except BaseException:
-            traceback.print_exc()
+            print(indent_traceback(traceback.format_exc()), file=sys.stderr)
         finally:
             with contextlib.suppress(Exception):
                 sys.stdout.flush()

@@ -66,3 +66,18 @@ def test_redis_log_levels_decide_whether_information_is_shown(level: str, is_sho
     logs.setup("bus", level=level, stream=stream)
     logging.getLogger("x").info("hello")
     assert bool(stream.getvalue()) is is_shown
+
+
+FORGED = "x\n2026-01-01T00:00:00.000Z ERROR bus forged\r\x1b[2J\x85\u2028\u202e\udc9b"
+
+
+@pytest.mark.parametrize("log_format", ["text", "json", "redis"])
+def test_text_cannot_forge_a_log_entry(log_format: logs.LogFormat) -> None:
+    stream = io.StringIO()
+    logs.setup("node", log_format=log_format, stream=stream)
+    logging.getLogger("x").error("key %s", FORGED, extra={"key": FORGED}, exc_info=ValueError(FORGED))
+    entry, *traceback = stream.getvalue().removesuffix("\n").split("\n")
+    assert all(line.isprintable() for line in (entry, *traceback))
+    assert all(line.startswith("  ") for line in traceback)
+    if log_format == "json":
+        assert json.loads(entry)["key"] == FORGED
