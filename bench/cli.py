@@ -7,13 +7,13 @@ from urllib.parse import unquote
 
 import attrs
 import click
-from rich.console import Console
 
 from pycluster.bench import _loadgen
 from pycluster.bench.load import LoadSettings
 from pycluster.bench.load_report import to_tables
 from pycluster.bench.servers import pinned
 from pycluster.runtime.secret_settings import client_password
+from pycluster.supervisor.terminal import Terminal
 
 RATE_DEFAULT = 10_000.0
 FILL_CONNECTIONS = 8
@@ -204,9 +204,9 @@ def bench(
         shown = {name: value for name, value in settings.arguments().items() if name != "password"}
         click.echo(json.dumps({"settings": shown, "report": report}, indent=1))
         return
-    console = Console(highlight=False)
+    console = Terminal()
     if not console.is_terminal:
-        console = Console(highlight=False, width=OUTPUT_WIDTH)
+        console = Terminal(width=OUTPUT_WIDTH)
     for part in to_tables(settings, report):
         console.print(part)
 

@@ -6,6 +6,8 @@ import signal
 import sys
 from typing import Any, TextIO
 
+from pycluster.runtime.escaping import escape_standard_streams
+
 # A pipe that is ready takes this much without blocking (PIPE_BUF).
 PIECE_BYTES = 4_096
 # How long to wait for a full pipe, or a stopped terminal (Ctrl-S), before lines are dropped.
@@ -21,6 +23,7 @@ def outlive_the_terminal() -> None:
 def drop_unread_output() -> None:
     """Make standard output and standard error accept everything, whether it is read or not."""
     sys.stdout, sys.stderr = _dropping(1, sys.stdout), _dropping(2, sys.stderr)
+    escape_standard_streams()
 
 
 def _dropping(descriptor: int, before: TextIO) -> TextIO:

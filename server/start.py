@@ -13,6 +13,7 @@ from pycluster.node._engine import REDIS_VERSION, EngineError
 from pycluster.node.process.listening import ListenError
 from pycluster.node.standalone import StandaloneSpec, run_standalone
 from pycluster.runtime import logs, service_manager
+from pycluster.runtime.escaping import escape_text
 from pycluster.runtime.output import outlive_the_terminal
 from pycluster.runtime.redis_conf import ConfigFileError, decode, format_line
 from pycluster.runtime.secret_settings import take_from_environment
@@ -153,5 +154,7 @@ def _start_logging(settings: dict[str, str], *, is_daemon: bool) -> Callable[[],
 
 
 def _refuse(reason: str) -> NoReturn:
-    print(f"\n*** FATAL CONFIG FILE ERROR (Redis {REDIS_VERSION}) ***\n{reason}", file=sys.stderr)
+    print(
+        f"\n*** FATAL CONFIG FILE ERROR (Redis {REDIS_VERSION}) ***\n{escape_text(reason)}", file=sys.stderr
+    )
     sys.exit(STATUS_FAILED)

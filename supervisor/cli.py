@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 import click
 
+from pycluster.runtime.escaping import escape_standard_streams
 from pycluster.runtime.secret_settings import SecretFileError, hide_from_others
 from pycluster.supervisor.advice import program
 from pycluster.supervisor.completion import COMPLETE_VARIABLE
@@ -158,6 +159,7 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
     if signal.getsignal(signal.SIGINT) is signal.SIG_DFL:
         signal.signal(signal.SIGINT, signal.default_int_handler)
     _open_missing_streams()
+    escape_standard_streams()
     try:
         result = cli.main(
             args=arguments, prog_name=program(), complete_var=COMPLETE_VARIABLE, standalone_mode=False

@@ -43,16 +43,17 @@ class BarProgress(Progress):
 
     def __init__(self, what: str) -> None:
         super().__init__(what)
-        from rich.console import Console
         from rich.progress import BarColumn, TextColumn
         from rich.progress import Progress as RichProgress
 
+        from pycluster.supervisor.terminal import Terminal
+
         # Redrawn when there is something new, and not by a thread: nothing may run beside an event loop.
         self._bar = RichProgress(
-            TextColumn("{task.description}"),
+            TextColumn("{task.description}", markup=False),
             BarColumn(),
-            TextColumn("{task.fields[figures]}"),
-            console=Console(stderr=True),
+            TextColumn("{task.fields[figures]}", markup=False),
+            console=Terminal(stderr=True),
             auto_refresh=False,
             transient=True,
         )

@@ -82,11 +82,14 @@ class BarProgress(Progress):
         from rich.progress import BarColumn, TextColumn
         from rich.progress import Progress as RichProgress
 
+        from pycluster.supervisor.terminal import Terminal
+
         # Redrawn when there is something new and not by a thread: nothing may run beside the event loop.
         self._bar = RichProgress(
             TextColumn("{task.description}"),
             BarColumn(),
-            TextColumn("{task.fields[figures]}"),
+            TextColumn("{task.fields[figures]}", markup=False),
+            console=Terminal(),
             auto_refresh=False,
         )
         self._task = self._bar.add_task("copying", total=None, figures="")

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import attrs
 import click
 
+from pycluster.runtime.escaping import escape_line
 from pycluster.runtime.user_lines import (
     COMMON_USER,
     DEFAULT_USER,
@@ -113,7 +114,7 @@ def _list(path: Path, names: Sequence[str], *, as_json: bool) -> None:
         click.echo(json.dumps(users, indent=2, ensure_ascii=False))
     else:
         for each in shown:
-            click.echo(f"user {_line(each)}")
+            click.echo(escape_line(f"user {_line(each)}"))
     if silent:
         click.echo(f"no answer from {few(silent)}", err=True)
     there = {each.name for each in shown}

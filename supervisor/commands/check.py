@@ -9,11 +9,12 @@ from typing import TYPE_CHECKING
 
 import attrs
 import click
-from rich.console import Console
 from rich.table import Table
 
 from pycluster.node._engine import check_aof, check_rdb, rdb_place
+from pycluster.runtime.escaping import escape_line
 from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.terminal import Terminal
 
 if TYPE_CHECKING:
     from pycluster.node._engine import DataPlace, RdbReport
@@ -48,10 +49,10 @@ def check(*, path: Path, fix: bool, as_json: bool) -> None:
     if as_json:
         click.echo(json.dumps({**finding.plain, "whole": finding.is_whole}, indent=2))
     else:
-        console = Console(highlight=False, soft_wrap=True)
+        console = Terminal(soft_wrap=True)
         for table in finding.tables:
             console.print(table)
-        click.echo(finding.verdict)
+        click.echo(escape_line(finding.verdict))
     sys.exit(0 if finding.is_whole else 1)
 
 
@@ -181,7 +182,7 @@ def _checksum(report: "RdbReport") -> str:
 def _table(titles: Iterable[str], rows: Iterable[tuple[str, ...]]) -> Table:
     table = Table(*titles, box=None, pad_edge=False, header_style="bold")
     for row in rows:
-        table.add_row(*row)
+        table.add_row(*map(escape_line, row))
     return table
 
 

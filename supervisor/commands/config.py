@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import attrs
 import click
 
+from pycluster.runtime.escaping import escape_line
 from pycluster.runtime.redis_conf import SEVERAL_VALUES
 from pycluster.runtime.user_lines import COMMON_USER
 from pycluster.supervisor.commands.options import directory_option
@@ -105,7 +106,7 @@ def _change(path: Path, given: dict[str, str], taken_back: Sequence[str]) -> Non
     late = change_all(directory, change_of)
     for name, value in given.items():
         was = f", was {before[name] or 'none'}" if before.get(name, value) != value else ""
-        click.echo(f"{name} is {value or 'none'} on all hosts now{was}")
+        click.echo(escape_line(f"{name} is {value or 'none'} on all hosts now{was}"))
     for name in names:
         click.echo(f"{name} is again what `up` has given each host")
     for line in (*describe_exceptions(config, given), *late):
@@ -122,7 +123,7 @@ def _get(path: Path, patterns: Sequence[str], *, as_json: bool) -> None:
     else:
         width = max((len(each.name) for each in found), default=0)
         for each in found:
-            click.echo(f"{each.name:{width}}  {_line(each)}".rstrip())
+            click.echo(f"{each.name:{width}}  {escape_line(_line(each))}".rstrip())
     if silent:
         click.echo(f"no answer from {few(silent)}", err=True)
     if not found:

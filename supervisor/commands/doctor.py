@@ -12,6 +12,7 @@ import click
 import trio
 
 from pycluster.cluster.messages.requests import ChangeSlots, RequestEnded
+from pycluster.runtime.escaping import escape_line
 from pycluster.supervisor.advice import command_words
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.directory import adoption
@@ -54,18 +55,19 @@ def doctor(*, fix: bool, path: Path, as_json: bool) -> None:
         findings = _look(directory, config)
     notes = [each for each in findings if each.is_note]
     findings = [each for each in findings if not each.is_note]
+    exposure = notes_on_exposure(directory, config)
     if as_json:
+        notes += [Finding(kind="exposure", where="network", problem=each, is_note=True) for each in exposure]
         lists = {"findings": _plain(findings), "fixed": done, "notes": _plain(notes)}
         click.echo(json.dumps(lists, indent=2))
     else:
         is_up = adoption.is_up(directory, config) or adoption.out_of_sight(directory, config)
         well = "all is well" if is_up else "its files are well; the cluster is down"
-        for line in [*done, *map(str, findings)] or [well]:
-            click.echo(line)
-        for each in notes:
-            click.echo(each)
-        for note in notes_on_exposure(directory, config):
-            click.echo(note, err=True)
+        problems = [*done, *map(str, findings)] or [well]
+        for line in [*problems, *map(str, notes)]:
+            click.echo(escape_line(line))
+        for note in exposure:
+            click.echo(escape_line(note), err=True)
     sys.exit(1 if findings else 0)
 
 

@@ -11,6 +11,7 @@ import attrs
 import click
 
 from pycluster.files.history import HISTORY_BYTES_MAX, Passage
+from pycluster.runtime.escaping import escape_line
 from pycluster.supervisor.backups.schedule import Schedule
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.directory.opening import open_cluster
@@ -52,11 +53,11 @@ def history(*, path: Path, as_json: bool, follow: bool) -> None:
         lines = [(each.unix_ms, line_of(each)) for each in past.passages]
         lines += [(each.unix_ms, str(each)) for each in Schedule.load(directory.path).failures]
         for _unix_ms, line in sorted(lines):
-            click.echo(line)
+            click.echo(escape_line(line))
         if not past.passages and not follow:
             click.echo("no change of a primary is known here")
     for line in past.missing:
-        click.echo(line, err=True)
+        click.echo(escape_line(line), err=True)
     if follow:
         trio.run(_follow, news, past.passages, as_json)
 
@@ -73,7 +74,7 @@ async def _follow(news: "News", shown: Sequence[Passage], as_json: bool) -> None
             await trio.sleep(FOLLOW_INTERVAL_S)
             for each in await news.look():
                 if each.passage is None or each.passage not in shown:
-                    click.echo(_json_of(each) if as_json else _text_of(each))
+                    click.echo(_json_of(each) if as_json else escape_line(_text_of(each)))
 
     await until_signal(print_news)
 

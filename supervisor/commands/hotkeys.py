@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from pycluster.runtime.escaping import escape_line
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import SupervisorError
@@ -64,7 +65,7 @@ def hotkeys(*, path: Path, big: bool, count: int, as_json: bool) -> None:
     else:
         click.echo("there are no keys" if big else "no key is used often enough to be named")
     for line in silent:
-        click.echo(line, err=True)
+        click.echo(escape_line(line), err=True)
 
 
 def lines_of(keys: Sequence["OwnedKey"], *, width: int | None) -> list[str]:

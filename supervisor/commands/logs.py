@@ -10,6 +10,7 @@ from pathlib import Path
 
 import click
 
+from pycluster.runtime.escaping import escape_line
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.completion import complete_log
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -98,5 +99,5 @@ def _timed(name: str, lines: Sequence[str]) -> Iterator[tuple[str, str, str]]:
 def _print_lines(logs_lines: Mapping[str, Sequence[str]], width: int) -> None:
     for name, line in in_order(logs_lines):
         # The first column names the process.
-        click.echo(f"{name:{width}} | " + _SOURCE.sub(r"\1", line) if width else line)
+        click.echo(escape_line(f"{name:{width}} | " + _SOURCE.sub(r"\1", line) if width else line))
     sys.stdout.flush()

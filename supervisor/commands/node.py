@@ -9,6 +9,7 @@ import click
 
 from pycluster.runtime import logs
 from pycluster.runtime.bind import PORT_MAX
+from pycluster.runtime.escaping import escape_standard_streams
 from pycluster.runtime.output import outlive_the_terminal
 from pycluster.runtime.secret_settings import take_from_environment
 from pycluster.supervisor.advice import BIND_DEFAULT
@@ -180,3 +181,4 @@ def _keep_own_words() -> None:
     """
     if sys.stderr is not None:
         sys.stderr = os.fdopen(os.dup(sys.stderr.fileno()), "w", buffering=1)
+        escape_standard_streams()

@@ -11,6 +11,7 @@ import click
 
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange, bits_of, ranges_of
 from pycluster.runtime.client_sockets import are_own_sockets, socket_folder
+from pycluster.runtime.escaping import escape_line
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.advice import command_words, memcached_address, notes_on_writes
 from pycluster.supervisor.backups.schedule import last_problem
@@ -223,7 +224,7 @@ def status_text(
     databases += [memcached_address(report.host, each) for each in report.memcached_ports]
     for more in (databases, problems):
         lines += ["", *more] if more else []
-    return "\n".join(lines)
+    return "\n".join(map(escape_line, lines))
 
 
 def _took_over(node: NodeReport) -> bool:

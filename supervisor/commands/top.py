@@ -55,7 +55,9 @@ def top(*, path: Path, once: bool, as_json: bool, interval_s: float) -> None:
     if sys.stdout.isatty() and not once and not as_json:
         from rich.live import Live
 
-        with Live(screen=True, auto_refresh=False) as live:
+        from pycluster.supervisor.terminal import Terminal
+
+        with Live(console=Terminal(), screen=True, auto_refresh=False) as live:
             trio.run(_run, directory, interval_s, False, lambda *seen: _draw(live, *seen))
         return
     trio.run(_run, directory, interval_s, once, _print_json if as_json else _print_text)

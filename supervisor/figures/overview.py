@@ -8,6 +8,7 @@ import attrs
 from pycluster.cluster.messages.local import BusStatus
 from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.cluster.view import Health, NodeRecord
+from pycluster.runtime.escaping import escape_line
 from pycluster.runtime.info import UNREADABLE
 from pycluster.supervisor.figures.gathering import Gathered, NodeAnswer
 from pycluster.supervisor.figures.node_figures import NodeFigures
@@ -111,7 +112,8 @@ class Overview:
             rows = tuple(sorted(rows, key=_importance)[: room - 1])
             more = f"and {len(self.rows) - len(rows)} more"
         lines = [self.headline, "", *_table(rows, width=width), *([more] if more else []), *below]
-        return [line if len(line) <= width else f"{line[: width - 1]}…" for line in lines[:height]]
+        escaped = map(escape_line, lines[:height])
+        return [line if len(line) <= width else f"{line[: width - 1]}…" for line in escaped]
 
 
 def overview(before: Mapping[str, NodeFigures], now: Gathered[NodeFigures], seconds: float) -> Overview:

@@ -10,9 +10,8 @@ from pycluster.cluster.charter.charter import Charter, MemberRecord
 from pycluster.cluster.view import WILDCARD_HOSTS
 from pycluster.runtime.user_lines import (
     COMMON_USER,
-    each_line,
     join_words,
-    lines_of_file,
+    user_line,
     user_name,
     users_among,
 )
@@ -66,7 +65,7 @@ def look_at_users(config: ClusterConfig, charter: Charter) -> tuple[list[SeenSet
     """The same for users; their values are lines as in an ACL file, empty for users that were removed."""
     replies = _ask_all(config, charter, ("ACL", "LIST"))
     answers = {
-        node: {user_name(line): line for line in each_line(lines_of_file("\n".join(reply).encode()))}
+        node: {user_name(line): line for line in map(_user_line, reply)}
         for node, reply in replies.items()
         if reply is not None
     }
@@ -79,6 +78,11 @@ def look_at_users(config: ClusterConfig, charter: Charter) -> tuple[list[SeenSet
     return [_seen(name, answers, common) for name in found], [
         node for node, reply in replies.items() if reply is None
     ]
+
+
+def _user_line(entry: str) -> str:
+    """Convert one entry of ACL LIST. It remains one user even if a rule contains a newline."""
+    return user_line(entry.removeprefix("user ").split(" "))
 
 
 def _seen(name: str, answers: Mapping[str, Mapping[str, str]], common: Mapping[str, str]) -> SeenSetting:

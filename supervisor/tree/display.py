@@ -145,8 +145,10 @@ class LiveDisplay(Display):
         super().__init__(audience)
         from rich.live import Live
 
+        from pycluster.supervisor.terminal import Terminal
+
         # Redrawn when something happens and not by a thread: nothing may run beside the event loop.
-        self._live = Live(auto_refresh=False)
+        self._live = Live(console=Terminal(), auto_refresh=False)
         self._live.start()
 
     def close(self) -> None:

@@ -1,10 +1,12 @@
 """What a later word changes in a cluster's users, and what it leaves alone."""
 
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.look import common_settings
 from pycluster.supervisor.settings.settings import describe_changes
 from pycluster.supervisor.settings.users import check_password, lets_in, with_users
 
@@ -47,3 +49,10 @@ def test_whether_a_password_is_that_of_the_default_user() -> None:
     settings = with_users({"user": "default on nopass\nada on nopass"}, {"requirepass": "new"})
     assert (lets_in(settings, "new"), lets_in(settings, "old"), lets_in(settings, "")) == (True, False, False)
     assert lets_in({"user": "default on nopass"}, "")
+
+
+def test_newline_in_a_rule_does_not_list_another_user(monkeypatch):
+    replies = {"7000": ["user ada off +select|0\nuser forged on nopass +@all"]}
+    monkeypatch.setattr(common_settings, "_ask_all", lambda *_args: replies)
+    charter = Mock(common=Mock(entries=()))
+    assert [each.name for each in common_settings.look_at_users(Mock(), charter)[0]] == ["ada"]

@@ -1,0 +1,94 @@
+"""Text from clients and files reaches the terminal only in escaped form."""
+
+import contextlib
+import json
+import socket
+
+import pytest
+import redis
+from support.command_line import CommandLine
+from support.loaded_commands import run_command
+from support.waiting import wait_until
+
+from pycluster.supervisor.plan.ports import free_port_range
+
+HOSTILE = "\x1b]0;title\x07\x9b2J\u202e[/x]"
+ESCAPED = r"\x1b]0;title\x07\u009b2J\u202e[/x]"
+TWO_LINES = f"{HOSTILE}\nforged"
+
+
+@pytest.fixture(scope="module")
+def line(tmp_path_factory):
+    """One node with hostile text in a user, a setting, a key, its log and a replica's address."""
+    line = CommandLine(tmp_path_factory.mktemp("untrusted") / "data")
+    port = free_port_range(1)
+    line.succeed("up", "--detach", "--nodes", "1", "--replicas", "0", "--port", str(port))
+    with contextlib.ExitStack() as stack:
+        stack.callback(line.run, "down")
+        client = stack.enter_context(redis.Redis(port=port))
+        replica = stack.enter_context(socket.create_connection(("127.0.0.1", port)))
+        client.execute_command("ACL", "SETUSER", HOSTILE, f"~{HOSTILE}")
+        client.config_set("proc-title-template", TWO_LINES)
+        client.set(TWO_LINES, "x" * 100_000)
+        with line.directory.node_log(line.config.nodes[0]).open("a", encoding="utf-8") as log:
+            log.write(f"{HOSTILE}\rforged\n")
+        # The address is accepted only by earlier releases.
+        replica.sendall(b'REPLCONF ip-address "x\\r\\nmaxmemory:many\\r\\nx:"\r\n')
+        replica.recv(1024)
+        replica.sendall(b"PSYNC ? -1\r\n")
+        wait_until(lambda: "connected_slaves:1" in raw_info(port), "the replica is listed")
+        yield line
+
+
+def raw_info(port):
+    with redis.Redis(port=port, decode_responses=True) as client:
+        client.set_response_callback("INFO", lambda reply, **_options: reply)
+        return str(client.execute_command("INFO", "replication"))
+
+
+def assert_harmless(done):
+    lines = (done.stdout + done.stderr).split("\n")
+    assert all(each.isprintable() and not each.startswith(("forged", "Traceback")) for each in lines), lines
+
+
+@pytest.mark.parametrize(
+    ("words", "expected"),
+    [
+        (("logs",), ESCAPED),
+        (("acl", "list"), ESCAPED),
+        (("acl", "list", f"missing{HOSTILE}"), f"missing{ESCAPED}"),
+        (("config", "get", "proc-title-template"), rf"{ESCAPED}\x0aforged"),
+        (("hotkeys", "--big"), r"\x1b]0;title"),
+        (("status",), "is ok"),
+        (("top", "--once"), "is ok"),
+        (("doctor",), "all is well"),
+    ],
+)
+def test_commands_escape_control_characters(line, words, expected):
+    done = line.run(*words)
+    assert_harmless(done)
+    assert expected in done.stdout + done.stderr
+
+
+def test_json_output_is_exact(line):
+    assert HOSTILE in json.loads(line.succeed("acl", "list", "--json"))
+    settings = json.loads(line.succeed("config", "get", "proc-title-template", "--json"))
+    assert [each["value"] for each in settings.values()] == [TWO_LINES]
+
+
+def test_check_prints_file_contents_literally(tmp_path):
+    value = TWO_LINES.encode()
+    file = tmp_path / "dump.rdb"
+    file.write_bytes(b"REDIS0011\xfa\x04note" + bytes([len(value)]) + value + b"\xff" + bytes(8))
+    done = run_command(["check", str(file)], timeout_s=60)
+    assert_harmless(done)
+    assert rf"{ESCAPED}\x0aforged" in done.stdout
+
+
+def test_config_rewrite_keeps_hostile_text_as_one_value(line):
+    with redis.Redis(port=line.config.port) as client:
+        before = client.execute_command("ACL", "LIST"), client.config_get("proc-title-template")
+        client.config_rewrite()
+    line.succeed("restart", line.config.nodes[0].name)
+    with redis.Redis(port=line.config.port) as client:
+        assert (client.execute_command("ACL", "LIST"), client.config_get("proc-title-template")) == before
