@@ -108,7 +108,7 @@ class NodeLinks:
     ) -> tuple[NodeAnswer[F], ...]:
         """Query ``nodes`` concurrently, and close the connections to all other nodes."""
         unused, targets = self._links, {node.target for node in nodes}
-        self._links = {target: unused.pop(target, None) or KeptLink(target) for target in targets}
+        self._links = {target: unused.pop(target, KeptLink(target)) for target in targets}
         answers: dict[str, NodeAnswer[F]] = {}
         async with trio.open_nursery() as tasks:
             for link in unused.values():
