@@ -62,7 +62,7 @@ def systemd(*, user: str, command: tuple[str, ...]) -> None:
     check(name, options)
     for note in (*notes_on_program(Path(sys.prefix)), *notes_on_secrets(name, options)):
         click.echo(note, err=True)
-    program, *arguments = (*own_program(), name, *options)
+    program, *arguments = own_program()
     folder = _directory_value(Path.cwd())
     click.echo(
         UNIT.format(
@@ -70,7 +70,7 @@ def systemd(*, user: str, command: tuple[str, ...]) -> None:
             type=NOTIFYING[name],
             user=_user_value(user),
             folder=folder,
-            command=" ".join([_program_word(program), *map(_argument_word, arguments)]),
+            command=" ".join([_program_word(program), *map(_argument_word, [*arguments, name, *options])]),
         ),
         nl=False,
     )
