@@ -43,6 +43,7 @@ def line(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
     port = free_port_range(3)
     words = ("--port", str(port), "--metrics-port", str(port + 2), "--appendonly", "yes")
     line.succeed("up", "--detach", "--nodes", "2", *words)
+    wait_until(lambda: is_served(port + 2), "the metrics")
     yield line
     line.run("down")
 
