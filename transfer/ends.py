@@ -1,10 +1,12 @@
 """The servers that a command of this folder is about: a URL's, or those of the cluster in a directory."""
 
+import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from pycluster.runtime import clock
 from pycluster.supervisor.directory.opening import open_cluster
 
 if TYPE_CHECKING:
@@ -61,6 +63,39 @@ def ends_by_port(path: Path) -> dict[int, End]:
         target = Target.of(*(_owner(directory, port) if is_memcached else (config.host, port)))
         ends[port] = ([(target.host, target.port)], settings)
     return ends
+
+
+def ends_of_all_hosts(path: Path) -> dict[int, End]:
+    """Like `ends_by_port`, but including the shards that have no node on this host.
+
+    Raises:
+        StaleError: this host has no lease, so its cluster map may lack shards.
+    """
+    from pycluster.supervisor.directory.state import has_other_hosts, load_charter
+    from pycluster.supervisor.links.probe import Target, client_settings_of
+
+    directory, config = open_cluster(path)
+    if not has_other_hosts(directory):
+        return ends_by_port(path)
+    _wait_for_lease(directory)
+    ends = ends_by_port(path)
+    ports = {shard.plain_port for shard in load_charter(directory).shards if shard.plain_port or shard.slots}
+    for port in ports - ends.keys():
+        target = Target.of(*_owner(directory, port))
+        ends[port] = ([(target.host, target.port)], client_settings_of(config))
+    return dict(sorted(ends.items()))
+
+
+def _wait_for_lease(directory: "ClusterDirectory") -> None:
+    from pycluster.supervisor.look.host_notes import others_needed
+    from pycluster.transfer.errors import StaleError
+    from pycluster.transfer.freshness import PATIENCE_MS, RETRY_S
+
+    deadline_ms = clock.monotonic_ms() + PATIENCE_MS
+    while reason := others_needed(directory):
+        if clock.monotonic_ms() >= deadline_ms:
+            raise StaleError("this host", f"it has no lease. {reason}")
+        time.sleep(RETRY_S)
 
 
 def _owner(directory: "ClusterDirectory", plain_port: int) -> tuple[str, int]:

@@ -9,6 +9,13 @@ class SourceError(TransferError):
     """The source cannot be followed, or its data cannot be moved."""
 
 
+class StaleError(SourceError):
+    """A node cannot prove that its data is current."""
+
+    def __init__(self, node: object, reason: str) -> None:
+        super().__init__(f"{node} may have stale data: {reason}")
+
+
 class TargetError(TransferError):
     """The cluster cannot take the data."""
 

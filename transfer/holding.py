@@ -39,6 +39,7 @@ class Holding:
         arriving: those that are IMPORTING.
         elsewhere: those that other nodes own, as far as it knows.
         primaries: the other primaries that are not known to have failed, also those without slots.
+        replicas: its own replicas that are not known to have failed.
     """
 
     node_id: str = ""
@@ -48,6 +49,7 @@ class Holding:
     arriving: int = 0
     elsewhere: Mapping[Peer, int] = attrs.field(factory=dict)
     primaries: tuple[Peer, ...] = ()
+    replicas: tuple[Peer, ...] = ()
 
     @classmethod
     def parse(cls, reply: bytes | str, asked: Address) -> Self:
@@ -75,6 +77,9 @@ class Holding:
             arriving=arriving,
             elsewhere=elsewhere,
             primaries=tuple(peers[each[0]] for each in nodes if each[2] in _OTHER_PRIMARY),
+            replicas=tuple(
+                peers[each[0]] for each in nodes if each[3] == me[0] and "fail" not in each[2].split(",")
+            ),
         )
 
     @property

@@ -11,9 +11,13 @@ from contextlib import contextmanager
 import attrs
 import hiredis
 
+from pycluster.client import Address, ClusterError
+from pycluster.client.options import ClientOptions
+from pycluster.runtime.member_login import INTERNAL_USER
 from pycluster.supervisor.links.probe import Target, execute
 from pycluster.supervisor.report.node_replies import info_fields
 from pycluster.transfer.errors import ProofError, SourceError, TargetError, TransferError
+from pycluster.transfer.freshness import Position, Verifier, verify
 
 LOOK_S = 0.05
 TIMEOUT_S = 5.0
@@ -46,6 +50,15 @@ class Server:
                 raise TransferError(f"{self.host}:{self.port}: {reply}")
         return replies[len(login) :]
 
+    def verify(self, check: Callable[[Verifier, Address], object]) -> None:
+        """Run a freshness check on this server; raises `TransferError`."""
+        user, password = (INTERNAL_USER, self.secret) if self.secret else (None, None, *self.login)[-2:]
+        options = ClientOptions(username=user, password=password)
+        try:
+            verify(options, lambda verifier: check(verifier, Address(self.host, self.port)))
+        except ClusterError as exc:
+            raise TransferError(f"{self.host}:{self.port} does not answer: {exc}") from exc
+
     def info(self) -> dict[str, str]:
         """The fields of INFO."""
         [text] = self.ask(("INFO",))
@@ -76,11 +89,17 @@ def take_over(source: Server, target: Server, plan: PlainPlan, say: Callable[[st
             say("the cluster follows the source; Ctrl-C ends that with the cut-over")
             plan.follow()
         say(f"writes at the source are paused, for {plan.pause_ms / 1_000:g} s at most")
+        pause_end_s = time.monotonic() + plan.pause_ms / 1_000
         source.ask(("CLIENT", "PAUSE", str(plan.pause_ms), "WRITE"))
         is_proven = False
         try:
             keys = _prove(source, owner, plan.pause_ms)
+            copied = Position.of(owner.info())
+            source.verify(lambda verifier, address: verifier.check_copy(address, copied))
             owner.ask(("REPLICAOF", "NO", "ONE"))
+            owner.verify(Verifier.check_primary)
+            if time.monotonic() >= pause_end_s:
+                raise ProofError("the proof took longer than the pause; try again with a longer --pause")
             is_proven = True
         finally:
             if not (plan.cut_over and is_proven):
@@ -102,7 +121,10 @@ def _survey(source: Server, target: Server, *, replace: bool) -> Server:
         raise TargetError(
             f"port {target.port} has data already (keys: {keys}); --replace has the source's take its place"
         )
-    return attrs.evolve(target, port=int(here["tcp_port"]))
+    source.verify(Verifier.check_primary)
+    owner = attrs.evolve(target, port=int(here["tcp_port"]))
+    owner.verify(Verifier.check_quorum)
+    return owner
 
 
 @contextmanager

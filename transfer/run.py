@@ -12,6 +12,7 @@ from pycluster.runtime import clock
 from pycluster.transfer.changes import Changes
 from pycluster.transfer.comparison import CHANGES_LARGE, Comparison, Proof
 from pycluster.transfer.errors import ProofError, SourceError
+from pycluster.transfer.freshness import Verifier, verify, verify_primaries
 from pycluster.transfer.functions import copy_functions
 from pycluster.transfer.heads import Heads
 from pycluster.transfer.progress import Progress, State
@@ -196,6 +197,7 @@ class Import:
                     return None
                 if heads.changes != changes:
                     raise ProofError("the source was written to during the pause; try again")
+                await trio.to_thread.run_sync(self._check_current, heads, abandon_on_cancel=True)
             keep_paused = self._plan.cut_over
         except trio.TooSlowError as exc:
             raise ProofError("the proof took longer than the pause; try again with a longer --pause") from exc
@@ -208,6 +210,16 @@ class Import:
             self._progress.say(f"{source.address}: both are at offset {source.applied_offset}")
         self._progress.say(f"proven {paused_ms} ms into the pause")
         return proof
+
+    def _check_current(self, heads: Heads) -> None:
+        """Check that the comparison ran between the current primaries of both sides; blocks."""
+
+        def check_sources(verifier: Verifier) -> None:
+            for source in heads.sources:
+                verifier.check_copy(source.address, source.applied_position)
+
+        verify(self._source.options, check_sources)
+        verify_primaries(self._target.options, self._target.primaries)
 
     async def _pause(self, heads: Heads) -> None:
         try:

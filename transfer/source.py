@@ -15,6 +15,7 @@ from pycluster.node.replication.handshake import NOTHING_YET, HandshakeError, In
 from pycluster.node.replication.link_stream import LinkStream, SecuringEngine
 from pycluster.node.replication.replication import PrimaryAddress, connect, reason_of
 from pycluster.transfer.errors import SourceError
+from pycluster.transfer.freshness import Position
 from pycluster.transfer.translation.stream import KeyRecord, SourceStream, StreamCommand
 
 RECEIVE_BYTES = 256 * 1024
@@ -98,6 +99,11 @@ class Source:
                 await take(batch)
                 self._note_applied(batch)
         raise SourceError(f"{self._name} has nothing more to say")
+
+    @property
+    def applied_position(self) -> Position:
+        """The replication position of the data that the cluster has received."""
+        return Position(self._replication_id, self.applied_offset)
 
     async def wait_image_applied(self) -> None:
         """Return when the cluster has what the source had when the stream began."""

@@ -3,10 +3,12 @@
 from collections.abc import Mapping, Sequence
 
 import attrs
+import trio
 
 from pycluster.client import Address, AsyncCluster, ClusterError
 from pycluster.runtime.text import lines_of
 from pycluster.transfer.errors import SourceError, TargetError
+from pycluster.transfer.freshness import verify_primaries
 from pycluster.transfer.holding import CLOSE_THEM, Holding, slots_text
 from pycluster.transfer.translation.translate import not_database_0
 
@@ -30,7 +32,7 @@ async def survey(source: AsyncCluster[bytes], target: AsyncCluster[bytes], *, re
         target: Will get the data.
         replace: Whether the target may have data already.
     Raises:
-        SourceError: its data cannot be moved into a cluster, or it is a replica.
+        SourceError: its data cannot be moved into a cluster, or it is not a current primary.
         TargetError: it has data already, or is the source itself.
     """
     primaries = source.primaries
@@ -46,6 +48,7 @@ async def survey(source: AsyncCluster[bytes], target: AsyncCluster[bytes], *, re
                 raise SourceError(not_database_0(int(name[2:])))
         run_ids.add(facts.get("run_id"))
         has_slots = facts.get("cluster_enabled") == "1"
+    await trio.to_thread.run_sync(verify_primaries, source.options, primaries, abandon_on_cancel=True)
     if has_slots:
         await check_followed(source, primaries)
     source_keys = await count_keys(source)

@@ -19,7 +19,7 @@ from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
 from pycluster.supervisor.progress import make_progress
 from pycluster.supervisor.wording import counted
-from pycluster.transfer.ends import URL_WITH_AUTHORITY, End, connected, end_of_url, ends_by_port
+from pycluster.transfer.ends import URL_WITH_AUTHORITY, End, connected, end_of_url, ends_of_all_hosts
 from pycluster.transfer.options import OnePlaceCommand
 
 if TYPE_CHECKING:
@@ -108,7 +108,7 @@ def _cluster(path: Path) -> tuple[dict[int, End], dict[str, Any], Mapping[int, M
         }
         for port in config.plain_ports
     }
-    return ends_by_port(path), facts, own
+    return ends_of_all_hosts(path), facts, own
 
 
 def _take(

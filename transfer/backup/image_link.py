@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import socket
 from collections.abc import Callable
 
@@ -9,12 +10,14 @@ from pycluster.client import Address
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.resp import pack
 from pycluster.transfer.errors import SourceError
+from pycluster.transfer.freshness import Position
 
 SILENCE_MAX_S = 60.0
 """A server that says nothing for so long is gone: while it makes ready, it sends line breaks."""
 RECEIVE_BYTES = 1024 * 1024
 LINE_BYTES_MAX = 4_096
 MARK_BYTES = 40
+_FULL_RESYNC = re.compile(rb"\+FULLRESYNC (\w+) (\d{1,20})")
 _LOGIN_WANTED = (b"-NOAUTH", b"-NOPERM", b"-WRONGPASS")
 
 
@@ -24,11 +27,15 @@ class ImageLink:
     Args:
         address: whose data it is.
         options: how the server lets us in.
+
+    Attributes:
+        position: The replication position of the snapshot, set by `begin`.
     """
 
     def __init__(self, address: Address, options: ClientOptions) -> None:
         self.address = address
         self.received_bytes = 0
+        self.position = Position("", 0)
         self._options = options
         self._received = bytearray()
         try:
@@ -46,8 +53,9 @@ class ImageLink:
             self._socket.sendall(pack(("PSYNC", "?", "-1")))
         except OSError as exc:
             raise self._error(exc.strerror or str(exc)) from exc
-        if not (line := self._next_line()).startswith(b"+FULLRESYNC "):
+        if not (reply := _FULL_RESYNC.match(line := self._next_line())):
             raise self._error(f"it gives no copy of its data: {_shown(line)}")
+        self.position = Position(reply[1].decode(), int(reply[2]))
 
     def copy_to(self, write: Callable[[memoryview], object]) -> None:
         """Hand over the image, which is an RDB file, piece by piece; raises what ``write`` does.

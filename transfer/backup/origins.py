@@ -1,7 +1,7 @@
 """Who has the data that is backed up: owners of slots, replicas that count, functions, users, settings."""
 
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 import attrs
@@ -15,6 +15,7 @@ from pycluster.runtime import clock
 from pycluster.supervisor.report.node_replies import info_fields
 from pycluster.transfer.backup.coverage import Look, Traffic
 from pycluster.transfer.errors import SourceError
+from pycluster.transfer.freshness import Position, Verifier, online_replicas
 from pycluster.transfer.holding import Holding, Peer
 
 REPLICA_WAIT_MS = 1_000
@@ -43,11 +44,13 @@ class Origin:
     """
 
     client: Cluster[bytes]
+    verifier: Verifier
     plain_port: int = 0
     has_slots: bool = False
 
     def owners(self) -> dict[Address, int]:
-        """Primaries and their slots as bits."""
+        """Primaries and their slots as bits, according to a node that is not cut off from the majority."""
+        self.verifier.check_quorum(self.client.primaries[0])
         return slot_owners(self.client) if self.has_slots else {self.client.primaries[0]: ALL_SLOTS}
 
     def look_before(self, primary: Address) -> Look:
@@ -120,37 +123,36 @@ def slot_owners(client: Cluster[bytes]) -> dict[Address, int]:
     return owners
 
 
-def whole_copies(client: Cluster[bytes], primary: Address) -> list[Address]:
-    """Who to ask for the data: a replica that has all that the primary has now, so that its clients are
-    spared the work, and then the primary itself. Raises ClusterError."""
-    facts = info(client, primary, "replication")
-    offset = int(facts.get("master_repl_offset", 0))
-    replicas = sorted(_online_replicas(facts), reverse=True)
+def whole_copies(client: Cluster[bytes], source: Address, position: Position) -> Iterator[Address]:
+    """Yield the nodes that have reached `position`; raises `ClusterError`.
+
+    One replica of `source` comes first, to spare the primary's clients the work, then `source` itself.
+    """
+    facts = info(client, source, "replication")
     deadline_ms = clock.monotonic_ms() + REPLICA_WAIT_MS
-    for _offset, address in replicas:
+    for _offset, address in sorted(online_replicas(facts, source), reverse=True):
         try:
-            while not _has(info(client, address, "replication"), offset):
-                if clock.monotonic_ms() > deadline_ms:
-                    break
-                time.sleep(LOOK_S)
-            else:
-                return [address, primary]
+            has_reached = _wait_for(client, address, position, deadline_ms)
         except ClusterError:
             # It may be out of reach from here, or have ended.
             continue
-    return [primary]
+        if has_reached:
+            yield address
+            break
+    deadline_ms = clock.monotonic_ms() + REPLICA_WAIT_MS
+    if facts.get("role") == "master" or _wait_for(client, source, position, deadline_ms):
+        yield source
 
 
-def _online_replicas(facts: Mapping[str, str]) -> Iterable[tuple[int, Address]]:
-    for number in range(int(facts.get("connected_slaves", 0))):
-        fields = dict(pair.partition("=")[::2] for pair in facts.get(f"slave{number}", "").split(","))
-        if fields.get("state") == "online" and fields.get("ip") and int(fields.get("port", 0)):
-            yield int(fields.get("offset", 0)), Address(fields["ip"], int(fields["port"]))
-
-
-def _has(facts: Mapping[str, str], offset: int) -> bool:
-    """Whether a replica has so much of its primary's stream."""
-    return facts.get("master_link_status") == "up" and int(facts.get("slave_repl_offset", 0)) >= offset
+def _wait_for(client: Cluster[bytes], replica: Address, position: Position, deadline_ms: int) -> bool:
+    """Wait until a replica has reached `position`; returns False if the deadline passes first."""
+    while True:
+        facts = info(client, replica, "replication")
+        if facts.get("master_link_status") == "up" and Position.of(facts).includes(position):
+            return True
+        if clock.monotonic_ms() > deadline_ms:
+            return False
+        time.sleep(LOOK_S)
 
 
 def keys_by_database(facts: Mapping[str, str]) -> dict[int, int]:

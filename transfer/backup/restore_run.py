@@ -38,6 +38,7 @@ from pycluster.transfer.backup.restoring import TIMEOUT_S, Counts, Restoring, Wi
 from pycluster.transfer.backup.target_state import State, check_fits, check_room, state_of
 from pycluster.transfer.ends import End, connected, ends_by_port
 from pycluster.transfer.errors import TargetError, TransferError
+from pycluster.transfer.freshness import verify_primaries
 
 REPEATS_MAX = 5
 """How often keys are restored again because a server of the target has ended meanwhile."""
@@ -202,6 +203,9 @@ class RestoreRun:
         plan = self._plan
         client = clients.enter_context(connected("target", end, timeout_s=TIMEOUT_S))
         state = state_of(client)
+        if plan.is_dry:
+            # A primary without a lease refuses writes, but a dry run only reads.
+            verify_primaries(client.options, client.primaries)
         check_fits(data, state)
         if state.keys and not (plan.replace or plan.missing):
             where = f" behind port {data.plain_port}" if data.plain_port and plan.path is not None else ""

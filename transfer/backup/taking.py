@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 import attrs
 
@@ -23,14 +23,19 @@ from pycluster.transfer.backup.origins import (
     whole_copies,
 )
 from pycluster.transfer.backup.writing import BackupWriter
-from pycluster.transfer.errors import SourceError
+from pycluster.transfer.errors import SourceError, StaleError
+from pycluster.transfer.freshness import Position, Verifier, verify
 from pycluster.transfer.holding import CLOSE_THEM, Peer, slots_text
+
+T = TypeVar("T")
 
 AT_ONCE_MAX = 4
 """Images that are taken side by side: while one is, its server keeps old values of what changes."""
 ROUNDS_MAX = 20
 ROUND_PAUSE_S = 0.5
 """Before what was lost or has moved is copied again: a new primary leads sooner."""
+FRUITLESS_MS_MAX = 30_000
+"""Total time of rounds that copy no byte, after which the backup fails: timeouts make such rounds slow."""
 SHOW_INTERVAL_S = 0.25
 ALIVE_INTERVAL_MS = 10_000
 
@@ -66,25 +71,31 @@ class Taking:
             ClusterError: no node answers.
         """
         has_slots = info(client, client.primaries[0], "cluster").get("cluster_enabled") == "1"
-        origin = Origin(client, plain_port, has_slots)
-        functions = functions_of(client)
-        missing, parts = ALL_SLOTS, list[Part]()
+        verify(client.options, lambda verifier: verifier.check_quorum(client.primaries[0]))
+        missing, parts, fruitless_ms = ALL_SLOTS, list[Part](), 0
         for turn in range(ROUNDS_MAX):
+            began_ms, copied_bytes = clock.monotonic_ms(), self.copied_bytes
             if turn:
                 time.sleep(ROUND_PAUSE_S)
             self._problem = None
+            origin = Origin(client, Verifier(client.options), plain_port, has_slots)
             new_parts, slots = self._round(origin, missing)
             parts += new_parts
             missing &= ~slots
             if not missing:
-                return DataSet(plain_port=plain_port, parts=tuple(parts), functions=functions)
+                return DataSet(plain_port=plain_port, parts=tuple(parts), functions=functions_of(client))
+            if self.copied_bytes == copied_bytes:
+                fruitless_ms += clock.monotonic_ms() - began_ms
+            if fruitless_ms > FRUITLESS_MS_MAX:
+                break
         raise self._problem or SourceError(f"nobody has slots {slots_text(missing)}, or they keep moving")
 
     def _round(self, origin: Origin, missing: int) -> tuple[list[Part], int]:
         """Copy these slots once; returns the files, and the slots that they have all keys of."""
+        owners = self._try(origin.owners) or {}
         jobs = [
             partial(self._copy_owned, origin, owner, slots & missing)
-            for owner, slots in origin.owners().items()
+            for owner, slots in owners.items()
             if slots & missing
         ]
         images = self._copy_all(jobs)
@@ -126,7 +137,7 @@ class Taking:
                 for link in self._links:
                     link.keep_alive()
 
-    def _try(self, job: Callable[[], Image]) -> Image | None:
+    def _try(self, job: Callable[[], T]) -> T | None:
         """Do a job, or note why it has to be tried again."""
         try:
             return job()
@@ -225,22 +236,33 @@ class Taking:
         )
         return Image(part=part, sizes=sizes, keys_total=sum(databases.values()), slots=slots)
 
-    def _begin(self, origin: Origin, primary: Address) -> ImageLink:
-        """Have a server begin its image; raises SourceError, ClusterError if none does."""
-        *replicas, _primary = whole_copies(origin.client, primary)
-        for address in replicas:
-            try:
-                return self._link(origin, address)
-            except SourceError:
-                # It has lost its primary, or is busy: that one has the data in any case.
-                continue
-        return self._link(origin, primary)
+    def _begin(self, origin: Origin, source: Address) -> ImageLink:
+        """Start a snapshot that is verified to be current; raises `SourceError`, `ClusterError`.
 
-    def _link(self, origin: Origin, address: Address) -> ImageLink:
+        `source` is a primary, unless the user has named a replica of a standalone server.
+        """
+        primary = source if origin.has_slots else origin.verifier.primary_of(source)
+        current = origin.verifier.check_primary(primary)
+        problem: SourceError = StaleError(source, f"it lags behind its primary {primary}")
+        for address in whole_copies(origin.client, source, current):
+            try:
+                return self._link(origin, address, primary, current)
+            except SourceError as exc:
+                # A replica may have lost its primary, or be busy: try the next node.
+                problem = exc
+        raise problem
+
+    def _link(self, origin: Origin, address: Address, primary: Address, current: Position) -> ImageLink:
+        """Start a snapshot at `address` that includes the position `current` of `primary`."""
         link = ImageLink(address, origin.client.options)
         self._links.append(link)
         try:
             link.begin()
+            # A primary starts a new history when its first replica connects.
+            is_new_history = address == primary and link.position.replication_id != current.replication_id
+            if not (is_new_history or link.position.includes(current)):
+                raise StaleError(address, "its snapshot is older than the start of the backup")
+            origin.verifier.check_copy(primary, link.position)
         except BaseException:
             link.close()
             raise

@@ -1,0 +1,202 @@
+"""Backup and import refuse a source that lags, has been replaced, or has unconfirmed writes."""
+
+import os
+import signal
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+import redis
+import trio
+from support.command_line import CommandLine
+from support.ports import free_port
+from support.programs import installed
+from support.real_server import server
+from support.waiting import wait_until
+
+from pycluster.client import Address, AsyncCluster, Cluster
+from pycluster.client.options import ClientOptions
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.testing.local_cluster import LocalCluster
+from pycluster.transfer import freshness
+from pycluster.transfer.backup import origins, taking
+from pycluster.transfer.backup.manifest import Manifest
+from pycluster.transfer.backup.writing import FolderWriter
+from pycluster.transfer.errors import SourceError, StaleError
+from pycluster.transfer.freshness import Position, Verifier
+from pycluster.transfer.progress import PlainProgress
+from pycluster.transfer.run import Import, ImportPlan
+
+Start = Callable[..., Any]
+
+
+@pytest.fixture
+def start(tmp_path: Path) -> Iterator[Start]:
+    """Starts a Redis server with some options, and returns its client."""
+    with ExitStack() as servers:
+
+        def start_one(*options: str) -> Any:
+            folder = tmp_path / str(free_port())
+            folder.mkdir()
+            return servers.enter_context(server(installed("redis-server"), folder, *options))
+
+        yield start_one
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[LocalCluster]:
+    """One shard in acknowledged mode, whose replica can be stopped without being replaced."""
+    settings = {"consistency": "acknowledged", "cluster-node-timeout": "60000"}
+    with LocalCluster(nodes=2, replicas=1, settings=settings) as running:
+        yield running
+
+
+@contextmanager
+def impatient() -> Iterator[None]:
+    """Give up after the first attempt, where a failure is expected."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(taking, "ROUNDS_MAX", 1)
+        patch.setattr(freshness, "PATIENCE_MS", 0)
+        patch.setattr(origins, "REPLICA_WAIT_MS", 0)
+        yield
+
+
+@contextmanager
+def stopped(pid: int) -> Iterator[None]:
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        os.kill(pid, signal.SIGCONT)
+
+
+def address_of(client: Any) -> Address:
+    return Address("127.0.0.1", client.connection_pool.connection_kwargs["port"])
+
+
+def back_up(source: Address, folder: Path) -> bytes:
+    """Take a backup, and return the contents of its dump files."""
+    with Cluster(*source, timeout_s=2) as client, FolderWriter(folder) as writer:
+        data = taking.Taking(writer, lambda _done, _total: None).take(client)
+        writer.finish(Manifest(release="", unix_ms=0, source="", data=(data,)))
+    return b"".join(path.read_bytes() for path in folder.glob("*.rdb"))
+
+
+def assert_refused(source: Address, folder: Path, reason: str) -> None:
+    with impatient(), pytest.raises(SourceError, match=f"may have stale data: .*{reason}"):
+        back_up(source, folder)
+    assert not list(folder.parent.glob(f"{folder.name}*"))
+
+
+def replica_of(primary: Any, start: Start, *options: str) -> Any:
+    replica = start("--replicaof", *map(str, address_of(primary)), *options)
+    wait_until(lambda: replica.info()["master_link_status"] == "up", "the replication link")
+    return replica
+
+
+def test_replica_is_backed_up_only_while_it_has_all_writes(start: Start, tmp_path: Path) -> None:
+    primary = start()
+    replica = replica_of(primary, start)
+    primary.set("key", "latest-value")
+    assert b"latest-value" in back_up(address_of(replica), tmp_path / "current")
+    # A paused replica keeps its link, but does not apply the stream.
+    replica.client_pause(60_000, all=False)
+    primary.set("key", "not-applied")
+    assert_refused(address_of(replica), tmp_path / "lagging", "it lags behind its primary")
+    assert b"not-applied" in back_up(address_of(primary), tmp_path / "primary")
+    replica.client_unpause()
+    primary.config_set("requirepass", "unknown")
+    assert_refused(address_of(replica), tmp_path / "unverified", "its primary cannot be queried")
+    replica.replicaof("127.0.0.1", free_port())
+    assert_refused(address_of(replica), tmp_path / "cut-off", r"its link to \S+ is down")
+
+
+def test_primary_that_is_fenced_or_whose_replica_was_promoted_is_refused(
+    start: Start, tmp_path: Path
+) -> None:
+    primary = start()
+    replica = replica_of(primary, start)
+    replica.replicaof("NO", "ONE")
+    # In a partition, the old primary still lists the promoted replica. This link stands in for that one.
+    with primary.client() as link:
+        link.execute_command("REPLCONF", "listening-port", address_of(replica).port)
+        facts = primary.info("replication")
+        link.execute_command("PSYNC", facts["master_replid"], facts["master_repl_offset"] + 1)
+        assert_refused(address_of(primary), tmp_path / "replaced", "has gone through a failover")
+        link.connection.disconnect()
+    primary.config_set("min-replicas-to-write", 1)
+    wait_until(lambda: not primary.info()["min_slaves_good_slaves"], "the loss of the replica")
+    assert_refused(address_of(primary), tmp_path / "fenced", "min-replicas-to-write")
+
+
+def test_redis_cluster_primary_needs_a_majority(start: Start, tmp_path: Path) -> None:
+    first, second = (start("--cluster-enabled", "yes") for _ in range(2))
+    first.execute_command("CLUSTER ADDSLOTSRANGE", 0, 8191)
+    with pytest.raises(StaleError, match="its cluster_state is fail"):
+        Verifier(ClientOptions()).check_primary(address_of(first))
+    second.execute_command("CLUSTER ADDSLOTSRANGE", 8192, 16383)
+    first.execute_command(
+        "CLUSTER MEET", *address_of(second), second.config_get("cluster-port")["cluster-port"]
+    )
+    for node in (first, second):
+        wait_until(partial(lambda each: each.cluster("INFO")["cluster_state"] == "ok", node), "all slots")
+    Verifier(ClientOptions()).check_primary(address_of(first))
+    # The first node reports `cluster_state:ok` until its node timeout is over.
+    second.shutdown(nosave=True)
+    with pytest.raises(StaleError, match="only 1 of 2 primaries confirm"):
+        Verifier(ClientOptions()).check_primary(address_of(first))
+
+
+def test_backup_does_not_contain_an_unconfirmed_write(cluster: LocalCluster, tmp_path: Path) -> None:
+    primary, replica = sorted(cluster.status().nodes, key=lambda node: node.role != "primary")
+    source = Address("127.0.0.1", primary.port)
+    assert replica.pid is not None
+    with redis.Redis(*source) as client, stopped(replica.pid):
+        with pytest.raises(redis.ResponseError, match="NOACK"):
+            client.set("key", "unconfirmed")
+        assert_refused(source, tmp_path / "unconfirmed", "confirmed by 0 of 1")
+    assert b"unconfirmed" in back_up(source, tmp_path / "confirmed")
+    with pytest.raises(StaleError, match="its replication history changed"):
+        Verifier(ClientOptions()).check_copy(source, Position("0" * 40, 0))
+
+
+class OnFollow(PlainProgress):
+    """Runs an action once the import follows its source, then starts the cut-over."""
+
+    def __init__(self, action: Callable[[], object]) -> None:
+        super().__init__()
+        self._action = action
+        self.end_wanted = trio.Event()
+
+    def say(self, text: str) -> None:
+        if "follows the source" in text:
+            self._action()
+            self.end_wanted.set()
+
+
+async def test_cut_over_fails_if_the_source_has_been_demoted(start: Start, cluster: LocalCluster) -> None:
+    source = start()
+    successor = replica_of(source, start)
+
+    def switch_over() -> None:
+        source.execute_command("FAILOVER")
+        wait_until(lambda: source.info().get("master_link_status") == "up", "the switchover")
+        assert successor.info()["role"] == "master"
+
+    progress, plan = OnFollow(switch_over), ImportPlan(follow=True, replace=True)
+    async with AsyncCluster(*address_of(source)) as old, AsyncCluster(*cluster.address) as new:
+        with impatient(), pytest.RaisesGroup(pytest.RaisesExc(StaleError, match="not a primary any more")):
+            await Import(old, new, plan, progress, progress.end_wanted).run()
+
+
+def test_single_host_is_backed_up_without_its_supervisor_and_bus(command_line: CommandLine) -> None:
+    ports = ("--port", str(free_port()), "--plain-port", str(free_port()))
+    command_line.succeed("up", "--detach", "--nodes", "1", "--replicas", "0", *ports)
+    bus = adoption.living_bus(command_line.directory)
+    assert bus is not None
+    command_line.kill_supervisor()
+    assert bus.send_signal(signal.SIGKILL)
+    command_line.succeed("backup", str(command_line.path.with_name("backup")))

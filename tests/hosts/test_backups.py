@@ -1,0 +1,130 @@
+"""Backup, import and restore on three hosts: a tool reads current data, or fails."""
+
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+import redis
+from hosts.machines import PORT, Host, connect, wait_for_copies, wait_for_voters
+from support.command_line import CommandLine
+from support.waiting import wait_until
+
+from pycluster.chaos.namespaces import Lan
+from pycluster.supervisor.look.host_notes import others_needed
+
+PLAIN_PORT, NEW_PORT = 6379, 6380
+DUMPS = [f"port-{PLAIN_PORT}.rdb", "slots-0-16383.rdb"]
+
+
+@pytest.fixture
+def outside(lan: Lan, tmp_path: Path) -> Iterator[Host]:
+    """The fourth machine, which is not part of the cluster and reaches all hosts."""
+    machine = lan.machines[3]
+    host = Host(machine, CommandLine(tmp_path / "outside", tuple(machine.enter)))
+    yield host
+    host.line.run("down")
+
+
+def start(hosts: tuple[Host, ...], consistency: str) -> None:
+    """Start one shard with slots and one behind a plain port. The first host has both primaries."""
+    first, *others = hosts
+    first.up("--nodes", "1", "--replicas", "0", "--consistency", consistency, "--plain-port", str(PLAIN_PORT))
+    for host in others:
+        host.join(first)
+    wait_for_voters(first, 3)
+    wait_for_copies(first, 2)
+
+
+def set_everywhere(host: Host, value: str) -> bool:
+    """Write a key to both shards through `host`; returns False while that fails."""
+
+    def write() -> None:
+        with redis.RedisCluster(host.machine.address, PORT, socket_timeout=2) as client:
+            client.set("key", value)
+        with connect(host.machine.address, PLAIN_PORT) as client:
+            client.set("key", value)
+
+    try:
+        host.machine.run(write)
+    except (redis.RedisError, redis.exceptions.RedisClusterException):
+        return False
+    return True
+
+
+def has_primary(host: Host, asked: Host) -> bool:
+    charter = asked.charter
+    return any(charter.members_by_id[shard.owner].host_id == host.host_id for shard in charter.shards)
+
+
+def dumps_with(folder: Path, value: str) -> list[str]:
+    return sorted(path.name for path in folder.glob("*.rdb") if value.encode() in path.read_bytes())
+
+
+@contextmanager
+def deposed(lan: Lan, hosts: tuple[Host, ...]) -> Iterator[None]:
+    """Partition the first host from the other two, which take over and accept newer writes."""
+    lost, survivor, _third = hosts
+    others = [host.machine for host in hosts[1:]]
+    with lan.cut([lost.machine], others), lan.cut(others, [lost.machine]):
+        wait_until(lambda: not has_primary(lost, survivor), "the failover of both shards")
+        wait_until(lambda: set_everywhere(survivor, "after-the-cut"), "writes to the new primaries")
+        yield
+
+
+def assert_all_refused(*commands: tuple[Host, list[str]]) -> None:
+    with ThreadPoolExecutor(len(commands)) as pool:
+        for done in pool.map(lambda each: each[0].line.run(*each[1]), commands):
+            assert (done.returncode, done.stdout) == (1, ""), done
+            assert "may have stale data" in done.stderr
+            assert "this host hears fewer than 2 of the 3 hosts" in done.stderr
+
+
+def backups_of(lost: Host, outside: Host, folder: Path) -> list[tuple[Host, list[str]]]:
+    """Return each way to back up a host: locally, and by URL from a machine that reaches all hosts."""
+    return [
+        (lost, ["backup", str(folder / "local")]),
+        (lost, ["backup", "-"]),
+        (outside, ["backup", str(folder / "slots"), "--from", f"{lost.machine.address}:{PORT}"]),
+        (outside, ["backup", str(folder / "plain"), "--from", f"{lost.machine.address}:{PLAIN_PORT}"]),
+    ]
+
+
+def test_partitioned_host_is_not_backed_up_in_acknowledged_mode(
+    lan: Lan, hosts: tuple[Host, ...], outside: Host, tmp_path: Path
+) -> None:
+    start(hosts, "acknowledged")
+    lost, survivor, _third = hosts
+    folder = tmp_path / "backups"
+    with deposed(lan, hosts):
+        assert_all_refused(*backups_of(lost, outside, folder))
+        survivor.line.succeed("backup", str(folder / "majority"))
+    assert [path.name for path in folder.iterdir()] == ["majority"]
+    assert dumps_with(folder / "majority", "after-the-cut") == DUMPS
+
+
+def test_no_tool_reads_from_a_partitioned_host_in_eventual_mode(
+    lan: Lan, hosts: tuple[Host, ...], outside: Host, tmp_path: Path
+) -> None:
+    start(hosts, "eventual")
+    outside.up("--nodes", "1", "--replicas", "0", "--plain-port", str(PLAIN_PORT))
+    lost, survivor, _third = hosts
+    folder, address = tmp_path / "backups", lost.machine.address
+    lost.line.succeed("backup", str(folder / "healthy"))
+    with deposed(lan, hosts):
+        assert_all_refused(
+            *backups_of(lost, outside, folder),
+            (outside, ["import", f"{address}:{PORT}"]),
+            (outside, ["import", f"{address}:{PLAIN_PORT}", "--plain-port", str(PLAIN_PORT)]),
+            (lost, ["restore", str(folder / "healthy"), "--dry-run"]),
+        )
+        assert [path.name for path in folder.iterdir()] == ["healthy"]
+        # The partitioned host misses this shard, and never gets a node of it.
+        survivor.line.succeed("up", "--plain-port", str(NEW_PORT))
+        survivor.machine.run(lambda: connect(survivor.machine.address, NEW_PORT).set("key", "after-the-cut"))
+    wait_until(lambda: len(lost.charter.shards) == 3, "the new shard in the cluster map")
+    wait_until(lambda: not others_needed(lost.line.directory), "a new lease")
+    assert NEW_PORT not in lost.line.config.plain_ports
+    lost.line.succeed("backup", str(folder / "healed"))
+    assert dumps_with(folder / "healed", "after-the-cut") == sorted([*DUMPS, f"port-{NEW_PORT}.rdb"])

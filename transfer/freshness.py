@@ -1,0 +1,290 @@
+"""Verifies that a node is the current primary of its shard, so that no tool copies stale data.
+
+A deposed primary still reports ``role:master``, so the evidence has to involve other hosts:
+
+- A pycluster node needs its host's lease. ``SENTINEL CKQUORUM`` checks the lease on every node, in both
+  consistency modes.
+- A Redis Cluster or Valkey primary needs ``cluster_state:ok``, and a majority of the primaries must list it
+  as the owner of its slots.
+- No replica may have been promoted from the primary's history, and no other primary may claim its slots. This
+  covers a switchover or slot migration that the old primary has not learned about yet.
+"""
+
+import ipaddress
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager
+from typing import Any, Self, TypeVar
+
+import attrs
+
+from pycluster.client import Address, ClusterError, ResponseError
+from pycluster.client.connections.connection import Connection
+from pycluster.client.options import ClientOptions
+from pycluster.runtime import clock
+from pycluster.supervisor.report.node_replies import info_fields
+from pycluster.transfer.errors import StaleError
+from pycluster.transfer.holding import Holding, slots_text
+
+T = TypeVar("T")
+
+TIMEOUT_MS = 10_000
+REPLICA_TIMEOUT_MS = 1_000
+"""Shorter, because replicas often report addresses that only their primary can reach."""
+PATIENCE_MS = 3_000
+"""How long to wait for a lease to be renewed or a write to be confirmed."""
+POLL_S = 0.02
+RETRY_S = 0.2
+CHAIN_LENGTH_MAX = 8
+
+
+@attrs.frozen
+class Position:
+    """A replication position: the replication id, and an offset in that history."""
+
+    replication_id: str
+    offset: int
+
+    @classmethod
+    def of(cls, facts: Mapping[str, str]) -> Self:
+        """Read the position of a primary or replica from its `INFO replication` fields."""
+        return cls(facts.get("master_replid", ""), int(facts.get("master_repl_offset", 0)))
+
+    def includes(self, other: "Position") -> bool:
+        """True if data at this position contains every write up to `other`."""
+        return self.replication_id == other.replication_id and self.offset >= other.offset
+
+
+class Verifier:
+    """Checks primaries over short-lived connections. All methods block.
+
+    The views of other nodes are cached, so each attempt needs a new verifier. Methods raise `StaleError` if
+    the evidence is missing, and `ClusterError` if the node under test does not answer.
+    """
+
+    def __init__(self, options: ClientOptions) -> None:
+        self._options = attrs.evolve(options, decode_responses=True, connect_timeout_s=TIMEOUT_MS / 1_000)
+        self._views: dict[Address, Holding] = {}
+        self._unreachable: set[Address] = set()
+
+    def check_quorum(self, address: Address) -> None:
+        """Check that a node is not on the minority side of a partition, as far as the node itself knows."""
+        with self._connect(address) as node:
+            _check_quorum(node, node.info())
+
+    def primary_of(self, address: Address) -> Address:
+        """Return the primary at the top of a node's replication chain, which may be the node itself."""
+        replica = None
+        for _ in range(CHAIN_LENGTH_MAX):
+            try:
+                with self._connect(address) as node:
+                    facts = node.info()
+            except ClusterError as exc:
+                if replica is None:
+                    raise
+                raise StaleError(
+                    replica, f"it is a replica, and its primary cannot be queried: {exc}"
+                ) from exc
+            if facts.get("role") == "master":
+                return address
+            primary = _seen_from(address, facts.get("master_host", ""), int(facts.get("master_port", 0)))
+            if facts.get("master_link_status") != "up":
+                raise StaleError(address, f"it is a replica, and its link to {primary} is down")
+            replica, address = address, primary
+        raise StaleError(address, f"it has more than {CHAIN_LENGTH_MAX} replicas upstream")
+
+    def check_primary(self, address: Address) -> Position:
+        """Check that a node is the current primary. Return a position that includes all earlier writes."""
+        with self._connect(address) as node:
+            _check_quorum(node, node.info())
+            # Read the role after the lease: a deposed primary steps down before its host gets a new lease.
+            facts = node.info()
+            if facts.get("role") != "master":
+                raise StaleError(address, "it is not a primary any more")
+            position = Position.of(facts)
+            replicas = [replica for _offset, replica in online_replicas(facts, address)]
+            if facts.get("cluster_enabled") == "1":
+                view = Holding.parse(node.call("CLUSTER", "NODES"), address)
+                self._check_slots(address, view, needs_majority=not _is_member(facts))
+                replicas += [peer.address for peer in view.replicas if peer.address is not None]
+            elif _is_member(facts):
+                replicas += _plain_port_replicas(node)
+        self._check_not_promoted(address, position, replicas)
+        return position
+
+    def check_copy(self, primary: Address, copied: Position) -> None:
+        """Check that data copied at a position is in the history of the current primary.
+
+        In acknowledged mode, also wait until enough replicas have it, so that no failover can undo it.
+        """
+        if not self.check_primary(primary).includes(copied):
+            raise StaleError(primary, "its replication history changed during the copy")
+        with self._connect(primary) as node:
+            if copied.offset and _is_member(node.info()) and _setting(node, "consistency") == "acknowledged":
+                _wait_confirmed(node, copied, int(_setting(node, "ack-replicas")))
+
+    def _check_slots(self, address: Address, view: Holding, *, needs_majority: bool) -> None:
+        """Compare a primary's claim to its slots with the views of the other primaries."""
+        if not view.slots:
+            return
+        votes = 1
+        for peer in view.primaries:
+            if peer.address is None or (theirs := self._view_of(peer.address)) is None:
+                continue
+            if theirs.node_id != view.node_id and (disputed := theirs.slots & view.slots):
+                raise StaleError(address, f"{peer} also claims slots {slots_text(disputed)}")
+            votes += peer in view.elsewhere and any(
+                owner.node_id == view.node_id and slots & view.slots
+                for owner, slots in theirs.elsewhere.items()
+            )
+        voters = 1 + len(view.elsewhere)
+        if needs_majority and 2 * votes <= voters:
+            raise StaleError(address, f"only {votes} of {voters} primaries confirm that it owns its slots")
+
+    def _view_of(self, peer: Address) -> Holding | None:
+        """Return another primary's `CLUSTER NODES`, or None if that primary does not answer."""
+        if peer not in self._views and peer not in self._unreachable:
+            try:
+                with self._connect(peer) as node:
+                    self._views[peer] = Holding.parse(node.call("CLUSTER", "NODES"), peer)
+            except ClusterError:
+                self._unreachable.add(peer)
+        return self._views.get(peer)
+
+    def _check_not_promoted(self, primary: Address, position: Position, replicas: Iterable[Address]) -> None:
+        for replica in set(replicas) - self._unreachable:
+            try:
+                with self._connect(replica, REPLICA_TIMEOUT_MS) as node:
+                    facts = node.info()
+            except ClusterError:
+                self._unreachable.add(replica)
+                continue
+            if facts.get("master_replid2") == position.replication_id != facts.get("master_replid"):
+                raise StaleError(primary, f"its replica {replica} has gone through a failover")
+
+    @contextmanager
+    def _connect(self, address: Address, timeout_ms: int = TIMEOUT_MS) -> Iterator["_Node"]:
+        # One connection for all queries: behind a plain port, another one could reach a different node.
+        deadline_ms = clock.monotonic_ms() + timeout_ms
+        with closing(Connection.open(address, self._options, deadline_ms=deadline_ms)) as connection:
+            yield _Node(connection, timeout_ms)
+
+
+def verify(options: ClientOptions, check: Callable[[Verifier], T]) -> T:
+    """Run `check` until it passes, for up to `PATIENCE_MS`; raises its last `StaleError`."""
+    deadline_ms = clock.monotonic_ms() + PATIENCE_MS
+    while True:
+        try:
+            return check(Verifier(options))
+        except StaleError:
+            if clock.monotonic_ms() >= deadline_ms:
+                raise
+        time.sleep(RETRY_S)
+
+
+def verify_primaries(options: ClientOptions, primaries: Sequence[Address]) -> None:
+    """Check that all of these nodes are current primaries; raises `StaleError`, `ClusterError`."""
+    verify(options, lambda verifier: [verifier.check_primary(primary) for primary in primaries])
+
+
+def online_replicas(facts: Mapping[str, str], primary: Address) -> Iterator[tuple[int, Address]]:
+    """Yield the acknowledged offset and address of each replica in a primary's `INFO replication`.
+
+    Tools that follow the replication stream have no port, and are skipped.
+    """
+    for number in range(int(facts.get("connected_slaves", 0))):
+        fields = dict(pair.partition("=")[::2] for pair in facts.get(f"slave{number}", "").split(","))
+        if fields.get("state") == "online" and fields.get("ip") and int(fields.get("port", 0)):
+            yield int(fields.get("offset", 0)), _seen_from(primary, fields["ip"], int(fields["port"]))
+
+
+@attrs.frozen
+class _Node:
+    """A connection to one node."""
+
+    _connection: Connection
+    _timeout_ms: int
+
+    @property
+    def address(self) -> Address:
+        return self._connection.address
+
+    def call(self, *args: str) -> Any:
+        """Return the reply to a command, or None if the node is a member without that command."""
+        [reply] = self._connection.converse([args], self._timeout_ms)
+        if not isinstance(reply, ResponseError):
+            return reply
+        if args[0] == "SENTINEL" and "unknown command" in reply.message:
+            return None
+        if reply.code == "NOPERM":
+            raise StaleError(self.address, f"the check needs {' '.join(args[:2])}: {reply}") from reply
+        raise StaleError(self.address, str(reply)) from reply
+
+    def info(self) -> Mapping[str, str]:
+        return info_fields(self.call("INFO"))
+
+
+def _is_member(facts: Mapping[str, str]) -> bool:
+    """True for a node of a pycluster cluster, with slots or behind a plain port."""
+    return "pycluster_version" in facts and (facts.get("cluster_enabled") == "1" or "node_id" in facts)
+
+
+def _check_quorum(node: _Node, facts: Mapping[str, str]) -> None:
+    if _is_member(facts):
+        # Without a lease the reply is NOQUORUM, even from a node with slots, which otherwise has no SENTINEL.
+        node.call("SENTINEL", "CKQUORUM", "any")
+    elif facts.get("role") == "master" and facts.get("min_slaves_good_slaves") == "0":
+        raise StaleError(node.address, "it has lost all replicas, and min-replicas-to-write has fenced it")
+    elif facts.get("cluster_enabled") == "1":
+        state = info_fields(node.call("CLUSTER", "INFO")).get("cluster_state")
+        if state != "ok":
+            raise StaleError(node.address, f"its cluster_state is {state}")
+
+
+def _plain_port_replicas(node: _Node) -> list[Address]:
+    """Return the replicas in the cluster map. `INFO` omits a replica once it has been promoted."""
+    replicas = map(_fields, node.call("SENTINEL", "REPLICAS", "any") or ())
+    return [
+        _seen_from(node.address, each["ip"], int(each["port"]))
+        for each in replicas
+        if "o_down" not in each["flags"]
+    ]
+
+
+def _wait_confirmed(node: _Node, position: Position, wanted: int) -> None:
+    """Wait until `wanted` replicas have acknowledged a position."""
+    # The engine defers this reply until the in-sync set has confirmed all earlier writes. Nodes of earlier
+    # releases reply at once, so the acknowledged offsets are compared as well.
+    node.call("DBSIZE")
+    deadline_ms = clock.monotonic_ms() + PATIENCE_MS
+    while True:
+        facts = node.info()
+        if facts.get("role") != "master" or not Position.of(facts).includes(position):
+            raise StaleError(node.address, "it was replaced before the copied writes were confirmed")
+        count = sum(offset >= position.offset for offset, _replica in online_replicas(facts, node.address))
+        if count >= wanted:
+            return
+        if clock.monotonic_ms() >= deadline_ms:
+            raise StaleError(node.address, f"its writes are confirmed by {count} of {wanted} replicas")
+        time.sleep(POLL_S)
+
+
+def _setting(node: _Node, name: str) -> str:
+    return _fields(node.call("CONFIG", "GET", name)).get(name, "")
+
+
+def _fields(reply: Any) -> dict[str, str]:
+    """Convert a RESP3 map, or its flat RESP2 form, to a dict."""
+    return reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2], strict=True))
+
+
+def _seen_from(node: Address, host: str, port: int) -> Address:
+    """Translate an address that `node` reports: its loopback address means the host of `node`."""
+    return Address(node.host if _is_loopback(host) and not _is_loopback(node.host) else host, port)
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
