@@ -1,7 +1,7 @@
 """Patterns of keys, which mean what they do in KEYS and SCAN; does no I/O."""
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 
 def matcher(pattern: bytes, *others: bytes) -> Callable[[bytes], object]:
@@ -10,16 +10,26 @@ def matcher(pattern: bytes, *others: bytes) -> Callable[[bytes], object]:
 
 
 def _translated(pattern: bytes) -> bytes:
-    """The regular expression for a pattern."""
+    """Translate a pattern to a regular expression that matches in O(len(key) * len(pattern)) time."""
+    first, *others = _segments(pattern)
+    if not others:
+        return first
+    *middle, last = others
+    # Segments have a fixed length, so the leftmost match of each is always the best. An atomic group keeps
+    # the regex engine from trying the later ones.
+    return first + b"".join(b"(?>.*?%b)" % segment for segment in middle if segment) + b".*" + last
+
+
+def _segments(pattern: bytes) -> Iterator[bytes]:
+    """Split a pattern at its stars, and yield a regular expression for each segment."""
     parts: list[bytes] = []
     at = 0
     while at < len(pattern):
         sign = pattern[at : at + 1]
         at += 1
         if sign == b"*":
-            # Several in a row mean no more than one, and would take long.
-            if parts[-1:] != [b".*"]:
-                parts.append(b".*")
+            yield b"".join(parts)
+            parts = []
         elif sign == b"?":
             parts.append(b".")
         elif sign == b"[":
@@ -29,7 +39,7 @@ def _translated(pattern: bytes) -> bytes:
             if sign == b"\\" and at < len(pattern):
                 sign, at = pattern[at : at + 1], at + 1
             parts.append(re.escape(sign))
-    return b"".join(parts)
+    yield b"".join(parts)
 
 
 def _translated_class(pattern: bytes, at: int) -> tuple[bytes, int]:
