@@ -108,14 +108,18 @@ def parse_url(url: str) -> ParsedUrl:
 
 
 def _seeds(hosts: str) -> tuple[Address, ...]:
-    return tuple(Address.parse(host.strip()) for host in hosts.split(","))
+    # The messages quote nothing: without its `@host`, or after a misplaced `&`, the text is a password.
+    try:
+        return tuple(Address.parse(host.strip()) for host in hosts.split(","))
+    except ValueError:
+        raise ValueError("an address is not HOST:PORT, or the text after its colon is not a port") from None
 
 
 def _database(path: str) -> int:
     try:
         return int(path)
     except ValueError:
-        raise ValueError(f"{path!r} is no number of a database") from None
+        raise ValueError("the path is not a database number") from None
 
 
 def _query_settings(query: str) -> dict[str, Any]:

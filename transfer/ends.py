@@ -41,6 +41,15 @@ def end_of_url(text: str, password: str | None) -> End:
     return list(parsed.seeds), settings
 
 
+def name_of_end(end: End) -> str:
+    """Return a URL for messages and manifests: scheme and addresses, without the login or any setting."""
+    from pycluster.client import Address
+
+    seeds, settings = end
+    addresses = ",".join(str(Address(*seed)) for seed in seeds)
+    return f"{'rediss' if settings.get('ssl') else 'redis'}://{addresses}"
+
+
 def end_of_cluster(path: Path) -> End:
     """The nodes with slots of the cluster in a directory; raises InputError if there is none."""
     _directory, config = open_cluster(path)

@@ -1,7 +1,12 @@
 """What the command lines of import, backup and restore have in common."""
 
+import re
+
 import click
 
+from pycluster.supervisor.errors import InputError
+
+_URL = re.compile(r"rediss?://")
 _PLACES = frozenset({"--from", "--to", "--dir", "--plain-port"})
 
 
@@ -11,8 +16,17 @@ class OnePlaceCommand(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Read the command line; raises UsageError."""
         if not ctx.resilient_parsing:
-            _values, _rest, given = self.make_parser(ctx).parse_args(args=list(args))
+            _values, extra, given = self.make_parser(ctx).parse_args(args=list(args))
+            if any("@" in arg or _URL.match(arg) for arg in extra):
+                # Click would print the argument, which may contain a password.
+                raise click.UsageError("Got an unexpected extra argument, which is a URL")
             for option in given:
                 if (names := _PLACES.intersection(option.opts)) and given.count(option) > 1:
                     raise click.UsageError(f"{min(names)} can be given only once: run {self.name} for each")
         return super().parse_args(ctx, args)
+
+
+def refuse_url(path: str, option: str) -> None:
+    """Raise `InputError` if a path is a URL, whose password would end up in file names and messages."""
+    if _URL.match(path):
+        raise InputError(f"the first argument is the backup's path: give the server's URL with {option}")

@@ -159,6 +159,8 @@ def test_a_single_server_is_backed_up_and_restored_by_pattern(tmp_path: Path) ->
         )
         assert command.wait(COMMAND_TIMEOUT_S) == 0, (tmp_path / "messages").read_text()
         assert f"wrote {old.dbsize()} keys in " in (tmp_path / "messages").read_text()
+        assert f'"source": "redis://{address(old)}"'.encode() in archive.read_bytes()
+        assert b"theirs" not in archive.read_bytes()
         there = (str(archive), "--to", address(new))
         assert "keys would be restored" in succeed("restore", *there, "--dry-run")
         assert new.dbsize() == 0
@@ -176,6 +178,21 @@ def test_a_single_server_is_backed_up_and_restored_by_pattern(tmp_path: Path) ->
         assert new.get("hash:600") == b"newer"
         succeed("restore", *there, "--replace")
         assert_equal(old, new)
+
+
+def test_errors_do_not_show_the_password_of_a_url(backup: Path, tmp_path: Path) -> None:
+    server_url, folder = f"redis://ada:hunter2@127.0.0.1:{free_port()}", str(tmp_path / "backup")
+    for words in (
+        ("restore", str(backup), "--to", server_url),
+        ("restore", server_url),
+        ("backup", server_url),
+        ("backup", folder, server_url),
+        ("backup", folder, "--from", "redis://ada:hunter2"),
+        ("backup", folder, "--from", "redis://127.0.0.1:1?password=hunter2"),
+        ("import", "redis://127.0.0.1:1/0&password=hunter2"),
+    ):
+        done = run(*words)
+        assert (done.returncode, "hunter2" in done.stdout + done.stderr) == (2, False), done
 
 
 def address(client: Any) -> str:

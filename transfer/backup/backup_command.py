@@ -19,8 +19,15 @@ from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
 from pycluster.supervisor.progress import make_progress
 from pycluster.supervisor.wording import counted
-from pycluster.transfer.ends import URL_WITH_AUTHORITY, End, connected, end_of_url, ends_of_all_hosts
-from pycluster.transfer.options import OnePlaceCommand
+from pycluster.transfer.ends import (
+    URL_WITH_AUTHORITY,
+    End,
+    connected,
+    end_of_url,
+    ends_of_all_hosts,
+    name_of_end,
+)
+from pycluster.transfer.options import OnePlaceCommand, refuse_url
 
 if TYPE_CHECKING:
     from pycluster.transfer.backup.manifest import Manifest
@@ -57,6 +64,7 @@ def backup(*, place: str, path: Path, source: str | None, password_file: str | N
     from pycluster.transfer.errors import TransferError
 
     began_ms = clock.monotonic_ms()
+    refuse_url(place, "--from")
     if place == STREAM and sys.stdout.isatty():
         raise InputError("standard output is a terminal: lead it into a file or a program")
     try:
@@ -68,7 +76,7 @@ def backup(*, place: str, path: Path, source: str | None, password_file: str | N
         # Whoever stops a service sends it; what is half done is removed then too.
         signal.signal(signal.SIGTERM, signal.default_int_handler)
         with StreamWriter(1) if place == STREAM else FolderWriter(Path(place)) as writer:
-            manifest = _take(ends, facts, own, writer, source or "")
+            manifest = _take(ends, facts, own, writer, name_of_end(ends[0]) if source else "")
             size_bytes = writer.bytes_count
     except UsageError as exc:
         raise InputError(str(exc)) from exc

@@ -11,8 +11,8 @@ from pycluster.runtime.secret_settings import client_password
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
 from pycluster.supervisor.progress import make_progress
-from pycluster.transfer.ends import URL_WITH_AUTHORITY, end_of_url
-from pycluster.transfer.options import OnePlaceCommand
+from pycluster.transfer.ends import URL_WITH_AUTHORITY, end_of_url, name_of_end
+from pycluster.transfer.options import OnePlaceCommand, refuse_url
 
 if TYPE_CHECKING:
     from pycluster.transfer.backup.reading import Backup
@@ -77,6 +77,7 @@ def restore(
     from pycluster.transfer.backup.restore_run import RestorePlan
     from pycluster.transfer.backup.targets import chosen, places_in, the_only
 
+    refuse_url(place, "--to")
     if replace and missing:
         raise InputError("--replace and --missing exclude each other")
     if url is not None and (plain_port is not None or settings):
@@ -90,7 +91,8 @@ def restore(
             if url is None:
                 places = places_in(path, data, plain_port)
             else:
-                places = [(the_only(data, url), end_of_url(url, client_password(password_file)))]
+                end = end_of_url(url, client_password(password_file))
+                places = [(the_only(data, name_of_end(end)), end)]
             _check(backup)
             plan = RestorePlan(
                 places=places,
