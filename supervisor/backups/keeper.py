@@ -1,9 +1,6 @@
 """Takes the backups of a schedule, one after the other, and removes old ones."""
 
-import fcntl
 import logging
-import os
-import shutil
 import subprocess
 import sys
 from collections.abc import Awaitable, Callable
@@ -13,6 +10,7 @@ import trio
 
 from pycluster.runtime import clock
 from pycluster.runtime.text import lines_of
+from pycluster.supervisor.backups.folders import ForeignFolderError, LockedFolder, is_own_folder
 from pycluster.supervisor.backups.schedule import PARTIAL_SUFFIX, Schedule, name_of, times_of
 from pycluster.supervisor.errors import InputError
 
@@ -71,7 +69,7 @@ class BackupKeeper:
             return LOOK_S_MAX
         folder, cluster_id = Path(schedule.folder), self._cluster_id()
         is_wished, self._is_wished = self._is_wished, False
-        due_ms = max(times_of(folder, cluster_id).values(), default=0) + schedule.every_s * 1_000
+        due_ms = max(_own_backups(folder, cluster_id).values(), default=0) + schedule.every_s * 1_000
         if schedule.failures and not is_wished:
             due_ms = max(due_ms, schedule.failures[-1].unix_ms + min(schedule.every_s, RETRY_S) * 1_000)
         if (delay_s := (due_ms - clock.unix_ms()) / 1_000) > 0:
@@ -107,19 +105,31 @@ class BackupKeeper:
 def _remove_remains(folder: Path, cluster_id: str) -> bool:
     """Remove what was half written or half removed; returns False if a process is still at it."""
     for path in folder.glob(f"{cluster_id[:8]}-*{PARTIAL_SUFFIX}"):
-        descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            shutil.rmtree(path)
+            _remove(path)
         except BlockingIOError:
             return False
-        finally:
-            os.close(descriptor)
     return True
 
 
 def _remove_old(folder: Path, cluster_id: str, keep: int) -> None:
     """Remove the oldest backups until ``keep`` are left; raises OSError."""
-    for path in list(times_of(folder, cluster_id))[:-keep]:
+    for path in list(_own_backups(folder, cluster_id))[:-keep]:
         # A backup that is there is whole, at any moment.
-        shutil.rmtree(path.rename(path.with_name(path.name + PARTIAL_SUFFIX)))
+        _remove(path, rename_to=path.with_name(path.name + PARTIAL_SUFFIX))
+
+
+def _remove(path: Path, *, rename_to: Path | None = None) -> None:
+    """Remove a folder, unless it is not one of this user's backups; raises `OSError`."""
+    try:
+        with LockedFolder(path) as backup:
+            if rename_to is not None:
+                backup.rename(rename_to)
+            backup.remove()
+    except ForeignFolderError as exc:
+        log.warning("not removed: %s", exc)
+
+
+def _own_backups(folder: Path, cluster_id: str) -> dict[Path, int]:
+    """Like `times_of`, without entries of other users, which must not postpone or displace a backup."""
+    return {path: unix_ms for path, unix_ms in times_of(folder, cluster_id).items() if is_own_folder(path)}

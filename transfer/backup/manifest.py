@@ -1,16 +1,24 @@
 """``backup.json``: what a backup is of, and what belongs to the data beside its keys; does no I/O."""
 
 import json
-from collections.abc import Iterator, Mapping
-from typing import Any, Self
+import re
+from collections.abc import Mapping
+from typing import Any, Self, get_args, get_origin
 
 import attrs
 
+from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.transfer.errors import TransferError
 
 MANIFEST_NAME = "backup.json"
 FORMAT = 1
 """A version that can't be read by those before it has a higher number."""
+MANIFEST_BYTES_MAX = 32 << 20
+"""Most of a manifest is the code of function libraries."""
+
+_FILE_NAME = re.compile(r"\w[\w.-]{0,254}", re.ASCII)
+_SLOT_RANGE = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?", re.ASCII)
+_RELEASE = re.compile(r"[\w.+-]{1,40}", re.ASCII)
 
 
 class BackupError(TransferError):
@@ -111,39 +119,77 @@ class Manifest:
     cache: str = ""
 
     def to_bytes(self) -> bytes:
-        """The text of the file."""
+        """The text of the file; raises `BackupError` if it is too large to be read back."""
         fields = {"format": FORMAT, **attrs.asdict(self)}
-        return (json.dumps(fields, indent=2) + "\n").encode()
+        text = (json.dumps(fields, indent=2) + "\n").encode()
+        if len(text) > MANIFEST_BYTES_MAX:
+            raise BackupError(f"functions, users and settings take more than {MANIFEST_BYTES_MAX >> 20} MiB")
+        return text
 
     @classmethod
     def from_bytes(cls, text: bytes) -> Self:
         """The reverse; raises BackupError, also for a backup that a later version has made."""
         try:
-            fields = json.loads(text)
-            if fields["format"] > FORMAT:
+            fields = _parse(json.loads(text), dict, "the top level")
+            if _parse(fields.get("format"), int, "format") > FORMAT:
+                release = _RELEASE.fullmatch(str(fields.get("release")))
                 raise BackupError(
-                    f"it was made by pycluster {fields.get('release', '?')}, in a format that this version "
-                    f"does not know ({fields['format']}; this one knows {FORMAT})"
+                    f"it was made by pycluster {release[0] if release else '?'}, in a format that this "
+                    f"version does not know ({fields['format']}; this one knows {FORMAT})"
                 )
-            data = tuple(
-                DataSet(**{**_known(DataSet, each), "parts": tuple(_parts(each))}) for each in fields["data"]
-            )
-            return cls(**{**_known(cls, fields), "data": data, "users": tuple(fields["users"])})
-        except (ValueError, TypeError, KeyError, AttributeError) as exc:
-            raise BackupError(f"its {MANIFEST_NAME} makes no sense: {exc!r}") from exc
+            manifest: Self = _parse(fields, cls, "the top level")
+            _check(manifest)
+        except RecursionError as exc:
+            raise BackupError(f"its {MANIFEST_NAME} is invalid: it is nested too deeply") from exc
+        except ValueError as exc:
+            raise BackupError(f"its {MANIFEST_NAME} is invalid: {exc}") from exc
+        return manifest
 
 
-def _each_slot(ranges: str) -> frozenset[int]:
-    ends = (text.partition("-")[::2] for text in ranges.split())
-    return frozenset(slot for start, end in ends for slot in range(int(start), int(end or start) + 1))
+def _parse(value: Any, kind: Any, name: str) -> Any:
+    """Convert a JSON value to the annotated type `kind`; raises `ValueError`, which names the field."""
+    if attrs.has(kind):
+        given = _parse(value, dict, name)
+        # Unknown fields are skipped: a later release may add some in the same format.
+        known = [each for each in attrs.fields(kind) if each.name in given or each.default is attrs.NOTHING]
+        return kind(**{each.name: _parse(given.get(each.name), each.type, each.name) for each in known})
+    if get_origin(kind) is tuple:
+        return tuple(_parse(item, get_args(kind)[0], name) for item in _parse(value, list, name))
+    if get_origin(kind) is Mapping:
+        return {key: _parse(item, get_args(kind)[1], name) for key, item in _parse(value, dict, name).items()}
+    if type(value) not in (get_args(kind) or (kind,)):
+        raise ValueError(f"{name} is missing or has the wrong type")
+    if type(value) is int and not 0 <= value < 2**63:
+        raise ValueError(f"{name} is out of range")
+    return value
 
 
-def _parts(data_set: Any) -> Iterator[Part]:
-    for each in data_set["parts"]:
-        yield Part(**{**_known(Part, each), "databases": tuple(each["databases"])})
+def _check(manifest: Manifest) -> None:
+    """Check the constraints that the field types do not express; raises `ValueError`."""
+    if not manifest.data:
+        raise ValueError("data is empty")
+    if not all(line.removeprefix("user ").strip(" ") for line in manifest.users):
+        raise ValueError("a user has no name")
+    files: set[str] = set()
+    for part in (part for data in manifest.data for part in data.parts):
+        if not _FILE_NAME.fullmatch(part.file) or part.file in files:
+            raise ValueError(f"file {part.file!r:.80} is not a plain file name, or is listed twice")
+        files.add(part.file)
+        _slot_ranges(part.slots or "")
+        _slot_ranges(part.open_slots)
 
 
-def _known(kind: type[attrs.AttrsInstance], fields: Mapping[str, Any]) -> dict[str, Any]:
-    """The fields that a class has: a later version may say more, in the same format."""
-    names = {field.name for field in attrs.fields(kind)}
-    return {name: value for name, value in fields.items() if name in names}
+def _each_slot(text: str) -> frozenset[int]:
+    return frozenset(slot for slots in _slot_ranges(text) for slot in slots)
+
+
+def _slot_ranges(text: str) -> list[range]:
+    """Parse ascending ranges such as `0-99 200`; raises `ValueError`."""
+    ranges: list[range] = []
+    for word in text.split(maxsplit=SLOT_COUNT):
+        found = _SLOT_RANGE.fullmatch(word)
+        slots = range(int(found[1]), int(found[2] or found[1]) + 1) if found else range(0)
+        if not slots or slots.stop > SLOT_COUNT or (ranges and slots.start < ranges[-1].stop):
+            raise ValueError(f"slots {word!r:.40} are not an ascending range within 0-{SLOT_COUNT - 1}")
+        ranges.append(slots)
+    return ranges

@@ -2,20 +2,24 @@
 
 import hashlib
 import os
+import stat
 import tempfile
 import zipfile
+import zlib
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, BinaryIO, Protocol
 
-from pycluster.transfer.backup.manifest import MANIFEST_NAME, BackupError, Manifest
+from pycluster.transfer.backup.manifest import MANIFEST_BYTES_MAX, MANIFEST_NAME, BackupError, Manifest
 from pycluster.transfer.backup.writing import SUMS_NAME
 
 PIECE_BYTES = 1024 * 1024
 SPOOL_FOLDER_DEFAULT = "/var/tmp"
 """For large files; ``/tmp`` may be memory. ``TMPDIR`` names another one."""
 _HEAD_BYTES = 16
+_ARCHIVE_ERRORS = (zipfile.BadZipFile, zlib.error, RuntimeError, ValueError)
+"""What `zipfile` raises for damaged, encrypted or unsupported archives."""
 _COMPRESSORS = {
     b"\x1f\x8b": "gzip",
     b"\x28\xb5\x2f\xfd": "zstd",
@@ -38,7 +42,11 @@ class _Folder:
         self._path = path
 
     def open(self, name: str) -> IO[bytes]:
-        return (self._path / Path(name).name).open("rb", buffering=0)
+        path = self._path / name
+        # A pipe or a device may never end.
+        if not stat.S_ISREG(path.stat().st_mode):
+            raise BackupError(f"{name} is not a regular file")
+        return path.open("rb", buffering=0)
 
 
 class Backup:
@@ -77,11 +85,17 @@ class Backup:
                     yield piece
         except (KeyError, FileNotFoundError) as exc:
             raise BackupError(f"{name} is missing") from exc
-        except (OSError, EOFError, zipfile.BadZipFile) as exc:
+        except (OSError, EOFError, *_ARCHIVE_ERRORS) as exc:
             raise BackupError(f"{name} cannot be read: {exc}") from exc
 
     def _read(self, name: str) -> bytes:
-        return b"".join(self.pieces(name))
+        """Read the manifest or the digests into memory; raises `BackupError`."""
+        text = bytearray()
+        for piece in self.pieces(name):
+            text += piece
+            if len(text) > MANIFEST_BYTES_MAX:
+                raise BackupError(f"{name} is larger than {MANIFEST_BYTES_MAX >> 20} MiB")
+        return bytes(text)
 
 
 @contextmanager
@@ -135,10 +149,15 @@ def _no_place(folder: str, exc: OSError) -> BackupError:
 
 def _open_archive(file: IO[bytes]) -> zipfile.ZipFile:
     try:
-        return zipfile.ZipFile(file)
-    except zipfile.BadZipFile as exc:
+        archive = zipfile.ZipFile(file)
+    except _ARCHIVE_ERRORS as exc:
         file.seek(0)
         raise BackupError(_why_no_archive(file.read(_HEAD_BYTES))) from exc
+    # With any other method, `zipfile` does not limit the memory that one read may take.
+    if any(each.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED) for each in archive.filelist):
+        archive.close()
+        raise BackupError("its files use a compression other than deflate: unpack it first (`unzip`)")
+    return archive
 
 
 def _why_no_archive(head: bytes) -> str:

@@ -128,9 +128,7 @@ class Restoring:
         at_owners: set[bytes] = set()
         for are_supplements in (False, True):
             workers = [
-                _PartWorker(
-                    self._backup, part, _slots_of(part, lost_slots), at_owners, end, self._wish, self._is_over
-                )
+                _PartWorker(self._backup, part, lost_slots, at_owners, end, self._wish, self._is_over)
                 for part in data.parts
                 if part.is_supplement == are_supplements
             ]
@@ -159,7 +157,7 @@ class _PartWorker:
 
     _backup: Backup
     _part: Part
-    _slots: frozenset[int] | None
+    _lost_slots: int
     _at_owners: set[bytes]
     """Keys of open slots that the dumps of their owners have; shared by all workers."""
     _end: End
@@ -201,7 +199,8 @@ class _PartWorker:
 
     def _records(self) -> Iterator[Record]:
         splitter = RdbSplitter()
-        matches, slots, now_ms = self._wish.matches, self._slots, clock.unix_ms()
+        matches, now_ms = self._wish.matches, clock.unix_ms()
+        slots = _slots_of(self._part, self._lost_slots)
         open_slots = self._part.slots_open
         for piece in self._backup.pieces(self._part.file):
             try:

@@ -1,10 +1,8 @@
 """Where a backup goes: a folder that has its name only when all is in it, or one stream."""
 
 import contextlib
-import fcntl
 import hashlib
 import os
-import shutil
 import time
 import zipfile
 from abc import ABC, abstractmethod
@@ -16,11 +14,12 @@ from typing import IO, BinaryIO, Protocol, cast
 import attrs
 
 from pycluster.runtime.files import sync_directory
+from pycluster.supervisor.backups.folders import ForeignFolderError, LockedFolder
+from pycluster.supervisor.backups.schedule import PARTIAL_SUFFIX
 from pycluster.transfer.backup.manifest import MANIFEST_NAME, BackupError, Manifest
 
 SUMS_NAME = "SHA256SUMS"
 """As ``sha256sum --check`` reads it."""
-PARTIAL_SUFFIX = ".partial"
 RELEASE_EVERY_BYTES = 8 << 20
 
 
@@ -67,7 +66,7 @@ class BackupWriter(ABC):
 
     @contextmanager
     def file(self, name: str) -> Iterator[HashedFile]:
-        """A file of the backup, which replaces one of that name; raises OSError."""
+        """A new file of the backup; raises OSError."""
         with self._open(name) as output:
             hashed = HashedFile(output)
             yield hashed
@@ -99,44 +98,48 @@ class FolderWriter(BackupWriter):
         """Raises BackupError if there is something already, OSError if nothing can be written there."""
         super().__init__()
         self.path = path.absolute()
-        if self.path.exists() and not (self.path.is_dir() and not any(self.path.iterdir())):
+        is_empty_folder = self.path.is_dir() and not any(self.path.iterdir())
+        if self.path.is_symlink() or (self.path.exists() and not is_empty_folder):
             raise BackupError(f"{path} is there already: name a folder that is not, or an empty one")
         self._partial = self.path.with_name(self.path.name + PARTIAL_SUFFIX)
-        self._partial.mkdir(mode=0o700, parents=True, exist_ok=True)
-        self._descriptor = os.open(self._partial, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        self.path.parent.mkdir(parents=True, exist_ok=True)
         try:
-            fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            if not os.path.samestat(os.fstat(self._descriptor), self._partial.stat()):
-                raise FileNotFoundError
-        except (BlockingIOError, FileNotFoundError):
-            # In the second case, the other one has just been completed.
-            os.close(self._descriptor)
+            with contextlib.suppress(FileNotFoundError), LockedFolder(self._partial) as leftover:
+                leftover.check_only_backup_files()
+                # Not reused: other users may have access to it.
+                leftover.remove()
+            self._partial.mkdir(mode=0o700)
+            self._folder = LockedFolder(self._partial)
+        except (BlockingIOError, FileExistsError):
             raise BackupError(f"another backup is being written to {path}") from None
-        # What a backup has left that was killed.
-        for each in self._partial.iterdir():
-            each.unlink()
+        except ForeignFolderError as exc:
+            raise BackupError(f"{exc}: remove it, or choose another name for the backup") from exc
 
     def __enter__(self) -> "FolderWriter":
         return self
 
     def __exit__(self, *exc_info: object) -> None:
-        if self._partial.exists() and os.path.samestat(os.fstat(self._descriptor), self._partial.stat()):
-            shutil.rmtree(self._partial)
-        os.close(self._descriptor)
+        with self._folder:
+            if self._folder.is_at_path():
+                self._folder.remove()
 
     @contextmanager
     def _open(self, name: str) -> Iterator[Output]:
-        path = self._partial / name
+        folder = self._folder.descriptor
+        descriptor = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o666, dir_fd=folder)
         try:
             # Pieces are large: a buffer would only copy them.
-            with path.open("wb", buffering=0) as file:
-                yield _Uncached(_Whole(file), file.fileno())
-                os.fsync(file.fileno())
+            with os.fdopen(descriptor, "wb", buffering=0) as file:
+                yield _Uncached(_Whole(file), descriptor)
+                os.fsync(descriptor)
         except BaseException:
-            path.unlink(missing_ok=True)
+            with contextlib.suppress(FileNotFoundError):
+                os.unlink(name, dir_fd=folder)
             raise
 
     def _complete(self) -> None:
+        if not self._folder.is_at_path():
+            raise BackupError(f"{self._partial} was moved or replaced during the backup")
         sync_directory(self._partial)
         self._partial.rename(self.path)
         sync_directory(self.path.parent)

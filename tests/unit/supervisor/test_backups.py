@@ -1,5 +1,6 @@
 """Backups by schedule: when they are taken, what stays, and what is said of those that failed."""
 
+import os
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -110,6 +111,27 @@ async def test_backups_of_other_clusters_and_other_files_stay(
         (world.folder / name).mkdir()
     await world.run(60)
     assert set(world.names) == {*others, name_of(CLUSTER, 2_000), name_of(CLUSTER, NOW_MS)}
+
+
+@pytest.mark.parametrize("is_symlink", [False, True])
+async def test_foreign_folders_are_not_removed_and_do_not_count_as_backups(
+    world: World, autojump_clock: MockClock, *, is_symlink: bool
+) -> None:
+    if not is_symlink and os.geteuid():
+        pytest.skip("only root can give a folder to another user")
+    world.folder.mkdir()
+    names = [name_of(CLUSTER, 1), name_of(CLUSTER, 2_000) + ".partial", name_of(CLUSTER, NOW_MS - 1_000)]
+    for name in names:
+        theirs = (world.directory if is_symlink else world.folder) / name
+        theirs.mkdir()
+        (theirs / "dump.rdb").touch()
+        if is_symlink:
+            (world.folder / name).symlink_to(theirs)
+        else:
+            os.chown(theirs, 12345, 12345)
+    await world.run(60)
+    assert world.names == [*names, name_of(CLUSTER, NOW_MS)]
+    assert all((world.folder / name / "dump.rdb").exists() for name in names)
 
 
 async def test_a_backup_from_the_future_does_not_put_off_the_next(

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from support.page_cache import begins_in_memory, skip_unless_files_leave_memory
 
-from pycluster.transfer.backup.manifest import BackupError, DataSet, Manifest, Part
+from pycluster.transfer.backup.manifest import MANIFEST_BYTES_MAX, BackupError, DataSet, Manifest, Part
 from pycluster.transfer.backup.reading import open_backup
 from pycluster.transfer.backup.writing import RELEASE_EVERY_BYTES, FolderWriter, StreamWriter
 
@@ -123,6 +123,51 @@ def test_a_backup_of_a_later_format_is_refused_with_its_version(folder: Path) ->
         check(str(folder))
 
 
+def manifest_with(**part_fields: object) -> bytes:
+    fields = json.loads(MANIFEST.to_bytes())
+    fields["data"][0]["parts"][0].update(part_fields)
+    return json.dumps(fields).encode()
+
+
+INVALID_MANIFESTS = {
+    "nested": (lambda: b"[" * 200_000, "nested too deeply"),
+    "large": (lambda: b" " * (MANIFEST_BYTES_MAX + 1), "larger than 32 MiB"),
+    "list": (lambda: b"[]", "the top level is missing or has the wrong type"),
+    "binary": (lambda: b"\xff\xfe\xfd", "is invalid"),
+    "huge range": (lambda: manifest_with(slots="0-99999999999"), "not an ascending range within 0-16383"),
+    "last slot": (lambda: manifest_with(open_slots="16384"), "not an ascending range"),
+    "reversed": (lambda: manifest_with(slots="9-1"), "not an ascending range"),
+    "repeated": (lambda: manifest_with(slots="0-16383 " * 100_000), "not an ascending range"),
+    "type": (lambda: manifest_with(keys="many"), "keys is missing or has the wrong type"),
+    "number": (lambda: manifest_with(size_bytes=10**400), "size_bytes is out of range"),
+    "path": (lambda: manifest_with(file="../other.rdb"), "not a plain file name"),
+}
+
+
+@pytest.mark.parametrize("case", INVALID_MANIFESTS)
+def test_invalid_manifest_is_refused_in_a_folder_and_in_a_stream(case: str, tmp_path: Path) -> None:
+    make, reason = INVALID_MANIFESTS[case]
+    (tmp_path / "backup.json").write_bytes(make())
+    stream = io.BytesIO()
+    with zipfile.ZipFile(stream, "w", zipfile.ZIP_DEFLATED, compresslevel=1) as archive:
+        archive.writestr("backup.json", make())
+    for place in (str(tmp_path), "-"):
+        with pytest.raises(BackupError, match=reason):
+            check(place, stream.getvalue())
+
+
+def test_file_that_may_never_end_is_refused(folder: Path) -> None:
+    (folder / "slots-0-16383.rdb").unlink()
+    os.mkfifo(folder / "slots-0-16383.rdb")
+    with pytest.raises(BackupError, match="not a regular file"):
+        check(str(folder))
+    stream = io.BytesIO()
+    with zipfile.ZipFile(stream, "w", zipfile.ZIP_BZIP2) as archive:
+        archive.writestr("backup.json", MANIFEST.to_bytes())
+    with pytest.raises(BackupError, match="other than deflate"):
+        check("-", stream.getvalue())
+
+
 def write_in_vain(writer: FolderWriter | StreamWriter) -> None:
     with writer, writer.file("slots-0-16383.rdb") as file:
         file.write(CONTENT)
@@ -159,6 +204,43 @@ def test_one_backup_at_a_time_is_written_to_a_folder(tmp_path: Path) -> None:
             FolderWriter(place)
         writer.finish(MANIFEST)
     assert {path.name for path in place.iterdir()} == {"backup.json", "SHA256SUMS"}
+
+
+@pytest.mark.parametrize("case", ["another user", "symlink", "not part of a backup"])
+def test_foreign_partial_folder_is_neither_reused_nor_emptied(case: str, tmp_path: Path) -> None:
+    partial = tmp_path / "backup.partial"
+    theirs = tmp_path / "elsewhere" if case == "symlink" else partial
+    theirs.mkdir()
+    file = theirs / ("notes.txt" if case == "not part of a backup" else "dump.rdb")
+    file.touch()
+    if case == "symlink":
+        partial.symlink_to(theirs)
+    elif case == "another user":
+        if os.geteuid():
+            pytest.skip("only root can give a folder to another user")
+        os.chown(theirs, 12345, 12345)
+    with pytest.raises(BackupError, match=f"backup.partial .*{case}"):
+        FolderWriter(tmp_path / "backup")
+    assert list(theirs.iterdir()) == [file]
+
+
+def test_backup_does_not_inherit_the_permissions_of_a_leftover_folder(tmp_path: Path) -> None:
+    (tmp_path / "backup.partial").mkdir()
+    (tmp_path / "backup.partial").chmod(0o777)
+    with FolderWriter(tmp_path / "backup") as writer:
+        writer.finish(MANIFEST)
+    assert (tmp_path / "backup").stat().st_mode & 0o777 == 0o700
+
+
+def test_replacing_the_partial_folder_does_not_redirect_the_backup(tmp_path: Path) -> None:
+    (tmp_path / "theirs").mkdir()
+    with FolderWriter(tmp_path / "backup") as writer:
+        (tmp_path / "backup.partial").rename(tmp_path / "moved")
+        (tmp_path / "backup.partial").symlink_to("theirs")
+        with pytest.raises(BackupError, match="was moved or replaced"):
+            writer.finish(MANIFEST)
+    assert not any((tmp_path / "theirs").iterdir())
+    assert not (tmp_path / "backup").exists()
 
 
 def test_what_has_reached_the_disk_leaves_the_page_cache(tmp_path):
