@@ -53,6 +53,7 @@ auth:
   # A secret of your own with the passwords; its keys are the names of the users, or their `passwordKey`.
   usersExistingSecret: ""
   # More users, as lines of an ACL file: user guest on nopass ~public:* +@read
+  # They are stored in a Secret.
   aclConfig: ""
 
 service:

@@ -66,6 +66,10 @@ class Container:
             files: Mapping[str, str] = {}
             if "configMap" in volume:
                 files = objects["ConfigMap", volume["configMap"]["name"]]["data"]
+            elif "projected" in volume:
+                public, secret = volume["projected"]["sources"]
+                files = objects["ConfigMap", public["configMap"]["name"]]["data"]
+                files = {**files, **values_of(objects, secret["secret"]["name"])}
             elif "secret" in volume:
                 files = values_of(objects, volume["secret"]["secretName"])
             for key, text in files.items():

@@ -40,13 +40,14 @@ def client(pod: Container, password: str, port: int = PORT, **options: Any) -> A
 
 
 def test_any_client_is_served_while_a_pod_stops_and_starts(machines: Sequence[Machine], place: Path) -> None:
-    objects = render()
+    objects = render("--set", "auth.aclConfig=user ada on >hunter2 ~* +@all")
     password = values_of(objects, "pycluster")["default"]
     pods = make_pods(objects, place, machines)
     processes = start(pods)
     with pytest.raises(redis.AuthenticationError):
         client(pods[1], "")
     assert client(pods[1], password).set("key", "value")
+    assert client(pods[1], "hunter2", username="ada").get("key") == "value"
     # The first pod has begun the cluster, so it has the data.
     stop(processes[0])
     assert not pods[0].is_ready

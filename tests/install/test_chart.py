@@ -1,5 +1,6 @@
 """The Helm chart: what it makes of values, and which ones it refuses. Its pods run in tests/hosts."""
 
+import base64
 import itertools
 import re
 import tomllib
@@ -105,6 +106,26 @@ def test_users_have_the_passwords_that_are_given_and_random_ones_otherwise() -> 
     secret = render("--set", users)["Secret", "pycluster"]["stringData"]
     assert secret["REDIS_URL"] == "redis://:a%20b%2Fc@pycluster.default.svc:6379"
     assert re.fullmatch(r"\w{32}", secret["reader"])
+
+
+@pytest.mark.parametrize(
+    ("values", "file"),
+    [
+        ("auth.aclConfig=user ada on >hunter2 ~* +get", "acl.conf"),
+        ("auth.aclUsers.ada.permissions=>hunter2 ~* +get", "users.json"),
+        ("extraConfig=appendonly yes\nTLS-KEY-FILE-PASS hunter2", "pycluster.conf"),
+        ("extraConfig=masterauth hunter2", "pycluster.conf"),
+    ],
+)
+def test_passwords_reach_the_pods_only_through_a_secret(values: str, file: str) -> None:
+    objects = render("--set", values)
+    assert [key for key, found in objects.items() if key[0] != "Secret" and "hunter2" in str(found)] == []
+    public, secret = objects["ConfigMap", "pycluster"]["data"], objects["Secret", "pycluster-config"]["data"]
+    assert b"hunter2" in base64.b64decode(secret[file])
+    assert sorted([*public, *secret]) == ["acl.conf", "pycluster.conf", "replicas", "start.py", "users.json"]
+    volumes = objects["StatefulSet", "pycluster"]["spec"]["template"]["spec"]["volumes"]
+    sources = [{"configMap": {"name": "pycluster"}}, {"secret": {"name": "pycluster-config"}}]
+    assert {"name": "config", "projected": {"sources": sources}} in volumes
 
 
 def test_values_that_valkeys_chart_has_too_are_understood(tmp_path: Path) -> None:

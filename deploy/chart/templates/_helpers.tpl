@@ -88,3 +88,22 @@ users.json: |
 acl.conf: |
   {{- ternary .Values.auth.aclConfig "" .Values.auth.enabled | nindent 2 }}
 {{- end -}}
+
+{{/* The files of "pycluster.files" that may contain a password or its hash, as YAML; empty if there are none. They go into a
+Secret instead of the ConfigMap. The patterns are broad on purpose: a harmless file in the Secret costs nothing. */}}
+{{- define "pycluster.secretFiles" -}}
+{{- $files := include "pycluster.files" . | fromYaml -}}
+{{- $secret := dict -}}
+{{- if trim (get $files "acl.conf") -}}
+  {{- $_ := set $secret "acl.conf" (get $files "acl.conf") -}}
+{{- end -}}
+{{- if regexMatch "(?i)pass|(master|primary)auth|secret|user|@" .Values.extraConfig -}}
+  {{- $_ := set $secret "pycluster.conf" (get $files "pycluster.conf") -}}
+{{- end -}}
+{{- range .Values.auth.aclUsers -}}
+  {{- if regexMatch "[<>#!]" (toString .permissions) -}}
+    {{- $_ := set $secret "users.json" (get $files "users.json") -}}
+  {{- end -}}
+{{- end -}}
+{{- with $secret }}{{ toYaml . }}{{ end -}}
+{{- end -}}

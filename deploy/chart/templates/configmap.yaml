@@ -6,4 +6,9 @@ metadata:
 data:
   # Pods read it when they start for the first time, so those that run need not start again for another number.
   replicas: {{ .Values.replicas | quote }}
-  {{- include "pycluster.files" . | nindent 2 }}
+  {{- $secret := include "pycluster.secretFiles" . | fromYaml }}
+  {{- range $name, $text := include "pycluster.files" . | fromYaml }}
+  {{- if not (hasKey $secret $name) }}
+  {{- dict $name $text | toYaml | nindent 2 }}
+  {{- end }}
+  {{- end }}

@@ -26,3 +26,16 @@ immutable: true
 data:
   secret: {{ get $found "secret" | default (randAlphaNum 64 | b64enc) }}
 {{- end }}
+{{- with include "pycluster.secretFiles" . }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ include "pycluster.fullname" $ }}-config
+  labels: {{- include "pycluster.labels" $ | nindent 4 }}
+# Not stringData: an upgrade does not remove the keys that were written that way.
+data:
+  {{- range $name, $text := fromYaml . }}
+  {{ $name }}: {{ b64enc $text }}
+  {{- end }}
+{{- end }}

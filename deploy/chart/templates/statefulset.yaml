@@ -141,7 +141,14 @@ spec:
         - name: tmp
           emptyDir: {}
         - name: config
+          {{- if include "pycluster.secretFiles" . }}
+          projected:
+            sources:
+              - configMap: {name: {{ $name }}}
+              - secret: {name: {{ $name }}-config}
+          {{- else }}
           configMap: {name: {{ $name }}}
+          {{- end }}
         - name: hosts
           secret: {secretName: {{ include "pycluster.hostsSecret" . }}}
         {{- if .Values.auth.enabled }}
