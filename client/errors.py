@@ -240,7 +240,7 @@ class ConnectionLostError(NodeError):
 
 
 class ProtocolError(NodeError):
-    """The peer sent something that is not RESP."""
+    """The peer sent something that is not RESP, or a reply that exceeds the client's limits."""
 
 
 class UnexpectedReplyError(ClusterError):

@@ -30,6 +30,11 @@ KEEPALIVE_PROBES: Final = 3
 PUSHES_MAX: Final = 100_000
 """How many push messages are kept for a caller who does not take them; after that the connection ends."""
 
+LATE_RECEIVES_MAX: Final = 32
+"""How often a reader receives after its deadline. That takes replies that arrived in time from the socket's
+buffer, but does not follow a peer that never stops sending."""
+
+_PARSER_ERRORS: Final = (hiredis.ProtocolError, MemoryError)
 _PUSH: Final = hiredis.PushNotification
 
 
@@ -72,6 +77,7 @@ class Channel:
 
         Raises:
             ConnectionLostError: the connection broke, or the server closed it.
+            ProtocolError: a reply exceeds a limit.
         """
         try:
             # A buffer of its own would cost every connection more memory than all the rest of it.
@@ -82,7 +88,10 @@ class Channel:
             raise ConnectionLostError(self.address, exc.strerror or str(exc)) from exc
         if not data:
             raise ConnectionLostError(self.address, "closed by the server")
-        self._parser.feed(data)
+        try:
+            self._parser.feed(data)
+        except _PARSER_ERRORS as exc:
+            raise self._protocol_error(exc) from exc
 
     def next_reply(self, binary: bool) -> Any:
         """The next reply among the received data, or ``resp.INCOMPLETE``; push messages are dropped or kept.
@@ -97,9 +106,15 @@ class Channel:
                 if self._pushes is not None:
                     self._keep(self._pushes, reply)
                 reply = self._parser.next_reply(binary)
-        except hiredis.ProtocolError as exc:
-            raise ProtocolError(self.address, str(exc)) from exc
+        except _PARSER_ERRORS as exc:
+            raise self._protocol_error(exc) from exc
         return reply
+
+    def _protocol_error(self, cause: Exception) -> ProtocolError:
+        """Shut the connection down, because the stream cannot be resynchronized, and return the error."""
+        self.hang_up()
+        reason = "a reply does not fit into memory" if isinstance(cause, MemoryError) else str(cause)
+        return ProtocolError(self.address, reason)
 
     def next_replies(self, binary: Sequence[bool], replies: list[Any]) -> bool:
         """Append received replies, until there is one for each of ``binary``.
@@ -123,8 +138,8 @@ class Channel:
             received: list[Any] = []
             try:
                 received.extend(islice(whole, missing))
-            except hiredis.ProtocolError as exc:
-                raise ProtocolError(self.address, str(exc)) from exc
+            except _PARSER_ERRORS as exc:
+                raise self._protocol_error(exc) from exc
             finally:
                 self._sort_out(received, replies)
             if len(received) < missing:
@@ -156,8 +171,7 @@ class Channel:
         """The next push message among the received data. In RESP2, where messages look like replies, any
         reply counts as one, so call it only while no command is under way. Raises ResponseError if a
         subscription is refused."""
-        if not self._pushes:
-            reply = self.next_reply(False)
+        while not self._pushes and (reply := self.next_reply(False)) is not INCOMPLETE:
             if isinstance(reply, ResponseError):
                 raise reply
             if isinstance(reply, list):

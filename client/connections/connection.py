@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from pycluster.client.address import Address
-from pycluster.client.connections.channel import Channel
+from pycluster.client.connections.channel import LATE_RECEIVES_MAX, Channel
 from pycluster.client.connections.dialing import Dialer, resolve_error
 from pycluster.client.connections.green import is_green
 from pycluster.client.connections.handshake import greet
@@ -39,6 +39,9 @@ only knows the whole limit."""
 KERNEL_MS_MAX: Final = 1_000
 """How long the kernel waits at most. If there is time left then, the rest is waited for by polling, which
 costs little in comparison."""
+
+POLL_MS_MAX: Final = 2**31 - 1
+"""The longest timeout that `poll` accepts. The deadline of a command that blocks without limit is later."""
 
 
 class Connection(Channel):
@@ -156,10 +159,9 @@ class Connection(Channel):
 
     def read(self, *, binary: bool, deadline_ms: int) -> Any:
         """The next reply; raises as :meth:`call`."""
+        late_count = 0
         while (reply := self.next_reply(binary)) is INCOMPLETE:
-            if not self._wait(select.POLLIN, deadline_ms):
-                raise DeadlineExceededError("the reply", self.address, maybe_executed=True)
-            self.receive()
+            late_count = self._receive_by(deadline_ms, late_count)
         return reply
 
     def tell(self, payload: bytes, timeout_ms: int) -> None:
@@ -176,10 +178,12 @@ class Connection(Channel):
     def read_push(self, timeout_s: float) -> list[Any] | None:
         """The next push message, None if none comes in time; raises ConnectionLostError and ProtocolError."""
         deadline_ms = clock.monotonic_ms() + round(timeout_s * 1_000)
+        late_count = 0
         while (message := self.next_push()) is None:
-            if not self._wait(select.POLLIN, deadline_ms):
+            if late_count >= LATE_RECEIVES_MAX or not self._wait(select.POLLIN, deadline_ms):
                 return None
             self.receive()
+            late_count += clock.monotonic_ms() >= deadline_ms
         return message
 
     def read_replies(self, binary: Sequence[bool], replies: list[Any], *, deadline_ms: int) -> None:
@@ -189,16 +193,28 @@ class Connection(Channel):
             return
         if deadline_ms - clock.monotonic_ms() >= self._patience_ms - LATE_MS_MAX:
             self.receive(0)  # as in `call`: a poll before it would double the cost of waiting
+        late_count = 0
         while not self.next_replies(binary, replies):
-            if not self._wait(select.POLLIN, deadline_ms):
-                raise DeadlineExceededError("the reply", self.address, maybe_executed=True)
-            self.receive()
+            late_count = self._receive_by(deadline_ms, late_count)
+
+    def _receive_by(self, deadline_ms: int, late_count: int) -> int:
+        """Wait for data and receive it; raises as :meth:`call`.
+
+        `late_count` is the number of receives after the deadline so far; returns its new value.
+        """
+        if late_count >= LATE_RECEIVES_MAX or not self._wait(select.POLLIN, deadline_ms):
+            raise DeadlineExceededError("the reply", self.address, maybe_executed=True)
+        self.receive()
+        return late_count + (clock.monotonic_ms() >= deadline_ms)
 
     def _wait(self, events: int, deadline_ms: int) -> bool:
         """Wait for the socket; returns whether it became ready before the deadline."""
         poller = select.poll()
         poller.register(self._socket, events)
-        return bool(poller.poll(max(deadline_ms - clock.monotonic_ms(), 0)))
+        while (left_ms := deadline_ms - clock.monotonic_ms()) > POLL_MS_MAX:
+            if poller.poll(POLL_MS_MAX):
+                return True
+        return bool(poller.poll(max(left_ms, 0)))
 
 
 def _secure(

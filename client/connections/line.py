@@ -29,6 +29,9 @@ PAYLOAD_BYTES_MAX: Final = 65_536
 LOOK_MS: Final = 500
 """How often a line checks, at most, whether a task has waited for too long."""
 
+ABANDONED_RECEIVES_MAX: Final = 1_024
+"""How many chunks of an overdue reply that nobody awaits are skipped before the connection is closed."""
+
 
 class Call:
     """One command under way.
@@ -92,6 +95,8 @@ class Line(ABC):
         self._waiting: deque[Call] = deque()
         self._unsent = b""
         self._received = 0
+        self._abandoned: Call | None = None
+        self._abandoned_receives = 0
         self._used_ms = self._now_ms()
         self._closing = False
         self._open = True
@@ -185,6 +190,7 @@ class Line(ABC):
                 call = waiting[0]
                 reply = call.read(connection)
                 if reply is INCOMPLETE:
+                    self._limit_abandoned(call)
                     return
                 self._settle(call, reply)
                 waiting.popleft()
@@ -197,6 +203,15 @@ class Line(ABC):
         except BaseException:
             self.end(self._lost("interrupted"))
             raise
+
+    def _limit_abandoned(self, call: Call) -> None:
+        """End the connection if the reply to a timed-out call does not stop: it blocks all later replies."""
+        if self._is_awaited(call) or self._now_ms() - call.sent_ms < self._timeout_ms:
+            return
+        self._abandoned_receives = self._abandoned_receives + 1 if call is self._abandoned else 1
+        self._abandoned = call
+        if self._abandoned_receives > ABANDONED_RECEIVES_MAX:
+            self.end(self._lost("the reply to an earlier command does not end"))
 
     def _look(self) -> int:
         """Check whether a task has waited for too long; returns after how many ms to check again."""

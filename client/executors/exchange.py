@@ -9,7 +9,8 @@ from typing import Any
 
 import attrs
 
-from pycluster.client.connections.connection import Connection
+from pycluster.client.connections.channel import LATE_RECEIVES_MAX
+from pycluster.client.connections.connection import POLL_MS_MAX, Connection
 from pycluster.client.connections.pool import Borrowed, ConnectionPool
 from pycluster.client.errors import (
     ClusterError,
@@ -41,6 +42,7 @@ class RoundTrip:
     replies: list[Any] = attrs.field(factory=list)
     error: ClusterError | None = None
     _unsent: memoryview = attrs.field(default=memoryview(b""), init=False)
+    _binary: Sequence[bool] = attrs.field(default=(), init=False)
 
     def start(self) -> None:
         """Send what the socket accepts at once."""
@@ -70,7 +72,10 @@ class RoundTrip:
         if events & ~select.POLLOUT:
             try:
                 self.connection.receive()
-            except ConnectionLostError as exc:
+                # Parse at once: the limits on replies apply to the input that is still unparsed.
+                self._binary = self._binary or self.share.binary()
+                self.connection.next_replies(self._binary, self.replies)
+            except ClusterError as exc:
                 self.error = exc
                 return
         if events & select.POLLOUT:
@@ -122,13 +127,15 @@ def exchange(trips: Sequence[RoundTrip], *, deadline_ms: int) -> None:
 
 def _send_rest(trips: Sequence[RoundTrip], deadline_ms: int) -> None:
     by_descriptor = {trip.connection.fileno(): trip for trip in trips if trip.connection is not None}
+    late_count = 0
     while any(trip.is_sending for trip in trips):
         poller = select.poll()
         for descriptor, trip in by_descriptor.items():
             if trip.error is None:
                 poller.register(descriptor, select.POLLIN | (select.POLLOUT if trip.is_sending else 0))
-        ready = poller.poll(max(deadline_ms - clock.monotonic_ms(), 0))
-        if not ready:
+        ready = poller.poll(min(max(deadline_ms - clock.monotonic_ms(), 0), POLL_MS_MAX))
+        late_count += clock.monotonic_ms() >= deadline_ms
+        if not ready or late_count > LATE_RECEIVES_MAX:
             for trip in trips:
                 if trip.is_sending:
                     address = trip.share.address

@@ -11,6 +11,7 @@ from typing import Any, Final, TypeAlias
 import hiredis
 
 from pycluster.client.errors import ArgumentError, UnencodableError, error_from_reply
+from pycluster.client.protocol.reply_limits import ReplyLimits
 
 Argument: TypeAlias = bytes | bytearray | memoryview | str | int | float
 """The types of a command's arguments. str is sent as UTF-8, numbers as Python writes them."""
@@ -109,8 +110,8 @@ class ReplyParser:
             notEnoughData=INCOMPLETE,
         )
         self._decode = decode
-        self.feed: Final[Callable[[bytes], None]] = self._reader.feed
-        """Appends received bytes."""
+        self.feed: Final[Callable[[bytes], None]] = ReplyLimits(self._reader).feed
+        """Appends received bytes; raises ``hiredis.ProtocolError`` if a reply exceeds a limit."""
 
     def next_reply(self, binary: bool = False) -> Any:
         """The next whole reply, or :data:`INCOMPLETE`.

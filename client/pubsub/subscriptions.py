@@ -15,8 +15,8 @@ from typing import Any, Final, TypeAlias, TypeVar
 import attrs
 
 from pycluster.client.address import Address
-from pycluster.client.connections.channel import Channel
-from pycluster.client.errors import ClusterError, MovedError, NodeError, ResponseError
+from pycluster.client.connections.channel import LATE_RECEIVES_MAX, Channel
+from pycluster.client.errors import ClusterError, MovedError, NodeError, ProtocolError, ResponseError
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.resp import Argument, encode, pack
 from pycluster.client.routing.redirects import backoff_ms
@@ -213,14 +213,19 @@ class SubscriberSteps:
             ignore: Skip messages that confirm the beginning or end of a subscription.
         """
         end_ms = clock.monotonic_ms() + timeout_ms
+        late_count = 0
         while True:
             while self._messages:
                 message = self._messages.popleft()
                 if not (ignore and message["type"] in _CHANGES):
                     return message
-            heard = yield from self._listen_until(end_ms)
-            if not heard and clock.monotonic_ms() >= end_ms:
+            if late_count >= LATE_RECEIVES_MAX:
                 return None
+            heard = yield from self._listen_until(end_ms)
+            if clock.monotonic_ms() >= end_ms:
+                if not heard:
+                    return None
+                late_count += 1
 
     def _listen_until(self, end_ms: int) -> Steps[bool]:
         """Read the next messages, and look after the connections; False if nothing came."""
@@ -255,9 +260,11 @@ class SubscriberSteps:
         """Read what has come on a connection."""
         link.heard_ms = clock.monotonic_ms()
         try:
+            if link.connection.has_data():
+                # A handler's exception may have left messages unparsed.
+                self._note_all(link)
             link.connection.receive()
-            while (push := link.connection.next_push()) is not None:
-                self._note(link, push)
+            self._note_all(link)
         except MovedError as exc:
             # The slot's present node is looked up again; the connection stays for the other channels.
             slot, owner = exc.slot, exc.address(link.connection.address)
@@ -268,8 +275,15 @@ class SubscriberSteps:
                     subscription.link = None
         except ResponseError:
             raise
+        except ProtocolError:
+            self._drop(link)
+            raise
         except (ClusterError, NodeError):
             self._drop(link)
+
+    def _note_all(self, link: _Link) -> None:
+        while (push := link.connection.next_push()) is not None:
+            self._note(link, push)
 
     def _note(self, link: _Link, push: list[Any]) -> None:
         kind = push[0].decode() if isinstance(push[0], bytes) else str(push[0])

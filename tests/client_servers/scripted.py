@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import socket
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, Self
 
 import hiredis
@@ -26,6 +26,7 @@ class ScriptedServer:
 
     Args:
         script: what to answer to a command, by its words; greetings and CLUSTER SLOTS do not come to it.
+            An iterator is sent chunk by chunk.
 
     Attributes:
         seen: the commands that came, but for greetings.
@@ -35,7 +36,7 @@ class ScriptedServer:
         connections: how many connections were made.
     """
 
-    def __init__(self, script: Callable[[list[bytes]], Answer]) -> None:
+    def __init__(self, script: Callable[[list[bytes]], Answer | Iterator[bytes]]) -> None:
         self.script = script
         self.seen: list[list[bytes]] = []
         self.slots: Answer = ALONE
@@ -69,9 +70,10 @@ class ScriptedServer:
                     if answer is None:
                         connection.shutdown(socket.SHUT_RDWR)
                         return
-                    connection.sendall(answer)
+                    for piece in [answer] if isinstance(answer, bytes) else answer:
+                        connection.sendall(piece)
 
-    def _answer(self, command: list[bytes]) -> Answer:
+    def _answer(self, command: list[bytes]) -> Answer | Iterator[bytes]:
         name = command[0].upper()
         if name in self.greetings:
             return self.greetings[name]
