@@ -1,6 +1,7 @@
 //! The commands that a selector allows, and the rules that say so.
 
 use super::error::RuleError;
+use super::rules::is_name;
 use crate::command_table::{CATEGORY_NAMES, Category, CommandSpec, Entry, Flags, Registry};
 use crate::resp::Args;
 
@@ -111,7 +112,7 @@ impl AllowedCommands {
         if entry.spec.name.contains('|') {
             return Err(RuleError::FirstArgOfSubcommand);
         }
-        if arg.is_empty() {
+        if arg.is_empty() || !is_name(arg) {
             return Err(RuleError::Syntax);
         }
         if entry.spec.subcommands_count > 0 {

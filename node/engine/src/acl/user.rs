@@ -295,6 +295,17 @@ mod tests {
     }
 
     #[test]
+    fn first_argument_cannot_add_a_rule_or_a_user_to_a_saved_file() {
+        let mut node = crate::testing::Node::alone();
+        for rule in
+            [&b"+select|0\nuser evil on nopass +@all"[..], b"+select|0 +@all", b"(\"+select|0 +@all\")"]
+        {
+            let reply = node.run_words(&[b"ACL", b"SETUSER", b"app", rule]);
+            assert!(reply.ends_with(b"Syntax error\r\n"), "{}", reply.escape_ascii());
+        }
+    }
+
+    #[test]
     fn keys_are_allowed_for_reading_and_for_writing() {
         let user = user("+@all; %R~r*; %W~w*; ~b*");
         for allowed in ["GET r1", "SET w1 x", "GET b", "COPY r1 w1", "MGET r1 b1", "MSET w1 x b1 x", "PING"] {
