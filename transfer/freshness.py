@@ -252,9 +252,8 @@ def _plain_port_replicas(node: _Node) -> list[Address]:
 
 
 def _wait_confirmed(node: _Node, position: Position, wanted: int) -> None:
-    """Wait until `wanted` replicas have acknowledged a position."""
-    # The engine defers this reply until the in-sync set has confirmed all earlier writes. Nodes of earlier
-    # releases reply at once, so the acknowledged offsets are compared as well.
+    """Wait until a position is confirmed, which takes `wanted` replicas."""
+    # The engine defers this reply until all earlier writes are confirmed, and asks its replicas for that.
     node.call("DBSIZE")
     deadline_ms = clock.monotonic_ms() + PATIENCE_MS
     while True:
@@ -262,7 +261,9 @@ def _wait_confirmed(node: _Node, position: Position, wanted: int) -> None:
         if facts.get("role") != "master" or not Position.of(facts).includes(position):
             raise StaleError(node.address, "it was replaced before the copied writes were confirmed")
         count = sum(offset >= position.offset for offset, _replica in online_replicas(facts, node.address))
-        if count >= wanted:
+        # Nodes of earlier releases lack this field, and their `DBSIZE` does not wait.
+        confirmed = facts.get("confirmed_repl_offset")
+        if count >= wanted if confirmed is None else int(confirmed) >= position.offset:
             return
         if clock.monotonic_ms() >= deadline_ms:
             raise StaleError(node.address, f"its writes are confirmed by {count} of {wanted} replicas")

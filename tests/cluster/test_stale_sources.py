@@ -163,6 +163,18 @@ def test_backup_does_not_contain_an_unconfirmed_write(cluster: LocalCluster, tmp
         Verifier(ClientOptions()).check_copy(source, Position("0" * 40, 0))
 
 
+def test_confirmed_data_is_backed_up_while_the_replica_is_away(cluster: LocalCluster, tmp_path: Path) -> None:
+    primary, replica = sorted(cluster.status().nodes, key=lambda node: node.role != "primary")
+    source = Address("127.0.0.1", primary.port)
+    assert replica.pid is not None
+    with redis.Redis(*source) as client:
+        client.set("key", "confirmed-earlier")
+        with stopped(replica.pid):
+            assert client.client_kill_filter(_type="replica") == 1
+            assert b"confirmed-earlier" in back_up(source, tmp_path / "alone")
+        wait_until(lambda: client.wait(1, 100) == 1, "the replica to reconnect")
+
+
 class OnFollow(PlainProgress):
     """Runs an action once the import follows its source, then starts the cut-over."""
 

@@ -155,7 +155,12 @@ impl Server {
         }
     }
 
-    /// Whether this former primary has changes that were never confirmed, and that the new primary may lack.
+    /// The offset up to which the stream contains no unconfirmed change.
+    pub fn confirmed_offset(&self) -> u64 {
+        if self.has_unconfirmed_changes() { self.deferred_clients.confirmed.0 } else { self.stream.log.end() }
+    }
+
+    /// Whether this primary or former primary has made changes that are not confirmed.
     pub fn has_unconfirmed_changes(&self) -> bool {
         self.change_offsets.latest(None) > self.deferred_clients.confirmed.0
     }

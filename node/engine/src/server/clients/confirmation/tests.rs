@@ -87,7 +87,10 @@ fn confirmed_data_stays_readable_after_the_replica_disconnects() {
     primary.replica.end();
     primary.host.turn();
     assert!(primary.host.core.server.replication.replicas.is_empty());
-    primary.send("GET k\nDBSIZE", "$1\r\nv\r\n:1\r\n");
+    let mut client = primary.send("GET k\nDBSIZE", "$1\r\nv\r\n:1\r\n");
+    let field = format!("\r\nconfirmed_repl_offset:{}\r\n", primary.host.core.server.stream.log.end());
+    primary.send("SET k unconfirmed", "");
+    assert!(primary.host.run(&mut client, "INFO replication").contains(&field));
 }
 
 #[test]

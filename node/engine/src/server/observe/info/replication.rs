@@ -49,6 +49,9 @@ pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
     let second = replication.history.second.as_ref();
     fields.add("master_replid2", second.map_or(NO_REPLICATION_ID, |second| &second.id));
     fields.add("master_repl_offset", log.end());
+    if server.confirms_reads() {
+        fields.add("confirmed_repl_offset", server.confirmed_offset());
+    }
     fields.add("second_repl_offset", second.map_or(-1, |second| second.end as i64));
     fields.add("repl_backlog_active", u8::from(replication.backlog));
     fields.add("repl_backlog_size", server.config.replication.backlog_bytes);
