@@ -12,6 +12,8 @@ host.
 
 from collections.abc import Mapping, Sequence
 
+import attrs
+
 from pycluster.cluster.care.run_table import RunTable
 from pycluster.cluster.charter.changes import ChangeSyncSet
 from pycluster.cluster.charter.charter import Charter, HostId, MemberRecord, Run, ShardRecord
@@ -67,6 +69,10 @@ class SyncSet:
         if wanted == shard.sync_set:
             return None
         change = ChangeSyncSet(shard_id=shard.shard_id, entry_version=shard.entry_version, sync_set=wanted)
+        if leaving is not None and not shard.holds_data:
+            # The shard has no acknowledged write to protect, so the set may shrink below `copies`.
+            staying = tuple(run for run in shard.sync_set if run.node_id != leaving)
+            return None if staying == shard.sync_set else attrs.evolve(change, sync_set=staying)
         # A set that is too small to confirm anything may be that of a new owner, which alone has what was
         # confirmed before. Whoever joins the set needs that too.
         is_enough = len(shard.sync_set) >= copies

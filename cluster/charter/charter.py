@@ -136,6 +136,11 @@ class ShardRecord(_Entry):
         return None if self.owner_run is None else Run(node_id=self.owner, run_id=self.owner_run)
 
     @property
+    def holds_data(self) -> bool:
+        """Whether the shard serves slots or a plain port, or is receiving the keys of slots."""
+        return bool(self.slots or self.plain_port or self.imports or self.open_slots)
+
+    @property
     def title(self) -> str:
         """How people call the shard: by its slots, such as ``0-5460``, ``no slots``, or ``port 6379``."""
         return f"port {self.plain_port}" if self.plain_port else " ".join(map(str, self.slots)) or "no slots"

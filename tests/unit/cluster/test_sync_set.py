@@ -6,7 +6,7 @@ from unit.cluster.plans import HOST_ID, planned_charter, run_id, run_of
 from pycluster.cluster.care.run_table import RunTable
 from pycluster.cluster.care.sync_set import SyncSet
 from pycluster.cluster.charter.changes import ChangeSyncSet
-from pycluster.cluster.charter.charter import Charter, HostRecord, Run
+from pycluster.cluster.charter.charter import Charter, HostRecord, Run, ShardRecord
 from pycluster.cluster.messages.peers import HostReport
 from pycluster.cluster.messages.runs import Errand, RunData, RunReport
 from pycluster.supervisor.look.host_notes import confirmed_at_home
@@ -60,3 +60,19 @@ def test_status_says_when_a_primarys_own_host_confirms_alone() -> None:
     assert confirmed_at_home(spread(run_of(2))) == confirmed_at_home(spread()) == []
     (line,) = confirmed_at_home(spread(run_of(1)))
     assert line == "0-16383: only the primary's own host confirms writes, as no other has all data"
+
+
+def test_last_in_sync_replica_may_leave_only_a_shard_without_data() -> None:
+    charter = spread(run_of(2))
+    (shard,), runs, leaving = charter.shards, RunTable(), run_of(2).node_id
+
+    def decide_for(shard: ShardRecord) -> ChangeSyncSet | Errand | None:
+        return SyncSet().decide(
+            shard, runs, charter.members, copies=1, absent_ms=3_000, now_ms=0, leaving=leaving
+        )
+
+    assert decide_for(shard) is None
+    assert decide_for(attrs.evolve(shard, slots=(), plain_port=6379)) is None
+    assert decide_for(attrs.evolve(shard, slots=())) == ChangeSyncSet(
+        shard_id=shard.shard_id, entry_version=shard.entry_version, sync_set=()
+    )
