@@ -85,13 +85,19 @@ class UpOptions:
             core = coordinator.core
             voters = core.charter.voters
             host_id = rng.choice(sorted(self.world.hosts))
-            if host_id in voters and len(voters) < 3:
+            if host_id in voters and not self._keeps_majority({*voters} - {host_id}):
                 continue
             core.propose(ChangeVoter(host_id=host_id, votes=host_id not in voters), now_ms=coordinator.now_ms)
             coordinator.act()
             wanted.append(host_id[-2:])
             self.world.pass_time(rng.uniform(0, 50))
         return f"let others vote: {' '.join(wanted)}"
+
+    def _keeps_majority(self, voters: set[str]) -> bool:
+        """Whether at least two `voters` remain, and most of them can vote: a restored voter cannot."""
+        cores = [self.world.hosts[voter].core for voter in voters]
+        restored = sum(core is not None and core._agreement._recollection.has_forgotten for core in cores)
+        return len(voters) >= 2 and 2 * restored < len(voters)
 
     def change_settings(self, rng: random.Random) -> str:
         """All nodes are to have another value of a setting."""
