@@ -19,6 +19,7 @@ from pycluster.bus.requests.run_requests import hand_over, move
 from pycluster.bus.requests.settings_handler import tell_settings
 from pycluster.bus.runner.runner import HostRunner
 from pycluster.cluster.care.charter_view import missed_data
+from pycluster.cluster.care.replication_report import acknowledgement_waits, replication_stalls
 from pycluster.cluster.charter.charter import HostId, Run
 from pycluster.cluster.host import Host
 from pycluster.cluster.messages.local import (
@@ -228,11 +229,14 @@ class Bus:
             else NodeReport(record=node)
             for node in (view.nodes if with_nodes else ())
         )
+        charter, all_lives = self.runner.host.charter, self.runner.host.lives
+        waits = acknowledgement_waits(charter, all_lives) | self.runner.host.waits
         return BusStatus(
             cluster_id=view.cluster_id,
             pid=os.getpid(),
             view_version=view.version,
             current_epoch=view.current_epoch,
             nodes=tuple(reports),
-            waits=tuple(missed_data(self.runner.host.charter, self.runner.host.waits)),
+            waits=tuple(missed_data(charter, waits)),
+            stalls=tuple(replication_stalls(charter, all_lives)),
         )

@@ -14,6 +14,7 @@ from pycluster.cluster.care.health import NodeHealth, NodeLife
 from pycluster.cluster.care.last_copies import is_spared
 from pycluster.cluster.care.migration import Migration
 from pycluster.cluster.care.replica_move import ReplicaMove
+from pycluster.cluster.care.replication_health import ReplicationHealth
 from pycluster.cluster.care.reporter import Reporter
 from pycluster.cluster.care.shard_care import OwnerChange
 from pycluster.cluster.charter.changes import Change
@@ -90,6 +91,7 @@ class Host:
         self._leases = LeaseGiver(self._outbox, now_ms=now_ms)
         self._duties = CoordinatorDuties(self.host_id, rules, self._coordinator, self._outbox, now_ms=now_ms)
         self._reporter = Reporter(first_number, self._outbox, rules, now_ms=now_ms)
+        self._replication = ReplicationHealth(rules.copies)
         self._wanted_wake_ms: int | None = None
         self._is_counted = False
         """Whether this start is on disk. If it is not, the next start would give its news the same
@@ -220,11 +222,14 @@ class Host:
         ]
         self.nodes.spare(spared)
         self._agenda.end(run for run in hanging if run not in spared)
+        self._replication.check(self.nodes, self.charter, self.lives, now_ms=now_ms)
         self.handle_time(now_ms=now_ms)
 
     def handle_time(self, *, now_ms: int) -> None:
         """Do what is due. Also to be called at :meth:`next_deadline_ms`."""
         self._notice_lateness(now_ms)
+        if self._replication.needs_check(self.nodes, self.charter):
+            self._replication.check(self.nodes, self.charter, self.lives, now_ms=now_ms)
         if self._has_peers:
             # The voters see by these requests that the host is there. So the only voter asks itself as well,
             # though it needs no lease.

@@ -32,9 +32,9 @@ class Passage:
     Attributes:
         unix_ms: When the change counted.
         slots: The shard's, such as ``0-5460``; or ``port 6379``, if it is behind a plain port.
-        reason: ``handed over``, ``exited``, ``hung``, or ``not heard`` (its host is not). After a stop of all
-            processes, ``started`` if the old owner leads again, and else ``stopped``. A first owner has
-            ``started`` too.
+        reason: ``handed over``, ``exited``, ``hung``, ``not heard`` (its host is not), or ``unreachable``
+            (its replicas cannot connect to it). After a stop of all processes, ``started`` if the old owner
+            leads again, and else ``stopped``. A first owner has ``started`` too.
         before: The old owner's name; None if there was none.
         after: The new owner's name.
         command: What the old owner was doing when it ended; empty if nothing or unknown.

@@ -348,6 +348,8 @@ def reason_of_change(change: OwnerChange, end: ProcessEnd | None, charter: Chart
     """Why a shard gets another owner; ``end`` is that of the old one's process, if it is known here."""
     if change.is_planned:
         return "handed over"
+    if change.is_partitioned:
+        return "unreachable"
     if change.before is None:
         return "started"
     if change.is_start:

@@ -93,6 +93,14 @@ def look_at(shard: ShardRecord, members: Iterable[MemberRecord], runs: RunTable,
     )
 
 
+def with_acknowledged_writes(
+    shard: ShardRecord, replicas: Mapping[Run, RunData], runs: RunTable, rules: Rules
+) -> frozenset[Run]:
+    """The `replicas` that would have every acknowledged write if they were sealed at their reported
+    offsets."""
+    return _confirmed(shard, replicas, runs, rules)
+
+
 def has_more(data: RunData, than: RunData) -> bool:
     """Whether a shard loses less if it continues from this copy than from the other."""
     if data.history == than.history or (data.data_version and than.data_version):

@@ -144,6 +144,8 @@ class Gossip:
                 changed_unix_ms=life.changed_unix_ms,
                 announced=life.announced,
                 is_silent=life.is_silent,
+                is_loading=life.is_loading,
+                replication_fault=life.replication_fault,
             )
             known = self._own.nodes.get(life.node_id)
             if known is None or attrs.evolve(known, number=number) != news:

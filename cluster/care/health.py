@@ -6,12 +6,13 @@ still exists, so that it cannot come back while another node leads; `last_copies
 """
 
 from collections import deque
-from collections.abc import Collection, Container, Iterable
+from collections.abc import Collection, Container, Iterable, Mapping
 
 import attrs
 
 from pycluster.cluster.charter.charter import Run
 from pycluster.cluster.messages.local import NodeStatus
+from pycluster.cluster.messages.peers import ReplicationFault
 from pycluster.cluster.messages.runs import EndsInOrder, RunData, RunEnd, RunReport
 from pycluster.cluster.view import NOTHING_ANNOUNCED, Announced, Health, LinkState, NodeId
 
@@ -36,6 +37,7 @@ class NodeLife:
     port 0 before it has said so. ``silent_ms`` is how long it has been seen to show no sign of life.
     ``history`` is what its stream counts in, and ``order`` what it has said before its end.
     ``is_spared``: it hangs, and is not killed yet as it may have data that no other node has.
+    ``replication_fault`` is set by `replication_health.py`.
     """
 
     node_id: NodeId
@@ -51,6 +53,7 @@ class NodeLife:
     data: RunData | None = None
     silent_ms: int = 0
     is_spared: bool = False
+    replication_fault: ReplicationFault | None = None
     changed_unix_ms: int = 0
     history: str = ""
     order: EndsInOrder | None = None
@@ -67,6 +70,11 @@ class NodeLife:
     def is_silent(self) -> bool:
         """Whether it showed no sign of life at the last look."""
         return self.silent_ms > 0
+
+    @property
+    def is_loading(self) -> bool:
+        """Whether the node is connected and loading its files or a full sync."""
+        return self.link is LinkState.CONNECTED and (self.data is None or self.data.is_syncing)
 
     @property
     def report(self) -> RunReport | None:
@@ -224,6 +232,13 @@ class NodeHealth:
         for life in self.lives.values():
             if life.is_spared != (life.node_id in nodes):
                 life.is_spared = not life.is_spared
+                self.changes += 1
+
+    def set_replication_faults(self, faults: Mapping[NodeId, ReplicationFault]) -> None:
+        """Set the replication faults of all nodes; a node that is not in `faults` has none."""
+        for life in self.lives.values():
+            if life.replication_fault != faults.get(life.node_id):
+                life.replication_fault = faults.get(life.node_id)
                 self.changes += 1
 
     def is_over(self, run: Run) -> bool:

@@ -6,6 +6,7 @@ import attrs
 
 from pycluster.cluster.care.handover import HANDOVER_MS, Handover, Outcome
 from pycluster.cluster.care.last_copies import waits_for_spared
+from pycluster.cluster.care.partition_failover import PartitionFailover
 from pycluster.cluster.care.refused_writes import RefusedWrites
 from pycluster.cluster.care.replica_move import MOVE_MS, ReplicaMove
 from pycluster.cluster.care.run_table import RunTable
@@ -31,6 +32,7 @@ class OwnerChange:
         offsets: Those of the copies that were compared to choose the next owner.
         began_ms: When the shard lost its owner, or the hand-over began.
         is_start: All processes of the shard had been stopped.
+        is_partitioned: The previous owner was alive, but its replicas could not reach it.
     """
 
     shard_id: ShardId
@@ -41,6 +43,7 @@ class OwnerChange:
     began_ms: int
     decided_ms: int
     is_start: bool = False
+    is_partitioned: bool = False
 
 
 @attrs.define
@@ -58,6 +61,7 @@ class ShardCare:
     succession: Succession = attrs.field(factory=Succession)
     sync_set: SyncSet = attrs.field(factory=SyncSet)
     refused_writes: RefusedWrites = attrs.field(factory=RefusedWrites)
+    partition: PartitionFailover = attrs.field(factory=PartitionFailover)
     handover: Handover | None = None
     move: ReplicaMove | None = None
     wake_ms: int | None = None
@@ -111,6 +115,7 @@ class ShardCare:
     ) -> tuple[list[Change], tuple[Errand, ...]]:
         """Decide what has to be changed in the charter, and what is wanted of runs."""
         changes: list[Change] = []
+        probes: tuple[Errand, ...] = ()
         leader = shard.leader
         owner_host = charter.members_by_id[shard.owner].host_id
         rules = runs.rules_of(owner_host, rules)
@@ -122,6 +127,8 @@ class ShardCare:
             members, owner = charter.members_by_shard[shard.shard_id], runs.get(leader.node_id)
             is_spared = owner is not None and owner.is_spared
             self.waits_for = waits_for_spared(shard, members, runs) if is_spared else ""
+            if self.handover is None and self.partition.began_ms(shard) is None:
+                probes = self.partition.watch(shard, members, runs, rules, now_ms=now_ms)
             decision = self._look_after_owned(shard, leader, charter, runs, rules, changes, now_ms)
         if decision.change is not None:
             changes.append(decision.change)
@@ -130,22 +137,28 @@ class ShardCare:
         if decision.errands:
             self.wake_ms = min(now_ms + REPEAT_MS, decision.wake_ms or now_ms + REPEAT_MS)
         if self.handover is not None and self.handover.outcome is not None:
-            self.handover = None
-        return changes, decision.errands
+            # The in-sync set and the probes were not maintained during the switchover.
+            self.handover, self.wake_ms = None, now_ms + REPEAT_MS
+        # Only the newest errand for a run is delivered, and a probe is the least urgent.
+        busy = {errand.run for errand in decision.errands}
+        return changes, (*decision.errands, *(probe for probe in probes if probe.run not in busy))
 
     def _owner_change(
         self, shard: ShardRecord, change: EnterOwner, decision: Decision, runs: RunTable, now_ms: int
     ) -> OwnerChange:
         began_ms = now_ms if self.handover is None else self.handover.deadline_ms - HANDOVER_MS
+        partition_ms = self.partition.began_ms(shard) if self.vacant_since_ms is None else None
+        began_ms = began_ms if partition_ms is None else partition_ms
         return OwnerChange(
             shard_id=shard.shard_id,
             before=shard.leader,
             run=change.run,
-            is_planned=self.vacant_since_ms is None,
+            is_planned=self.vacant_since_ms is None and partition_ms is None,
             offsets=decision.offsets,
             began_ms=began_ms if self.vacant_since_ms is None else self.vacant_since_ms,
             decided_ms=now_ms,
             is_start=self.seen != shard.leader and not any(map(runs.live, shard.sync_set)),
+            is_partitioned=partition_ms is not None,
         )
 
     def _find_owner(
@@ -182,6 +195,9 @@ class ShardCare:
     ) -> Decision:
         """Continue what was asked for, and keep the sync set right; the shard has an owner that may write."""
         members = charter.members_by_shard[shard.shard_id]
+        if self.partition.began_ms(shard) is not None:
+            self.waits_for = "a failover, as the replicas cannot reach the primary"
+            return self.partition.decide(shard, members, runs, rules, now_ms=now_ms)
         if self.handover is None and self.refused_writes.is_due(shard, members, runs, now_ms=now_ms):
             self.begin_handover(shard, None, is_forced=False, now_ms=now_ms)
         if self.handover is not None:
@@ -209,7 +225,11 @@ class ShardCare:
         wanted = self.sync_set.decide(
             shard, runs, members, copies=rules.copies, absent_ms=absent_ms, now_ms=now_ms, leaving=leaving
         )
-        deadlines = (self.sync_set.next_deadline_ms(absent_ms), self.refused_writes.next_deadline_ms())
+        deadlines = (
+            self.sync_set.next_deadline_ms(absent_ms),
+            self.refused_writes.next_deadline_ms(),
+            self.partition.next_deadline_ms(),
+        )
         wake_ms = min((each for each in deadlines if each is not None), default=None)
         if self.move is not None:
             wake_ms = now_ms + REPEAT_MS

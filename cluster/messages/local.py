@@ -203,6 +203,22 @@ class ShardWait:
 
 
 @attrs.frozen(kw_only=True)
+class ReplicationStall:
+    """A shard that accepts writes although some running replicas do not receive them.
+
+    `problem` names the nodes and the remedy.
+    """
+
+    slots: tuple[SlotRange, ...]
+    plain_port: int = attrs.field(validator=is_port)
+    problem: str
+
+    def __str__(self) -> str:
+        data = f"port {self.plain_port}" if self.plain_port else f"slots {' '.join(map(str, self.slots))}"
+        return f"{data}: {self.problem}"
+
+
+@attrs.frozen(kw_only=True)
 class NodeReport:
     """A member, and what its current process has reported; None where it has reported nothing."""
 
@@ -222,3 +238,4 @@ class BusStatus:
     current_epoch: int = attrs.field(validator=is_counter)
     nodes: tuple[NodeReport, ...] = ()
     waits: tuple[ShardWait, ...] = attrs.field(default=(), metadata={LATER: True})
+    stalls: tuple[ReplicationStall, ...] = attrs.field(default=(), metadata={LATER: True})

@@ -256,10 +256,24 @@ class CharterMissing:
 
 
 @attrs.frozen(kw_only=True)
+class ReplicationFault:
+    """A lasting fault of a primary's replication.
+
+    Attributes:
+        stalled: Replicas that are online, but neither in sync nor loading data.
+        blocks_writes: Too few replicas are in sync to acknowledge a write.
+    """
+
+    stalled: tuple[NodeId, ...] = ()
+    blocks_writes: bool = False
+
+
+@attrs.frozen(kw_only=True)
 class NodeNews:
     """What a host shows of one of its nodes; ``number`` is that of the host's change that brought it.
 
     ``is_silent``: it showed no sign of life at the last look, which is known long before it is PFAIL.
+    ``is_loading``: it is loading its files or a full sync. Only a primary has a ``replication_fault``.
     """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
@@ -270,6 +284,8 @@ class NodeNews:
     changed_unix_ms: int = attrs.field(validator=is_counter)
     announced: Announced
     is_silent: bool = attrs.field(default=False, metadata={LATER: True})
+    is_loading: bool = attrs.field(default=False, metadata={LATER: True})
+    replication_fault: ReplicationFault | None = attrs.field(default=None, metadata={LATER: True})
 
 
 @message_class

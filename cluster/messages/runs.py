@@ -33,6 +33,15 @@ class ExportReport:
 
 
 @attrs.frozen(kw_only=True)
+class ProbeReport:
+    """The other nodes of its shard that a node could and could not connect to in the probe round `number`."""
+
+    number: int = attrs.field(validator=is_counter)
+    reachable: tuple[NodeId, ...] = ()
+    unreachable: tuple[NodeId, ...] = ()
+
+
+@attrs.frozen(kw_only=True)
 class RunData:
     """What a run's copy of its shard is worth.
 
@@ -56,6 +65,8 @@ class RunData:
             earlier version does not say.
         refuses: Why it would refuse writes if it led, such as a disk that is full; empty: it would not.
         no_failover: As a replica it leads only if a person says so.
+        is_syncing: It is receiving a full sync.
+        probe: The result of its latest probe round; None if it has not probed.
     """
 
     follows: RunId | None = None
@@ -73,6 +84,8 @@ class RunData:
     counting: tuple[RunId, ...] | None = attrs.field(default=None, metadata={LATER: True})
     refuses: str = attrs.field(default="", metadata={LATER: True})
     no_failover: bool = attrs.field(default=False, metadata={LATER: True})
+    is_syncing: bool = attrs.field(default=False, metadata={LATER: True})
+    probe: ProbeReport | None = attrs.field(default=None, metadata={LATER: True})
 
     @property
     def place(self) -> Place:
@@ -179,6 +192,8 @@ class Errand:
         reach: Do so when this offset is reached; 0: when nothing more comes.
         pause: Accept no more writes and show the offset; a version as well.
         copies: Confirm writes only with enough copies among these runs too, and say when they have all.
+        probe: Try to connect to the shard's other nodes, and report the result under this round number; 0 if
+            not wanted. An errand with a probe has no other field set.
     """
 
     run: Run
@@ -186,6 +201,7 @@ class Errand:
     reach: int = attrs.field(default=0, validator=is_counter)
     pause: int = attrs.field(default=0, validator=is_counter)
     copies: tuple[RunId, ...] = ()
+    probe: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
 
 
 @message_class

@@ -198,6 +198,11 @@ class Member:
             has_left=self._has_left,
         )
 
+    def shard_peers(self) -> dict[NodeId, tuple[str, int]]:
+        """The replication addresses of the other nodes of this node's shard."""
+        peers = (node for node in self._known.shard(self._me.shard_id) if node.node_id != self._spec.node_id)
+        return {node.node_id: (reachable_host(node), node.port) for node in peers}
+
     def follow_settings(self) -> None:
         """React to changed settings: clients may reach this node at another address now."""
         before = self._endpoint_type

@@ -190,6 +190,7 @@ async def serve_member(
             replication.run,
             copy.run,
             copy.report_refusals,
+            partial(copy.reachability.run, member.shard_peers, copy.handle_change),
             restart_file.run,
             *(() if export is None else (export.run,)),
         ),

@@ -16,6 +16,7 @@ from pycluster.cluster.messages.runs import Errand, ExportErrand, ExportReport, 
 from pycluster.cluster.view import ShardId
 from pycluster.node.process.turns import Turns
 from pycluster.node.replication.data_origin import Origin
+from pycluster.node.replication.reachability import Reachability
 from pycluster.node.replication.refusals import reason_to_refuse
 from pycluster.runtime import clock
 
@@ -124,6 +125,7 @@ class ShardCopy:
         self._copies: tuple[RunId, ...] = ()
         self._errand: Errand | None = None
         self._wanted = trio.Event()
+        self.reachability = Reachability()
         self.changed = trio.Event()
         """Set, and replaced, when :meth:`data` may have changed."""
 
@@ -141,10 +143,17 @@ class ShardCopy:
         """What the copy is worth now; None while files are being loaded."""
         if not self._is_loaded:
             return None
+        state = self._engine.replication()
+        is_syncing, probe = state.get("link") == "loading", self.reachability.report
         if self._origin.is_foreign:
             # This data is not a copy of the shard's.
-            return RunData(seal=self._sealed, pause=self._paused, entry_version=self._entry_version)
-        state = self._engine.replication()
+            return RunData(
+                seal=self._sealed,
+                pause=self._paused,
+                entry_version=self._entry_version,
+                is_syncing=is_syncing,
+                probe=probe,
+            )
         data_version, history, offset, _ = state["place"]
         return RunData(
             follows=self._owner if state.get("link") == "up" else None,
@@ -162,6 +171,8 @@ class ShardCopy:
             refuses=reason_to_refuse(self._engine),
             no_failover=self._engine.config_get(NO_FAILOVER)[NO_FAILOVER] == "yes",
             counting=tuple(state["counting"]) if state["role"] == "primary" else (),
+            is_syncing=is_syncing,
+            probe=probe,
         )
 
     def handle_change(self) -> None:
@@ -192,6 +203,9 @@ class ShardCopy:
         if isinstance(errand, ExportErrand):
             if self._export is not None:
                 self._export.handle_errand(errand)
+            return
+        if errand.probe:
+            self.reachability.request(errand.probe)
             return
         self._errand = errand
         self._wanted.set()

@@ -48,6 +48,7 @@ class Faults:
                 hosts.suspend_host,
                 hosts.cut_link,
                 hosts.cut_off_host,
+                hosts.block_replication,
                 hosts.bad_network,
                 wishes.change_voters,
                 hosts.restore_host,
@@ -64,6 +65,7 @@ class Faults:
         """Undo all that is not undone yet."""
         world = self.world
         world.network.cuts.clear()
+        world.network.blocked.clear()
         world.network.loss = world.network.repeats = 0.0
         world.network.delay_ms = 1.0
         for host in world.hosts.values():

@@ -64,6 +64,17 @@ class HostFaults(Undoing):
         self._cut(rng, {pair for other in others for pair in ((host, other), (other, host))})
         return f"cut off {host[-2:]}"
 
+    def block_replication(self, rng: random.Random) -> str:
+        """A firewall drops the traffic to a host's node ports, and perhaps from them; its bus still works."""
+        host, network = self._host(rng).host_id, self.world.network
+        pairs = {(other, host) for other in self.world.hosts if other != host}
+        is_both_ways = rng.random() < 0.5
+        if is_both_ways:
+            pairs |= {(server, client) for client, server in pairs}
+        network.blocked |= pairs
+        self.later(rng, lambda: network.blocked.difference_update(pairs), 3 * LONG_MS)
+        return f"block replication {'with' if is_both_ways else 'from'} {host[-2:]}"
+
     def slow_disk(self, rng: random.Random) -> str:
         """A disk takes its time."""
         host = self._host(rng)

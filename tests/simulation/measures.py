@@ -17,6 +17,8 @@ if TYPE_CHECKING:
 
 LOOK_MS = 100.0
 """How often an owner looks at its copies."""
+SILENT_MS = 3_000.0
+"""After this long without an acknowledgement, a replica is out of sync even if there are no writes."""
 MARGIN_MS = 300.0
 """How exactly is known when whoever waits for a node gives up."""
 
@@ -44,27 +46,38 @@ class Counting:
         self.runs = tuple(
             run_id
             for run_id, copy in sorted(self._followers.items())
-            if copy.is_alive and copy.follows == owner.run.run_id and owner.acked.get(run_id, 0) >= needed
+            if copy.is_alive
+            and copy.follows == owner.run.run_id
+            and owner.acked.get(run_id, 0) >= needed
+            and now - copy.blocked_since < SILENT_MS
         )
         return self.runs != before
 
 
 @attrs.define
 class Forward:
-    """S5: who lacks writes older than the node timeout never leads while a node that is heard has them."""
+    """S5: who lacks writes older than the node timeout never leads while a node that is heard has them.
+
+    The exception is the unacknowledged writes of a primary that its replicas could not reach.
+    """
 
     world: "World"
     _last: dict[ShardId, tuple[list[Entry], int, float]] = attrs.field(factory=dict)
+    _writers: dict[ShardId, "Process"] = attrs.field(factory=dict)
     _times: dict[int, float] = attrs.field(factory=dict)
 
     def handle_write(self, owner: "Process", shard_id: ShardId, number: int) -> None:
         """The owner of a shard is about to add this to its log."""
         now = self._times[number] = self.world.timeline.now
         self._last[shard_id] = (owner.log, len(owner.log) + 1, now)
+        self._writers[shard_id] = owner
 
     def check(self, owner: "Process", shard_id: ShardId) -> None:
         """Another run writes for the first time."""
         log, length, last = self._last.get(shard_id, (owner.log, 0, 0.0))
+        before = self._writers.get(shard_id)
+        if before is not None and before.was_unreachable:
+            length = min(length, before.confirmed)
         age_ms = max(self.world.rules.node_timeout_ms, COUNTS_WITHIN_MS + 3 * LOOK_MS)
         while length > 0 and self._time(log, length) > last - age_ms:
             length -= 1

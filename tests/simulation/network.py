@@ -44,6 +44,9 @@ class Network:
     repeats: float = 0.0
     delay_ms: float = 1.0
     cuts: set[tuple[str, str]] = attrs.field(factory=set)
+    blocked: set[tuple[str, str]] = attrs.field(factory=set)
+    """Pairs of a client host and a server host between whose node ports all packets are silently dropped.
+    The buses are not affected."""
     messages: int = 0
     waiting: dict[tuple[str, str], int] = attrs.field(factory=dict)
     """How many are on their way from one host to another."""
@@ -51,6 +54,11 @@ class Network:
     def reaches(self, sender: str, receiver: str) -> bool:
         """Whether anything gets from one host to another."""
         return sender == receiver or (sender, receiver) not in self.cuts
+
+    def connects(self, client: str, server: str) -> bool:
+        """Whether a node on the host `client` can open a connection to a node on the host `server`."""
+        is_routed = self.reaches(client, server) and self.reaches(server, client)
+        return is_routed and (client, server) not in self.blocked
 
     def send(self, sender: str, receiver: str, deliver: Callable[[], None]) -> None:
         """Deliver something later, perhaps twice or never, and not in order."""

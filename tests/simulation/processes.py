@@ -9,7 +9,7 @@ from simulation.measures import Counting
 
 from pycluster.bus.runner.watched import StreamPast
 from pycluster.cluster.charter.charter import Charter, Run, ShardRecord
-from pycluster.cluster.messages.runs import Errand, ExportErrand, ExportReport, RunData
+from pycluster.cluster.messages.runs import Errand, ExportErrand, ExportReport, ProbeReport, RunData
 from pycluster.cluster.view import SlotImport
 
 if TYPE_CHECKING:
@@ -26,7 +26,9 @@ class Process:
     ``paused_slots``. ``version`` is the newest of its shard's entry in which its data was the owner's, and
     ``began_at`` how much it had when it began to lead.
     Its link with the owner breaks every ``flaps_ms`` and brings nothing. ``sync``: from whom it gets all data
-    anew, and until when. ``has_parted``: it ends, and accepts nothing more.
+    anew, and until when. ``has_parted``: it ends, and accepts nothing more. ``blocked_since``: when the
+    packets between it and its primary began to be dropped. ``was_unreachable``: as a primary, it failed a
+    probe and has acknowledged no write since.
     """
 
     world: "World"
@@ -66,6 +68,10 @@ class Process:
     refuses: bool = False
     no_failover: bool = False
     has_parted: bool = False
+    blocked_since: float = float("inf")
+    was_unreachable: bool = False
+    is_probing: bool = False
+    probe: ProbeReport | None = None
     counting: Counting = attrs.field(factory=Counting)
     past: StreamPast = attrs.field(factory=StreamPast)
 
@@ -111,6 +117,7 @@ class Process:
             counting=self.counting.runs if self.leads else None,
             refuses="its disk is full" if self.refuses else "",
             no_failover=self.no_failover,
+            probe=self.probe,
         )
 
     @property
@@ -175,6 +182,9 @@ class Process:
             return
         shard = self.shard
         if shard is None:
+            return
+        if errand.probe:
+            self.world.streams.probe(self, errand.probe)
             return
         if errand.pause >= shard.entry_version:
             self.close_port()
@@ -249,6 +259,7 @@ class Process:
             if self.copies and not self._enough(self.confirmed + 1, set(self.copies)):
                 return
             self.confirmed += 1
+            self.was_unreachable = False
             entry = self.log[self.confirmed - 1]
             # What came from another shard is answered there.
             if isinstance(entry, int) and self.world.accepted_by[entry] == self.run:

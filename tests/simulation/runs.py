@@ -8,7 +8,9 @@ from simulation.invariants import BrokenRuleError
 from simulation.world import NODE_TIMEOUT_MS, World
 
 from pycluster.cluster.care.charter_view import view_of
+from pycluster.cluster.care.health import NodeLife
 from pycluster.cluster.care.succession import DELAY_MAX_MS
+from pycluster.cluster.messages.peers import NodeNews
 
 BEGIN_MS = 3_000
 HEAL_MS = 2 * NODE_TIMEOUT_MS
@@ -163,12 +165,22 @@ def _missing(world: World) -> str:
     if paused := {slot for process in world.living() if process.leads for slot in process.paused_slots}:
         return f"writes to {len(paused)} slots are paused"
     cores = [host.core for host in world.hosts.values() if host.core]
+    if faulty := [life for core in cores for life in core.lives.values() if _blocks_writes(world, life)]:
+        return f"{faulty[0].node_id[-3:]} is reported as unable to acknowledge writes"
     versions = {core.charter.version for core in cores}
     if len(versions) > 1:
         return f"hosts follow different versions: {sorted(versions)}"
     views = [view_of(core.charter, core.lives, version=0) for core in cores]
     different = {node.name for view in views for node in view.nodes if node != views[0].node(node.node_id)}
     return f"hosts see different things of {sorted(different)}" if different else ""
+
+
+def _blocks_writes(world: World, life: NodeLife | NodeNews) -> bool:
+    """Whether a primary is reported to block writes although its shard has enough replicas."""
+    member, fault = world.members.get(life.node_id), life.replication_fault
+    if member is None or fault is None:
+        return False
+    return fault.blocks_writes and len(world.copies_of(member.shard_id)) > world.copies
 
 
 def _fails(plan: Plan) -> BrokenRuleError | None:

@@ -5,10 +5,13 @@ from typing import TYPE_CHECKING
 
 from simulation.processes import Process
 
+from pycluster.cluster.messages.runs import ProbeReport
+
 if TYPE_CHECKING:
     from simulation.world import World
 
 REPLICATE_MS = 10.0
+PROBE_TIMEOUT_MS = 1_200.0
 SYNC_MS = 50.0
 """A full sync takes so long at most, unless something is wrong."""
 
@@ -39,6 +42,11 @@ class Streams:
                 process.let_go()
                 self._tell(process)
             return
+        if (process.host_id, owner.host_id) in self._world.network.blocked:
+            # The link, if there is one, still appears to be up.
+            process.blocked_since = min(process.blocked_since, self._world.timeline.now)
+            return
+        process.blocked_since = float("inf")
         is_off = process.flaps_ms > 0 and (self._world.timeline.now // process.flaps_ms) % 2 > 0
         if process.follows != owner.run.run_id:
             if is_off or not process.may_follow(owner) or not self._has_synced(process, owner):
@@ -83,6 +91,35 @@ class Streams:
         is_linked = owner is not None and process.follows == owner.run.run_id and not process.flaps_ms
         if owner is not None and is_linked and owner.host_id == process.host_id:
             process.log += owner.log[len(process.log) :]
+
+    def probe(self, process: Process, number: int) -> None:
+        """Have a node try to connect to the other nodes of its shard, unless it is probing already."""
+        world = self._world
+        if process.is_probing or process.shard is None or process.host_id in world.older:
+            return
+        members = [each for each in world.members.values() if each.shard_id == process.shard.shard_id]
+        peers = {member.node_id for member in members} - {process.run.node_id}
+        reachable = peers & {
+            each.run.node_id
+            for each in world.living()
+            if world.network.connects(process.host_id, each.host_id)
+        }
+
+        if (owner := world.process(process.shard.leader)) is not None:
+            owner.was_unreachable |= owner.run.node_id in peers - reachable
+
+        def report() -> None:
+            process.is_probing = False
+            process.probe = ProbeReport(
+                number=number,
+                reachable=tuple(sorted(reachable)),
+                unreachable=tuple(sorted(peers - reachable)),
+            )
+            if process.is_running:
+                self._tell(process)
+
+        process.is_probing = True
+        world.timeline.after(1 if reachable == peers else PROBE_TIMEOUT_MS, report)
 
     def _owner(self, process: Process) -> Process | None:
         """Whom a copy has a link with."""

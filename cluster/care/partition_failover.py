@@ -1,0 +1,204 @@
+"""Fails over from a live primary that its replicas cannot reach, in acknowledged mode.
+
+A firewall rule or a routing fault can block replication while the buses stay connected. The primary's host
+then keeps its lease, and no write is acknowledged. The coordinator recovers in three steps:
+
+1. While too few replicas are in sync, it has the shard's nodes probe each other's ports. A slow or syncing
+   replica still reaches the primary, so it never causes a failover.
+2. If the probes show for a node timeout that the primary is unreachable and that a replica is reachable, it
+   seals the replicas. Their offsets show which replicas have every acknowledged write, as after a crash.
+3. It fences the primary with the pause of a switchover, and promotes one of these replicas. The primary's
+   unacknowledged writes are discarded.
+"""
+
+from collections.abc import Mapping, Sequence
+
+import attrs
+
+from pycluster.cluster.care.candidates import look_at, with_acknowledged_writes
+from pycluster.cluster.care.run_table import RunTable
+from pycluster.cluster.care.succession import Decision
+from pycluster.cluster.charter.changes import EnterOwner
+from pycluster.cluster.charter.charter import MemberRecord, Run, ShardRecord
+from pycluster.cluster.messages.runs import Errand, ProbeReport, RunData
+from pycluster.cluster.rules import Rules
+
+PROBE_INTERVAL_MS = 500
+"""The interval between probe rounds, and the delay of the first: after a failover, replicas need a moment to
+reconnect."""
+PROBE_AGE_MS_MAX = 3_000
+"""Results of older probe rounds are ignored, so a delayed coordinator does not act on stale evidence."""
+ATTEMPT_MS = 5_000
+"""How long sealing and fencing may take before the old primary is committed again."""
+BACKOFF_FIRST_MS = 10_000
+BACKOFF_MAX_MS = 300_000
+"""The bounds of the exponential backoff between attempts on one shard."""
+
+
+@attrs.frozen(kw_only=True)
+class _Attempt:
+    """A failover in progress. It ends with any later version of the shard's entry."""
+
+    entry_version: int
+    targets: frozenset[Run]
+    began_ms: int
+
+
+class PartitionFailover:
+    """Detects that the primary of one shard is partitioned from its replicas, and replaces the primary."""
+
+    def __init__(self) -> None:
+        self._attempt: _Attempt | None = None
+        self._probe_ms: int | None = None
+        self._partitioned_since: tuple[Run | None, int] | None = None
+        self._not_before_ms = 0
+        self._backoff_ms = BACKOFF_FIRST_MS
+
+    def began_ms(self, shard: ShardRecord) -> int | None:
+        """When the failover in progress began; None if there is none."""
+        attempt = self._attempt
+        return attempt.began_ms if attempt and attempt.entry_version == shard.entry_version else None
+
+    def watch(
+        self,
+        shard: ShardRecord,
+        members: Sequence[MemberRecord],
+        runs: RunTable,
+        rules: Rules,
+        *,
+        now_ms: int,
+    ) -> tuple[Errand, ...]:
+        """Evaluate the probes and begin a failover if one is due. Returns the probes to send now."""
+        nodes = _responsive(members, runs)
+        in_sync = {report.run for report in runs.copies_of(shard, members)}
+        if not _lacks_replicas(shard, members, nodes, in_sync, rules):
+            self._probe_ms = self._partitioned_since = None
+            return ()
+        if self._probe_ms is None:
+            self._probe_ms = now_ms + PROBE_INTERVAL_MS
+        targets = _targets(shard, nodes, in_sync, runs, rules, now_ms)
+        if not targets:
+            self._partitioned_since = None
+        elif self._partitioned_since is None or self._partitioned_since[0] != shard.leader:
+            self._partitioned_since = shard.leader, now_ms
+        elif now_ms >= max(self._partitioned_since[1] + rules.node_timeout_ms, self._not_before_ms):
+            self._begin(shard, targets, now_ms)
+            return ()
+        if now_ms < self._probe_ms:
+            return ()
+        self._probe_ms = now_ms + PROBE_INTERVAL_MS
+        return tuple(Errand(run=run, probe=now_ms) for run in nodes)
+
+    def next_deadline_ms(self) -> int | None:
+        """When :meth:`watch` has to be called again."""
+        return self._probe_ms
+
+    def decide(
+        self,
+        shard: ShardRecord,
+        members: Sequence[MemberRecord],
+        runs: RunTable,
+        rules: Rules,
+        *,
+        now_ms: int,
+    ) -> Decision:
+        """Take the next step of the failover in progress."""
+        attempt, leader, version = self._attempt, shard.leader, shard.entry_version
+        assert attempt is not None, "a failover is in progress"
+        assert leader is not None, "the shard's entry is unchanged since the failover began"
+        deadline_ms = attempt.began_ms + ATTEMPT_MS
+        replicas = [member for member in members if member.node_id != shard.owner]
+        candidates = look_at(shard, replicas, runs, rules)
+        candidates = attrs.evolve(candidates, whole=(candidates.whole & attempt.targets) - candidates.barred)
+        if now_ms >= deadline_ms or not (candidates.whole or candidates.unasked):
+            # A later version of the entry unseals the replicas and resumes the primary.
+            return Decision(change=_enter(shard, leader, shard.sync_set))
+        errands = tuple(Errand(run=report.run, seal=version) for report in candidates.unasked)
+        if not candidates.whole:
+            return Decision(errands=errands, wake_ms=deadline_ms)
+        if not _is_fenced(leader, version, runs):
+            return Decision(errands=(*errands, Errand(run=leader, pause=version)), wake_ms=deadline_ms)
+        best = candidates.best(shard)
+        # The old primary is left out of the in-sync set: its history may have diverged.
+        change = _enter(shard, best, candidates.beside(best, rules))
+        return Decision(
+            change=change, offsets={run.node_id: data.offset for run, data in candidates.shown.items()}
+        )
+
+    def _begin(self, shard: ShardRecord, targets: frozenset[Run], now_ms: int) -> None:
+        if now_ms >= self._not_before_ms + BACKOFF_MAX_MS:
+            self._backoff_ms = BACKOFF_FIRST_MS
+        self._attempt = _Attempt(entry_version=shard.entry_version, targets=targets, began_ms=now_ms)
+        self._not_before_ms = now_ms + self._backoff_ms
+        self._backoff_ms = min(2 * self._backoff_ms, BACKOFF_MAX_MS)
+        self._probe_ms = self._partitioned_since = None
+
+
+def _responsive(members: Sequence[MemberRecord], runs: RunTable) -> dict[Run, RunData]:
+    """The incarnations of `members` that have loaded their files and do not hang."""
+    reports = (runs.get(member.node_id) for member in members)
+    return {
+        each.run: each.data
+        for each in reports
+        if each is not None and each.is_connected and not each.is_silent and each.data is not None
+    }
+
+
+def _lacks_replicas(
+    shard: ShardRecord,
+    members: Sequence[MemberRecord],
+    nodes: Mapping[Run, RunData],
+    in_sync: set[Run],
+    rules: Rules,
+) -> bool:
+    """Whether a responsive primary cannot acknowledge writes while a replica on another host is out of
+    sync."""
+    if len(in_sync) >= rules.copies or shard.leader not in nodes or not shard.holds_data:
+        return False
+    hosts = {member.node_id: member.host_id for member in members}
+    return any(hosts[run.node_id] != hosts[shard.owner] for run in nodes.keys() - in_sync)
+
+
+def _targets(
+    shard: ShardRecord,
+    nodes: Mapping[Run, RunData],
+    in_sync: set[Run],
+    runs: RunTable,
+    rules: Rules,
+    now_ms: int,
+) -> frozenset[Run]:
+    """The replicas whose promotion would restore writes; empty unless the primary is unreachable."""
+    probes = {
+        run: data.probe
+        for run, data in nodes.items()
+        if data.probe is not None and 0 <= now_ms - data.probe.number <= PROBE_AGE_MS_MAX
+    }
+    if not _is_partitioned(shard, probes, in_sync, rules):
+        return frozenset()
+    replicas = {run: data for run, data in nodes.items() if run != shard.leader}
+    # A forecast, as the replicas are not sealed yet. It avoids attempts that cannot succeed.
+    complete = with_acknowledged_writes(shard, replicas, runs, rules)
+    return frozenset(
+        run
+        for run in complete
+        if not (replicas[run].refuses or replicas[run].no_failover)
+        and sum(run.node_id in probe.reachable for probe in probes.values()) >= rules.copies
+    )
+
+
+def _is_partitioned(
+    shard: ShardRecord, probes: Mapping[Run, ProbeReport], in_sync: set[Run], rules: Rules
+) -> bool:
+    """Whether a replica has failed to connect to the primary, and too few replicas can connect."""
+    connected = in_sync | {run for run, probe in probes.items() if shard.owner in probe.reachable}
+    has_failed = any(shard.owner in probes[run].unreachable for run in probes.keys() - connected)
+    return has_failed and len(connected) < rules.copies
+
+
+def _is_fenced(primary: Run, entry_version: int, runs: RunTable) -> bool:
+    report = runs.live(primary)
+    return report is not None and report.data is not None and report.data.pause == entry_version
+
+
+def _enter(shard: ShardRecord, run: Run, sync_set: tuple[Run, ...]) -> EnterOwner:
+    return EnterOwner(shard_id=shard.shard_id, entry_version=shard.entry_version, run=run, sync_set=sync_set)

@@ -1,0 +1,265 @@
+"""Replication between hosts is blocked while the buses stay connected.
+
+The simulator checks its invariants after every step, so each test also shows that there is one writer at a
+time and that no acknowledged write is lost.
+"""
+
+from unittest.mock import patch
+
+import pytest
+from simulation.invariants import BrokenRuleError
+from simulation.processes import Process
+from simulation.runs import Plan, play
+from simulation.staging import coordinator_of, hand_over, newest_charter, owner_of, started, wait
+
+from pycluster.cluster.care import partition_failover
+from pycluster.cluster.care.replication_report import acknowledgement_waits, replication_stalls
+
+FAILOVER_MS = 9_000
+
+
+def cluster(seed=1, **options):
+    """A world with one shard, by default in acknowledged mode with one node on each of three hosts."""
+    return started(seed, **{"shards": 1, "replicas": 2, "copies": 1, **options})
+
+
+def shard(world):
+    return newest_charter(world).shards[-1]
+
+
+def primary(world):
+    return owner_of(world, shard(world).shard_id)
+
+
+def block(world, host_id, *, both_ways=False):
+    """Drop the traffic to the node ports of a host, and with `both_ways` also its own connections."""
+    for other in world.hosts.keys() - {host_id}:
+        world.network.blocked |= {(other, host_id), (host_id, other)} if both_ways else {(other, host_id)}
+
+
+def wait_for_failover(world, old, most_ms=FAILOVER_MS):
+    wait(world, lambda: world.owner(shard(world).shard_id) not in (None, old), most_ms, "the block")
+
+
+def wait_for_acknowledged_write(world):
+    node = primary(world)
+    length = len(node.log)
+    wait(world, lambda: node.confirmed > length, 5_000, "a write")
+
+
+def reports(world):
+    """For each host, what its bus reports: the waits for acknowledgements, and the stalls."""
+    cores = [host.core for host in world.hosts.values()]
+    return [
+        (
+            list(acknowledgement_waits(core.charter, core.lives).values()),
+            [str(stall) for stall in replication_stalls(core.charter, core.lives)],
+        )
+        for core in cores
+    ]
+
+
+@pytest.mark.parametrize("both_ways", [False, True])
+@pytest.mark.parametrize(
+    "options",
+    [{}, {"shards": 2}, {"hosts": 5, "replicas": 3, "copies": 2}, {"files_first": True}],
+    ids=["slots", "plain-port", "two-acknowledgements", "fsync"],
+)
+def test_unreachable_primary_is_replaced_once(options, both_ways):
+    world = cluster(**options)
+    old = primary(world)
+    block(world, old.host_id, both_ways=both_ways)
+    wait_for_failover(world, old)
+    new = primary(world)
+    wait_for_acknowledged_write(world)
+    world.pass_time(12_000)
+    assert primary(world) is new
+    assert all(not waits and bool(stalls) == both_ways for waits, stalls in reports(world))
+
+
+def test_idle_cluster_fails_over_before_the_next_write():
+    world = cluster()
+    world.is_quiet, old = True, primary(world)
+    world.pass_time(1_000)
+    block(world, old.host_id, both_ways=True)
+    wait_for_failover(world, old)
+    world.is_quiet = False
+    wait_for_acknowledged_write(world)
+
+
+def test_sole_replica_is_promoted_only_if_the_old_primary_can_reach_it():
+    world = cluster(replicas=1, has_witness=True)
+    old, version = primary(world), shard(world).entry_version
+    block(world, old.host_id, both_ways=True)
+    world.pass_time(15_000)
+    assert shard(world).entry_version == version
+    world.network.blocked.clear()
+    block(world, old.host_id)
+    wait_for_failover(world, old)
+    wait_for_acknowledged_write(world)
+
+
+def test_every_host_reports_noack_and_nothing_changes_if_no_placement_can_work():
+    world = cluster()
+    version = shard(world).entry_version
+    for host_id in world.hosts:
+        block(world, host_id)
+    world.pass_time(30_000)
+    assert shard(world).entry_version == version
+    for (text,), stalls in reports(world):
+        assert "(NOACK): replication from 1.0 to 1.1, 1.2 is blocked" in text
+        assert not stalls
+    world.network.blocked.clear()
+    wait(world, lambda: reports(world) == [([], [])] * 3, 1_000, "the block has ended")
+
+
+def test_eventual_mode_reports_the_stall_on_every_host_without_failover():
+    world = cluster(copies=0)
+    old = primary(world)
+    block(world, old.host_id)
+    world.pass_time(15_000)
+    assert primary(world) is old
+    for waits, (stall,) in reports(world):
+        assert stall.startswith("slots 0-16383: replication from 1.0 to 1.1, 1.2 is blocked")
+        assert not waits
+
+
+def test_replica_on_the_primary_host_acknowledges_instead_of_a_failover():
+    world = cluster(replicas=3)
+    old = primary(world)
+    block(world, old.host_id, both_ways=True)
+    world.pass_time(15_000)
+    assert primary(world) is old
+    wait_for_acknowledged_write(world)
+    assert all(stalls and not waits for waits, stalls in reports(world))
+
+
+def test_slow_replicas_cause_no_failover():
+    world = cluster()
+    version = shard(world).entry_version
+    for node in world.living():
+        node.is_slow = True
+    world.pass_time(20_000)
+    assert shard(world).entry_version == version
+    assert all(waits for waits, _stalls in reports(world))
+
+
+def test_brief_block_causes_no_failover():
+    world = cluster()
+    old = primary(world)
+    block(world, old.host_id)
+    world.pass_time(3_000)
+    world.network.blocked.clear()
+    world.pass_time(10_000)
+    assert primary(world) is old
+
+
+def test_no_failover_if_only_a_dead_replica_had_the_last_acknowledged_writes():
+    world = cluster()
+    old = primary(world)
+    behind, current = (node for node in world.living() if node is not old)
+    behind.is_slow = True
+    world.pass_time(500)
+    block(world, old.host_id)
+    world.kill(current.run, restart=False)
+    behind.is_slow = False
+    world.pass_time(20_000)
+    assert primary(world) is old
+
+
+def test_replicas_with_no_failover_are_not_promoted():
+    world = cluster()
+    old = primary(world)
+    for node in world.living():
+        node.no_failover = True
+    block(world, old.host_id)
+    world.pass_time(15_000)
+    assert primary(world) is old
+
+
+def test_refused_switchover_does_not_stop_the_probes():
+    world = cluster()
+    old = primary(world)
+    block(world, old.host_id)
+    world.pass_time(1_400)
+    hand_over(world, shard(world).shard_id)
+    wait_for_failover(world, old)
+
+
+def test_repeated_failovers_back_off_exponentially():
+    world = cluster()
+    times = []
+    for _ in range(3):
+        old = primary(world)
+        world.network.blocked.clear()
+        wait(world, lambda: len(shard(world).sync_set) == 2, 2_000, "the block has ended")
+        block(world, old.host_id)
+        wait_for_failover(world, old, 25_000)
+        times.append(world.timeline.now)
+    assert times[1] - times[0] > 9_500
+    assert times[2] - times[1] > 19_000
+
+
+def test_replicas_of_the_previous_release_cause_no_failover():
+    world = cluster()
+    old = primary(world)
+    world.older |= world.hosts.keys() - {old.host_id}
+    block(world, old.host_id)
+    world.pass_time(15_000)
+    assert primary(world) is old
+
+
+def _block_while_the_primary_ignores_errands(world):
+    """Block a primary that does not pause; returns when the coordinator has ended its attempt."""
+    old, version = primary(world), shard(world).entry_version
+    handle_errand = type(old).handle_errand
+    with patch.object(
+        type(old), "handle_errand", lambda node, errand: node is old or handle_errand(node, errand)
+    ):
+        block(world, old.host_id)
+        wait(world, lambda: shard(world).entry_version > version, 15_000, "the block")
+    return old
+
+
+def test_primary_that_cannot_be_fenced_keeps_its_shard():
+    world = cluster()
+    old = _block_while_the_primary_ignores_errands(world)
+    world.network.blocked.clear()
+    assert primary(world) is old
+    wait_for_acknowledged_write(world)
+
+
+def test_new_coordinator_completes_an_interrupted_failover():
+    world = cluster(hosts=5)
+    old = primary(world)
+    block(world, old.host_id)
+    wait(world, lambda: old.has_paused, FAILOVER_MS, "the block", step_ms=0.1)
+    coordinator_of(world).start()
+    wait_for_failover(world, old, 15_000)
+    wait_for_acknowledged_write(world)
+
+
+def test_invariants_detect_a_promotion_without_fencing():
+    def run():
+        world = cluster()
+        old = primary(world)
+        block(world, old.host_id)
+        # The old primary keeps its lease, and learns of its successor late.
+        with patch.object(
+            type(old), "handle_shard", lambda node, entry: node is old or handle_shard(node, entry)
+        ):
+            world.pass_time(FAILOVER_MS)
+
+    handle_shard = Process.handle_shard
+    run()
+    with (
+        patch.object(partition_failover, "_is_fenced", return_value=True),
+        pytest.raises(BrokenRuleError, match="S2"),
+    ):
+        run()
+
+
+@pytest.mark.parametrize("seed", range(1, 5))
+def test_invariants_hold_when_blocks_coincide_with_other_faults(seed):
+    only = ("block_replication", "block_replication", "kill_node", "kill_bus", "hand_over", "move_slots")
+    play(Plan(seed=seed, nodes=9, copies=1, steps=12, pause_ms=4_000, only=only))

@@ -1,0 +1,22 @@
+"""A node probes the ports of the other nodes of its shard."""
+
+import socket
+
+import trio
+
+from pycluster.cluster.messages.runs import ProbeReport
+from pycluster.node.replication.reachability import Reachability
+
+
+def test_probe_reaches_a_node_that_is_too_busy_to_accept_but_not_a_closed_port() -> None:
+    reachability = Reachability()
+
+    async def probe(peers: dict[str, tuple[str, int]]) -> None:
+        reachability.request(7)
+        with trio.CancelScope() as scope:
+            await reachability.run(lambda: peers, scope.cancel)
+
+    with socket.create_server(("127.0.0.1", 0)) as busy, socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        trio.run(probe, {"busy": busy.getsockname(), "closed": closed.getsockname()})
+    assert reachability.report == ProbeReport(number=7, reachable=("busy",), unreachable=("closed",))
