@@ -1,10 +1,11 @@
 """``pycluster status``: how a cluster is doing, with or without its supervisor."""
 
-import contextlib
 import json
 import sys
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import attrs
 import click
@@ -20,8 +21,8 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
-from pycluster.supervisor.directory.state import load_charter, replicas_of_all
-from pycluster.supervisor.errors import NoAnswerError, NotRunningError, SupervisorError
+from pycluster.supervisor.directory.state import replicas_of_all
+from pycluster.supervisor.errors import NoAnswerError, NotRunningError
 from pycluster.supervisor.links import control
 from pycluster.supervisor.links.probe import Target, ask_all
 from pycluster.supervisor.look.history import (
@@ -62,6 +63,11 @@ from pycluster.supervisor.report.table import (
 )
 from pycluster.supervisor.settings.tls_settings import notes_on_certificate
 from pycluster.supervisor.wording import few
+
+if TYPE_CHECKING:
+    from pycluster.cluster.messages.local import BusStatus
+
+BUS_TIMEOUT_S = 2.0
 
 
 @click.command()
@@ -117,21 +123,22 @@ def notes_on_copies(report: ClusterReport, config: ClusterConfig, path: Path) ->
 def cluster_report(directory: ClusterDirectory, config: ClusterConfig) -> ClusterReport:
     """Gather the state of the cluster, what it waits for, and its past changes."""
     report = _present_report(directory, config)
-    if config.plain_ports and config.bus_port:
-        from pycluster.supervisor.report.plain_port_nodes import with_plain_port_nodes
+    bus = None if report.bus.pid is None else _ask_bus(directory, with_nodes=bool(config.bus_port))
+    if bus is not None and bus.nodes:
+        from pycluster.supervisor.report.remote_nodes import with_remote_nodes
 
-        # Without the state there is less to show, and `doctor` says why.
-        with contextlib.suppress(SupervisorError):
-            report = with_plain_port_nodes(report, load_charter(directory))
+        leaving = {plan.node_id for plan in config.nodes if plan.is_leaving}
+        records = [each.record for each in bus.nodes if each.record.node_id not in leaving]
+        report = with_remote_nodes(report, records)
     past = past_of_all(directory, bytes_max=HISTORY_BYTES_MAX, asks_voters=True)
     known = with_past((*report.nodes, *report.elsewhere), past.passages)
-    waits = _ask_waits(directory) if report.bus.pid is not None else ()
     has_sockets = are_own_sockets(directory.path, {node.port: node.pid for node in report.nodes})
     return attrs.evolve(
         report,
         nodes=known[: len(report.nodes)],
         elsewhere=known[len(report.nodes) :],
-        waits=waits,
+        waits=_waits(bus) if bus else (),
+        replication_stalls=tuple(map(str, bus.stalls)) if bus else (),
         versions=known_versions(directory, config),
         backup_problem=last_problem(directory.path, config.cluster_id),
         hosts_away=hosts_away(directory) if config.bus_port else (),
@@ -139,16 +146,22 @@ def cluster_report(directory: ClusterDirectory, config: ClusterConfig) -> Cluste
     )
 
 
-def _ask_waits(directory: ClusterDirectory) -> tuple[WaitReport, ...]:
-    """The shards without an owner, from the bus; none if it doesn't answer."""
+def _ask_bus(directory: ClusterDirectory, *, with_nodes: bool) -> "BusStatus | None":
+    """Query the bus for its status; None if it does not answer."""
     import trio
 
-    from pycluster.supervisor.links.bus_watch import NoStatusError, ask_bus
+    from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
+    from pycluster.supervisor.links.bus_watch import NoStatusError, ask
 
+    request = BusStatusRequest(with_nodes=with_nodes)
     try:
-        status = trio.run(ask_bus, directory.bus_socket)
+        return trio.run(partial(ask, directory.bus_socket, request, BusStatus, timeout_s=BUS_TIMEOUT_S))
     except NoStatusError:
-        return ()
+        return None
+
+
+def _waits(status: "BusStatus") -> tuple[WaitReport, ...]:
+    """The shards that cannot be written to."""
     return tuple(
         WaitReport(slots=" ".join(map(str, each.slots)), waits_for=each.waits_for, plain_port=each.plain_port)
         for each in status.waits
@@ -201,7 +214,7 @@ def status_text(
     past = PAST_COLUMNS if any(map(_took_over, (*report.nodes, *report.elsewhere))) else ()
     limits = LIMIT_COLUMNS if any(node.maxmemory_bytes for node in report.nodes) else ()
     columns = (*COLUMNS, *replication, *past, *limits, *USAGE_COLUMNS)
-    problems = [str(each) for each in report.waits]
+    problems = [*map(str, report.waits), *report.replication_stalls]
     problems += [
         f"{node.name} {node.disk_problem}; its log says why" for node in report.nodes if node.disk_problem
     ]

@@ -67,6 +67,7 @@ class Overview:
     rows: tuple[NodeRow, ...]
     waits: tuple[str, ...] = ()
     bus_answers: bool = True
+    replication_stalls: tuple[str, ...] = ()
 
     @property
     def state(self) -> str:
@@ -76,7 +77,9 @@ class Overview:
             return "down"
         has_all_slots = sum(row.slots for row in serving if row.role == "primary") == SLOT_COUNT
         are_well = all(row.state == OK for row in self.rows)
-        is_well = are_well and has_all_slots and not self.waits and self.bus_answers
+        is_well = (
+            are_well and has_all_slots and not (self.waits or self.replication_stalls) and self.bus_answers
+        )
         return "ok" if is_well else "degraded"
 
     def to_plain(self) -> dict[str, Any]:
@@ -103,7 +106,7 @@ class Overview:
     def lines(self, events: Sequence[str], *, width: int, height: int) -> list[str]:
         """A screen full: who is in trouble or busy comes first where there is no room for all."""
         problems = [f"{row.name} {row.problem}" for row in self.rows if row.state == TROUBLED]
-        below = [*self.waits, *problems, *events[-EVENTS_MAX:]]
+        below = [*self.waits, *self.replication_stalls, *problems, *events[-EVENTS_MAX:]]
         below = ["", *below[-max(height // 3, 1) :]] if below else []
         room = max(height - len(below) - 3, 1)
         rows = self.rows
@@ -137,6 +140,7 @@ def overview(before: Mapping[str, NodeFigures], now: Gathered[NodeFigures], seco
             if (slots := " ".join(map(str, each.slots))) or each.plain_port
         ),
         bus_answers=now.bus is not None,
+        replication_stalls=tuple(map(str, now.bus.stalls if now.bus else ())),
     )
 
 

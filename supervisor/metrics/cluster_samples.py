@@ -13,7 +13,7 @@ from pycluster.supervisor.figures.node_figures import NodeFigures
 from pycluster.supervisor.look.tail import Tail
 from pycluster.supervisor.metrics.page import Page, labels_of
 
-REASONS = ("exited", "handed over", "hung", "not heard", "stopped")
+REASONS = ("exited", "handed over", "hung", "not heard", "stopped", "unreachable")
 """Why a primary is replaced. All are there from the start: a counter that begins with 1 has not grown."""
 WAITS_MAX = 100
 WAIT_CHARS_MAX = 200
@@ -79,6 +79,8 @@ def add_cluster(page: Page, gathered: Gathered[NodeFigures]) -> None:
         if data:
             labels = labels_of(data=data[:WAIT_CHARS_MAX], waits_for=wait.waits_for[:WAIT_CHARS_MAX])
             page.add(name, "gauge", meaning, 1, labels)
+    name, meaning = "pycluster_replication_stalls", "Writable shards with running replicas out of sync"
+    page.add(name, "gauge", meaning, len(bus.stalls))
 
 
 def instance_of(host: str, port: int) -> str:

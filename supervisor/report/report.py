@@ -128,6 +128,7 @@ class ClusterReport:
     ``hosts_away`` are those that the others do not hear. ``backup_problem`` says why the last backup by
     schedule failed, if it did. ``memcached_ports`` are for memcached's clients. ``unix_sockets`` is the
     folder of the sockets beside the ports of this host; empty: there are none, or they are another's.
+    ``replication_stalls`` describe shards that accept writes although running replicas do not receive them.
     """
 
     cluster_id: str
@@ -145,24 +146,28 @@ class ClusterReport:
     backup_problem: str = ""
     memcached_ports: tuple[MemcachedPort, ...] = ()
     unix_sockets: str = ""
+    replication_stalls: tuple[str, ...] = ()
 
     @property
     def state(self) -> str:
         """``ok``, ``degraded`` or ``down``.
 
         ``ok``: every node serves, has memory for writes, can write to its disk and follows its primary; every
-        slot and plain port has an owner; every host is there; and a supervisor would restart what dies.
-        ``degraded``: some of that. A host without nodes, which cannot ask anybody here about the others, has
-        the state of its bus.
+        slot and plain port can be written to; every host is there; and a supervisor would restart what dies.
+        ``degraded``: some of that. ``down``: no node is known to serve, or this host has no nodes and its bus
+        is stopped or partitioned.
         """
         everywhere = (*self.nodes, *self.elsewhere)
+        has_faults = bool(self.hosts_away or self.waits or self.replication_stalls)
+        if not self.nodes and self.bus.state != SERVING:
+            return "down"
         if not everywhere:
-            return ("degraded" if self.hosts_away else "ok") if self.bus.state == SERVING else "down"
+            return "degraded" if has_faults else "ok"
         serving = [node for node in everywhere if node.state == SERVING]
         if not serving:
             return "down"
         is_looked_after = not self.nodes or (self.supervisor_pid is not None and self.supervisor_answers)
-        are_there = len(serving) == len(everywhere) and not self.hosts_away and is_looked_after
+        are_there = len(serving) == len(everywhere) and not has_faults and is_looked_after
         are_well = are_there and not any(
             node.disk_problem or node.memory_problem or node.link_problem for node in serving
         )
@@ -205,6 +210,7 @@ class ClusterReport:
             nodes=tuple(map(_node_from_plain, values.pop("nodes"))),
             elsewhere=tuple(map(_node_from_plain, values.pop("elsewhere", ()))),
             hosts_away=tuple(values.pop("hosts_away", ())),
+            replication_stalls=tuple(values.pop("replication_stalls", ())),
             memcached_ports=MemcachedPort.read_all(values.pop("memcached_ports", ())) or (),
             **values,
         )

@@ -2,8 +2,8 @@
 
 import signal
 import subprocess
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, contextmanager
 from typing import Any
 
 import attrs
@@ -80,6 +80,18 @@ def running_witness(host: Host, other: Host) -> Iterator[subprocess.Popen[bytes]
             yield process
         finally:
             process.send_signal(signal.SIGTERM)
+
+
+@contextmanager
+def blocked_replication(clients: Iterable[Host], server: Host) -> Iterator[None]:
+    """Drop the packets from `clients` to the node ports of `server`; the buses stay connected."""
+    rule = f"to {server.machine.address} ipproto tcp dport {PORT}-{PORT + 99} blackhole".split()
+    with ExitStack() as stack:
+        for client in clients:
+            command = [*client.machine.enter, "ip", "rule"]
+            subprocess.run([*command, "add", *rule], check=True)
+            stack.callback(subprocess.run, [*command, "del", *rule], check=True)
+        yield
 
 
 def connect(address: str, port: int, **options: Any) -> Any:

@@ -1,0 +1,57 @@
+"""Replication between three hosts is blocked while their buses stay connected."""
+
+from contextlib import ExitStack
+
+from hosts.machines import PORT, Host, blocked_replication, connect, wait_for_copies, wait_for_voters
+from support.waiting import wait_until
+
+from pycluster.chaos.namespaces import Lan
+
+PLAIN_PORT = 6379
+
+
+def test_blocked_replication_is_reported_everywhere_and_fails_over_when_that_helps(
+    lan: Lan, hosts: tuple[Host, ...]
+) -> None:
+    first, second, third = hosts
+    first.up(
+        "--nodes", "2", "--replicas", "0", "--consistency", "acknowledged", "--plain-port", str(PLAIN_PORT)
+    )
+    second.join(first)
+    third.join(first)
+    wait_for_voters(first, 3)
+    wait_for_copies(first, 2)
+    assert first.set("key", "acknowledged") == ""
+    assert first.machine.run(lambda: connect(first.machine.address, PLAIN_PORT)).set("key", "plain")
+    primaries = {shard.owner for shard in first.charter.shards}
+
+    with blocked_replication([second, third], first):
+        with ExitStack() as stack:
+            # No replica can reach another node, so no failover can help.
+            stack.enter_context(blocked_replication([first, third], second))
+            stack.enter_context(blocked_replication([first, second], third))
+            assert "NOACK" in first.set("other", "unacknowledged")
+            wait_until(
+                lambda: all(len(host.line.status()["waits"]) == len(primaries) for host in hosts),
+                "the reports of all hosts",
+            )
+            status = third.line.run("status")
+            assert status.returncode == 1
+            assert f"port {PLAIN_PORT} cannot be written to" in status.stdout
+            assert f"allow connections to {first.machine.address}:{PORT}" in status.stdout
+            assert {shard.owner for shard in first.charter.shards} == primaries
+
+        wait_until(
+            lambda: primaries.isdisjoint(shard.owner for shard in first.charter.shards), "the failovers"
+        )
+        wait_until(lambda: second.line.run("status").returncode == 0, "the old primaries replicate")
+        assert second.get("key") == "acknowledged"
+        plain = lan.machines[3].run(lambda: connect(second.machine.address, PLAIN_PORT))
+        assert plain.get("key") == "plain"
+        assert plain.set("key", "later")
+        assert "" in (second.set("key", "later"), third.set("key", "later"))
+        assert second.line.succeed("history").count("unreachable") == len(primaries)
+
+    for host in hosts:
+        host.machine.kill_all()
+    assert first.line.status()["state"] == "down"

@@ -1,0 +1,111 @@
+"""How `status` reports the nodes of other hosts that only the bus knows, and the state that results."""
+
+import attrs
+from unit.cluster.plans import node_id, planned_charter
+
+from pycluster.cluster.care.charter_view import view_of
+from pycluster.cluster.care.health import NodeLife
+from pycluster.cluster.slots import SlotRange
+from pycluster.cluster.view import Health, NodeRecord
+from pycluster.supervisor.report.remote_nodes import with_remote_nodes
+from pycluster.supervisor.report.report import (
+    CUT_OFF,
+    SERVING,
+    STOPPED,
+    ClusterReport,
+    NodeReport,
+    ProcessReport,
+    WaitReport,
+)
+
+
+def _node(index: int, role: str, primary: str | None, plain_port: int) -> NodeReport:
+    return NodeReport(
+        name=str(7000 + index),
+        node_id=node_id(index),
+        host="127.0.0.1",
+        port=7000 + index,
+        role=role,
+        primary=primary,
+        slots=() if plain_port else ((0, 16383),),
+        pid=1,
+        state=SERVING,
+        restarts=0,
+        cpu_percent=None,
+        memory_bytes=None,
+        uptime_s=None,
+        plain_port=plain_port,
+    )
+
+
+HOST = ClusterReport(
+    cluster_id="c" * 40,
+    directory="",
+    host="127.0.0.1",
+    port=7000,
+    supervisor_pid=1,
+    bus=ProcessReport(pid=1, state=SERVING),
+    # The plain-port replica reports only its primary's port, and a local node has the same port.
+    nodes=(_node(0, "primary", None, 0), _node(3, "replica", "7000", 6379)),
+)
+WITNESS = attrs.evolve(HOST, nodes=(), supervisor_pid=None)
+
+
+def _records(*failed: int) -> tuple[NodeRecord, ...]:
+    """The bus's view: nodes 0 and 2 have all slots, and nodes 1 and 3 are behind a plain port."""
+    charter = planned_charter(4, 1)
+    sharded, plain = charter.shards
+    charter = attrs.evolve(
+        charter,
+        shards=(
+            attrs.evolve(sharded, slots=(SlotRange(0, 16383),)),
+            attrs.evolve(plain, slots=(), plain_port=6379),
+        ),
+        members=tuple(attrs.evolve(member, host="10.0.0.1") for member in charter.members),
+    )
+    lives = {
+        node_id(index): NodeLife(
+            node_id=node_id(index), health=Health.FAIL if index in failed else Health.ONLINE
+        )
+        for index in range(4)
+    }
+    return view_of(charter, lives, version=1).nodes
+
+
+def test_a_replica_behind_a_plain_port_names_its_primary_on_another_host() -> None:
+    assert HOST.state == "degraded"
+    whole = with_remote_nodes(HOST, _records())
+    assert whole.nodes[1].primary == "10.0.0.1:7001"
+    assert [(node.name, node.role, node.slot_text) for node in whole.elsewhere] == [
+        ("10.0.0.1:7001", "primary", "port 6379"),
+        ("10.0.0.1:7002", "replica", ""),
+    ]
+    assert whole.state == "ok"
+
+
+def test_failed_remote_plain_port_node_degrades_the_cluster() -> None:
+    whole = with_remote_nodes(HOST, _records(1))
+    assert (whole.elsewhere[0].state, whole.state) == ("failed", "degraded")
+
+
+def test_host_without_processes_is_down() -> None:
+    stopped = tuple(attrs.evolve(node, pid=None, state=STOPPED) for node in HOST.nodes)
+    assert with_remote_nodes(attrs.evolve(HOST, nodes=stopped), ()).state == "down"
+
+
+def test_witness_reports_the_state_of_the_nodes_of_other_hosts() -> None:
+    states = [with_remote_nodes(WITNESS, _records(*failed)).state for failed in ((), (2,), (0, 1, 2, 3))]
+    assert states == ["ok", "degraded", "down"]
+
+
+def test_partitioned_witness_is_down_whatever_it_last_knew() -> None:
+    partitioned = attrs.evolve(WITNESS, bus=ProcessReport(pid=1, state=CUT_OFF))
+    assert with_remote_nodes(partitioned, _records()).state == "down"
+
+
+def test_blocked_writes_and_stalled_replication_degrade_the_cluster() -> None:
+    whole = with_remote_nodes(HOST, _records())
+    blocked = attrs.evolve(whole, waits=(WaitReport(slots="0-16383", waits_for="replicas"),))
+    stalled = attrs.evolve(whole, replication_stalls=("slots 0-16383: blocked",))
+    assert (blocked.state, stalled.state) == ("degraded", "degraded")
+    assert ClusterReport.from_plain(stalled.to_plain()) == stalled
