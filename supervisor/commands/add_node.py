@@ -10,9 +10,10 @@ import click
 from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.output import outlive_the_terminal
-from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.advice import command_words, program
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.directory.opening import open_cluster
+from pycluster.supervisor.directory.state import has_other_hosts
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.links import control
 from pycluster.supervisor.progress import make_progress
@@ -32,7 +33,7 @@ from pycluster.supervisor.wording import listed
 @click.option(
     "--replicas",
     type=click.IntRange(0),
-    help="Replicas of each new primary.  [default: as many as the others have]",
+    help="Replicas of each new primary on this host.  [default: as in `up`, or as many as a write needs]",
 )
 @click.option(
     "--port",
@@ -82,6 +83,9 @@ def add_node(
     else:
         click.echo(f"{listed(joined)} {_verb(joined, 'has')} joined")
         click.echo(f"`{command_words('rebalance', path)}` gives new primaries their share of the slots")
+        if has_other_hosts(directory):
+            command = f"{program()} add-node --replica-of {config.public_host}:{joined[0]}"
+            click.echo(f"to survive the loss of this host, add a replica on another host: `{command}`")
 
 
 def _verb(names: Sequence[str], of_one: str) -> str:

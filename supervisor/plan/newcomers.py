@@ -23,7 +23,7 @@ class NewNodes:
 
     Attributes:
         count: The number of primaries; or of replicas, if ``replica_of`` names the node that they replicate.
-        replicas: Of each new primary; None: as many as the others have.
+        replicas: Of each new primary; None: as many as this host was created with, or as a write needs.
         port: Of the first node; the others take the next ones. None: free ones above the cluster's.
     """
 
@@ -63,9 +63,10 @@ class NewNodes:
                 )
                 for port in self._ports(config, self.count)
             )
-        replicas = config.replicas if self.replicas is None else self.replicas
         wanted = rules_of(config.settings)["ack_replicas"]
-        if replicas < wanted:
+        replicas = max(config.replicas, wanted) if self.replicas is None else self.replicas
+        # Other hosts can add the replicas later; slots do not move to the new shard before that.
+        if replicas < wanted and len(charter.hosts) == 1:
             raise InputError(f"writes cannot wait for {wanted} of {replicas} replicas: give more --replicas")
         ports = self._ports(config, self.count * (1 + replicas))
         primaries = [NodePlan(node_id=clock.new_node_id(), port=port) for port in ports[: self.count]]

@@ -8,6 +8,7 @@ from typing import Any, Self
 import attrs
 import click
 
+from pycluster.bus.spec import rules_of
 from pycluster.cluster.charter.rebalancing import Transfer, WeightedShard
 from pycluster.cluster.view import ShardId
 from pycluster.supervisor.cli import STATUS_INTERRUPTED
@@ -29,6 +30,7 @@ class SlotChange:
     directory: ClusterDirectory
     shards: tuple[Shard, ...]
     keys: list[int]
+    ack_replicas: int = 0
 
     @classmethod
     def begin(cls, directory: ClusterDirectory, config: ClusterConfig) -> Self:
@@ -37,7 +39,7 @@ class SlotChange:
         if not config.nodes:
             raise InputError("this host has no nodes: give the command on one that has")
         shards = ask_shards(config)
-        return cls(directory, shards, count_keys(shards))
+        return cls(directory, shards, count_keys(shards), rules_of(config.settings)["ack_replicas"])
 
     def weighted_shards(self, weights: dict[str, float] | None = None) -> list[WeightedShard]:
         """The shards in the form of the planner; weights are by the names of primaries."""
@@ -72,6 +74,17 @@ class SlotChange:
             for each in transfers
         ]
         return json.dumps({"transfers": plan, **more})
+
+    def check_replicas(self, transfers: Sequence[Transfer]) -> None:
+        """Raise InputError if a target shard has too few replicas to acknowledge writes."""
+        targets = {each.target for each in transfers}
+        for shard in self.shards:
+            if shard.shard_id in targets and len(shard.nodes) - 1 < self.ack_replicas:
+                address = f"{shard.nodes[0].host}:{shard.nodes[0].target.port}"
+                raise InputError(
+                    f"{shard.primary} cannot take slots: it has {len(shard.nodes) - 1} replicas, and a write "
+                    f"needs {self.ack_replicas}; `add-node --replica-of {address}` adds one"
+                )
 
     def check_room(self, transfers: Sequence[Transfer]) -> None:
         """Raises InputError if a node would refuse writes for lack of memory, and prints what would be
@@ -112,11 +125,12 @@ class SlotChange:
             transfers: What moves.
             again: The command that continues the move.
         Raises:
-            InputError: there is no room.
+            InputError: a target lacks memory or replicas.
             SupervisorError: not all have moved.
         """
         from pycluster.supervisor.slots.slot_moves import move
 
+        self.check_replicas(transfers)
         self.check_room(transfers)
         with make_progress("moving") as progress:
             outcome = move(self.directory.bus_socket, transfers, progress, self.names)

@@ -1,0 +1,73 @@
+"""Every administrative command works on three hosts, also from a host that is not the coordinator."""
+
+import json
+
+import pytest
+from hosts.machines import PORT, Host, wait_for_copies, wait_for_voters
+from support.waiting import wait_until
+
+from pycluster.client import Cluster
+
+VALUES = {f"key:{number}": str(number).encode() for number in range(20)}
+
+
+@pytest.mark.parametrize("consistency", ["acknowledged", "eventual"])
+def test_administrative_commands_succeed_and_keep_the_data(hosts: tuple[Host, ...], consistency: str) -> None:
+    first, second, third = hosts
+    first.up("--nodes", "1", "--replicas", "0", "--consistency", consistency)
+    second.join(first)
+    third.join(first)
+    wait_for_voters(first, 3)
+    wait_for_copies(first, 2)
+    assert [first.set(key, value.decode()) for key, value in VALUES.items()] == [""] * len(VALUES)
+
+    _change_settings(second, third)
+    _add_shard(second, third, is_acknowledged=consistency == "acknowledged")
+    _inspect(third)
+    second.line.succeed("restart", str(PORT + 1))
+    wait_until(lambda: second.line.run("status").returncode == 0, "the restart")
+    # The primary has replicas on two other hosts, and is the last node of its host.
+    removal = json.loads(first.line.succeed("remove-node", str(PORT), "--json"))
+    assert (removal["left"], len(removal["moved"])) == ([str(PORT)], 2)
+    wait_until(lambda: first.line.run("status").returncode == 0, "the moved replicas are in sync")
+    assert len(first.line.status()["elsewhere"]) == 4
+
+    first.line.succeed("down")
+    wait_until(lambda: any(host.is_out for host in second.charter.hosts), "the first host is missed")
+    third.line.succeed("recover", "--lost", first.machine.address, "--yes")
+    with second.machine.entered(), Cluster(second.machine.address, PORT) as client:
+        assert {key: client.get(key) for key in VALUES} == VALUES
+
+
+def _change_settings(host: Host, other: Host) -> None:
+    host.line.succeed("config", "set", "maxmemory", "200mb")
+    assert "209715200" in other.line.succeed("config", "get", "maxmemory")
+    other.line.succeed("acl", "set", "ada", "on", ">secret", "~*", "+@read")
+    assert "user ada on" in host.line.succeed("acl", "list")
+
+
+def _add_shard(host: Host, other: Host, *, is_acknowledged: bool) -> None:
+    """Add a primary on `host` with a replica on `other`, give it slots, and switch over to the replica."""
+    address = f"{host.machine.address}:{PORT + 1}"
+    assert f"--replica-of {address}" in host.line.succeed("add-node", "--replicas", "0")
+    if is_acknowledged:
+        assert f"add-node --replica-of {address}" in host.line.run("rebalance").stderr
+    other.line.succeed("add-node", "--replica-of", address)
+    wait_for_copies(other, 1)
+    other.line.succeed("move-slots", "0-99", "--to", address)
+    assert "slots have moved" in other.line.succeed("rebalance")
+    assert other.node(1).execute_command("CLUSTER FAILOVER")
+    wait_until(lambda: _has_primary(other, host), "the switchover")
+
+
+def _inspect(host: Host) -> None:
+    wait_until(lambda: host.line.run("doctor").returncode == 0, "all views agree")
+    assert "handed over" in host.line.succeed("history")
+    assert len(json.loads(host.line.succeed("top", "--once", "--json", "--interval", "0.1"))["rows"]) == 5
+    assert "key:" in host.line.succeed("hotkeys", "--big")
+    assert "bus" in host.line.succeed("logs")
+
+
+def _has_primary(host: Host, asked: Host) -> bool:
+    charter = asked.charter
+    return any(charter.members_by_id[shard.owner].host_id == host.host_id for shard in charter.shards)
