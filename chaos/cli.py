@@ -2,23 +2,31 @@
 
 import random
 import time
+from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
+from typing import TextIO
 
 import click
 from click.core import ParameterSource
 
-from pycluster.chaos.faults import KINDS
-from pycluster.chaos.host_faults import KINDS as HOST_KINDS
-from pycluster.chaos.host_scenarios import SCENARIOS as HOST_SCENARIOS
+from pycluster.chaos import faults as process_faults
+from pycluster.chaos import host_faults, host_scenarios, scenarios, stale_reads
+from pycluster.chaos.counterexample import format_counterexample
+from pycluster.chaos.history import NEVER, write_history
 from pycluster.chaos.picture import to_html
-from pycluster.chaos.play import play_on_hosts, play_on_one_host
-from pycluster.chaos.run import Plan
-from pycluster.chaos.scenarios import SCENARIOS, SkippedError, UnexpectedError
+from pycluster.chaos.play import HOST_PROBE_FAULTS, HOST_PROBE_SCENARIOS, play_on_hosts, play_on_one_host
+from pycluster.chaos.run import Outcome, Plan
+from pycluster.chaos.scenarios import SkippedError, UnexpectedError
 from pycluster.chaos.timeline import Event, HealError
 from pycluster.chaos.verdict import Verdict
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.errors import InputError, SupervisorError
+
+KINDS = (*process_faults.KINDS, *stale_reads.FAULTS)
+HOST_KINDS = (*host_faults.KINDS, *HOST_PROBE_FAULTS)
+SCENARIOS = (*scenarios.SCENARIOS, *stale_reads.SCENARIOS)
+HOST_SCENARIOS = (*host_scenarios.SCENARIOS, *HOST_PROBE_SCENARIOS)
 
 
 @click.command()
@@ -38,13 +46,19 @@ from pycluster.supervisor.errors import InputError, SupervisorError
 )
 @click.option(
     "--scenario",
-    type=click.Choice([*sorted(SCENARIOS), *sorted(HOST_SCENARIOS)]),
+    type=click.Choice(sorted({*SCENARIOS, *HOST_SCENARIOS})),
     help=f"One named fault, and its outcome; with --hosts one of {', '.join(sorted(HOST_SCENARIOS))}.",
 )
 @click.option("--consistency", type=click.Choice(["eventual", "acknowledged"]), help="That of --hosts.")
 @click.option("--clients", type=click.IntRange(1, 100), default=4, show_default=True)
 @click.option("--keys", type=click.IntRange(1, 100_000), default=40, show_default=True)
 @click.option("--html", type=click.Path(dir_okay=False, path_type=Path), help="Write a picture of the run.")
+@click.option(
+    "--history",
+    type=click.File("w", encoding="utf-8", lazy=False),
+    metavar="FILE",
+    help="Save all client operations, as JSON lines.",
+)
 @click.pass_context
 def chaos(
     context: click.Context,
@@ -59,13 +73,16 @@ def chaos(
     clients: int,
     keys: int,
     html: Path | None,
+    history: TextIO | None,
 ) -> None:
     """Kill and stop processes of a running cluster while clients use it, and check what they saw.
 
     It writes to keys whose names begin with "chaos:", and leaves them there. With --hosts, it makes a cluster
     of several hosts on this machine, stops them, cuts and delays the links between them, and removes them.
 
-    Exit status 1 if the cluster has not kept what it promises.
+    In acknowledged mode, reads and writes at cluster, plain and memcached ports must be linearizable.
+
+    Exit status 1 if the cluster has not kept what it promises, or if the check is inconclusive.
     """
     plan = Plan(
         kinds=_kinds(faults, HOST_KINDS if hosts else KINDS),
@@ -100,9 +117,29 @@ def chaos(
     summary = describe(outcome.verdict)
     if html is not None:
         html.write_text(to_html(outcome, f"pycluster chaos, seed {plan.seed}", summary), encoding="utf-8")
+    if history is not None:
+        write_history(outcome.history(), history, origin=begin)
+    for name, counterexample in outcome.verdict.counterexamples.items():
+        click.echo(f"not linearizable: no order explains these operations on the key group of {name}")
+        click.echo(format_counterexample(counterexample, origin=begin))
+    if outcome.transactions:
+        click.echo(_describe_coverage(outcome))
     click.echo(summary)
-    if not outcome.verdict.is_good:
+    if outcome.verdict.has_violation:
         raise SupervisorError(f"the cluster has not kept what it promises (seed {plan.seed})")
+    if outcome.verdict.unknown:
+        raise SupervisorError(
+            f"the linearizability check reached its time or memory limit (seed {plan.seed}); "
+            "use fewer --clients, more --keys or fewer --seconds"
+        )
+
+
+def _describe_coverage(outcome: Outcome) -> str:
+    """The numbers of direct operations by kind of port."""
+    completed = Counter(each.endpoint.split()[0] for each in outcome.transactions if each.end != NEVER)
+    parts = [f"{count} at {kind} ports" for kind, count in sorted(completed.items())]
+    indeterminate = len(outcome.transactions) - completed.total()
+    return f"operations of direct clients: {', '.join([*parts, f'{indeterminate} indeterminate'])}"
 
 
 def _kinds(faults: str, known: Sequence[str]) -> Sequence[str]:
@@ -126,4 +163,6 @@ def describe(verdict: Verdict) -> str:
         parts.append(f"{len(verdict.invented)} keys held values that nobody wrote")
     if verdict.not_linearizable is not None:
         parts.append(f"{len(verdict.not_linearizable)} histories are not linearizable")
+    if verdict.unknown:
+        parts.append(f"the result for {len(verdict.unknown)} histories is unknown")
     return ", ".join(parts)

@@ -207,7 +207,9 @@ class HostCluster:
         if rebalance.returncode:
             raise StartError(problem)
         for _ in looks(START_TIMEOUT_S):
-            if len(self.leading()) == SHARDS:
+            charter = self.charter
+            primaries = (charter.members_by_id[shard.owner] for shard in charter.shards if shard.slots)
+            if len({primary.host_id for primary in primaries}) == SHARDS:
                 return
         raise StartError(f"one host leads all after {START_TIMEOUT_S} s")
 

@@ -10,8 +10,8 @@ import queue
 import signal
 import subprocess
 import threading
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from types import TracebackType
 from typing import Self, TypeVar
@@ -141,6 +141,24 @@ class Lan:
         finally:
             for source, others in ways:
                 self._ip(source, *(f"neighbour del {each.address} dev eth0" for each in others))
+
+    @contextmanager
+    def cut_except(self, sources: Iterable[Machine], targets: Sequence[Machine], port: int) -> Iterator[None]:
+        """Drop the TCP segments from ``sources`` to ``targets``, except those from or to ``port``."""
+        rules = [
+            f"to {target.address} ipproto tcp {selector}"
+            for target in targets
+            for selector in (
+                f"priority 1 sport {port} lookup main",
+                f"priority 1 dport {port} lookup main",
+                "priority 2 blackhole",
+            )
+        ]
+        with ExitStack() as stack:
+            for source in sources:
+                self._ip(source, *(f"rule add {rule}" for rule in rules))
+                stack.callback(self._ip, source, *(f"rule del {rule}" for rule in reversed(rules)))
+            yield
 
     @contextmanager
     def cut_off(self, machine: Machine) -> Iterator[None]:

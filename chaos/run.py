@@ -2,13 +2,16 @@
 
 import random
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext
 
 import attrs
 
+from pycluster.chaos.direct_workload import DirectWorkload
+from pycluster.chaos.history import Transaction
+from pycluster.chaos.scenarios import SkippedError
 from pycluster.chaos.timeline import Event, Timeline
-from pycluster.chaos.verdict import Verdict, judge
+from pycluster.chaos.verdict import Verdict, as_transactions, judge
 from pycluster.chaos.workload import Place, Record, Workload
 from pycluster.client import Cluster
 
@@ -26,6 +29,13 @@ class Outcome:
     events: tuple[Event, ...]
     records: tuple[Record, ...]
     verdict: Verdict
+    transactions: Sequence[Transaction] = ()
+    """The operations of the direct clients."""
+
+    def history(self) -> list[Transaction]:
+        """The operations of all clients."""
+        registers = (each for record in self.records for each in as_transactions(record.by_key))
+        return [*registers, *self.transactions]
 
 
 @attrs.frozen(kw_only=True)
@@ -51,13 +61,21 @@ class Plan:
     places: Sequence[Place] = (nullcontext,)
 
 
-def run(plan: Plan, faults: Timeline, connect: Callable[[], Cluster[str]]) -> Outcome:
+def run(
+    plan: Plan,
+    faults: Timeline,
+    connect: Callable[[], Cluster[str]],
+    direct: DirectWorkload | None = None,
+    probes: Mapping[str, Callable[[], None]] | None = None,
+) -> Outcome:
     """Cause random faults.
 
     Args:
         plan: The options.
         faults: Causes them.
         connect: Makes a client.
+        direct: The additional workload of acknowledged mode.
+        probes: Further faults by name, which use that workload.
     Raises:
         HealError: the cluster did not become whole again.
     """
@@ -65,15 +83,26 @@ def run(plan: Plan, faults: Timeline, connect: Callable[[], Cluster[str]]) -> Ou
 
     def harm(begin: float) -> None:
         while time.monotonic() - begin < plan.seconds:
-            faults.happen(rng.choice(plan.kinds))
+            kind = rng.choice(plan.kinds)
+            try:
+                if probes and kind in probes:
+                    probes[kind]()
+                else:
+                    faults.happen(kind)
+            except SkippedError as exc:
+                faults.note(f"{kind} is skipped: {exc}", is_fault=False)
             faults.wait_healed()
             time.sleep(rng.uniform(0, CALM_MAX_S))
 
-    return watch(plan, faults, connect, harm)
+    return watch(plan, faults, connect, harm, direct)
 
 
 def watch(
-    plan: Plan, faults: Timeline, connect: Callable[[], Cluster[str]], harm: Callable[[float], None]
+    plan: Plan,
+    faults: Timeline,
+    connect: Callable[[], Cluster[str]],
+    harm: Callable[[float], None],
+    direct: DirectWorkload | None = None,
 ) -> Outcome:
     """Cause faults while clients write and read, and judge what they saw.
 
@@ -82,6 +111,7 @@ def watch(
         faults: Has the timeline.
         connect: Makes a client.
         harm: Called with the time of the beginning; returns when the cluster is whole again.
+        direct: The additional workload of acknowledged mode.
     """
     workload = Workload(
         connect,
@@ -91,27 +121,32 @@ def watch(
         pause_s=0.002,
         seed=plan.seed,
         places=plan.places,
+        gate=direct.gate if direct else None,
     )
     begin = time.monotonic()
     workload.start()
     try:
-        time.sleep(SETTLE_S)
-        harm(begin)
-        time.sleep(SETTLE_S)
+        with direct.running() if direct else nullcontext():
+            time.sleep(SETTLE_S)
+            harm(begin)
+            time.sleep(SETTLE_S)
     finally:
         workload.stop()
     last = workload.read_all()
+    end, transactions = time.monotonic(), direct.history if direct else ()
     verdict = judge(
         workload.histories(),
         last,
         workload.records,
         [event.at for event in faults.events if event.is_fault],
         acknowledged=plan.acknowledged,
+        transactions=transactions,
     )
     return Outcome(
         begin=begin,
-        end=time.monotonic(),
+        end=end,
         events=tuple(faults.events),
         records=tuple(workload.records),
         verdict=verdict,
+        transactions=transactions,
     )

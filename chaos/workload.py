@@ -4,6 +4,7 @@ import itertools
 import random
 import threading
 import time
+import uuid
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
@@ -67,6 +68,7 @@ class Workload:
             checked.
         seed: Decides what is written and read, but not when.
         places: For each client in turn, a context in which it runs.
+        gate: If given, clients send requests only while it is set.
     """
 
     def __init__(
@@ -78,10 +80,13 @@ class Workload:
         pause_s: float,
         seed: int,
         places: Sequence[Place] = (nullcontext,),
+        gate: threading.Event | None = None,
     ) -> None:
         self._connect = connect
         self._pause_s = pause_s
-        self._prefix = f"chaos:{seed}"
+        self._gate = gate
+        # A repeated seed must not reuse keys: the checker assumes that no key exists initially.
+        self._prefix = f"chaos:{seed}:{uuid.uuid4().hex[:8]}"
         self._keys_count = keys
         self._numbers = itertools.count(1)
         self._over = threading.Event()
@@ -135,6 +140,8 @@ class Workload:
     def _run(self, record: Record, rng: random.Random, place: Place) -> None:
         with place(), self._connect() as cluster:
             while not self._over.wait(self._pause_s) and len(record.ends) < OPERATIONS_MAX:
+                if self._gate is not None:
+                    self._gate.wait()
                 number = next(self._numbers)
                 value = str(number) if rng.random() < 0.5 else None
                 if self._keys_count:

@@ -230,6 +230,13 @@ def test_a_short_chaos_breaks_no_promise(command_line: CommandLine) -> None:
     told = command_line.succeed("chaos", "--seconds", "15", "--html", str(page))
     assert "0 keys have lost a confirmed write, 0 histories are not linearizable" in told
     assert "<svg" in page.read_text()
+    history = command_line.directory.path / "run.jsonl"
+    told = command_line.succeed(
+        "chaos", "--scenario", "stale_read_after_slot_move", "--history", str(history)
+    )
+    assert "migration of slot" in told
+    commands = {json.loads(line)["command"] for line in history.read_text().splitlines()}
+    assert commands >= {"GET", "SET", "SET IFEQ", "MULTI", "EVAL", "WATCH, MULTI"}
     told = command_line.succeed("chaos", "--scenario", "stopped_past_its_timeout")
     assert "its process is gone" in told
     lines = command_line.succeed("history", "--json").splitlines()

@@ -50,6 +50,13 @@ def test_no_confirmed_write_is_lost_with_clients_on_both_sides_of_a_cut(lan: Lan
     assert not _is_used(place)
 
 
+def test_plain_and_memcached_ports_show_no_unacknowledged_write(lan: Lan, place: Path) -> None:
+    output, errors = _start(place, "--scenario", "dirty_read_at_plain_port").communicate()
+    assert errors == "", output
+    assert "read during an unacknowledged SET" in output
+    assert all(f" at {kind} ports" in output for kind in ("cluster", "plain", "memcached"))
+
+
 def test_a_run_that_is_ended_early_leaves_nothing_behind(lan: Lan, place: Path) -> None:
     with _start(place) as run:
         assert run.stdout is not None

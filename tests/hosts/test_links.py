@@ -71,6 +71,24 @@ def test_a_link_is_cut_in_one_direction_or_both(lan: Lan, ends: tuple[socket.soc
     _hear(other, one)
 
 
+def test_all_tcp_ports_but_one_are_cut(lan: Lan) -> None:
+    first, second = lan.machines[:2]
+
+    def connect(listener: socket.socket) -> None:
+        first.run(lambda: socket.create_connection(listener.getsockname(), timeout=30)).close()
+
+    with (
+        second.run(lambda: socket.create_server((second.address, 0))) as spared,
+        second.run(lambda: socket.create_server((second.address, 0))) as cut,
+    ):
+        port = spared.getsockname()[1]
+        with lan.cut_except([first], [second], port), lan.cut_except([second], [first], port):
+            connect(spared)
+            with pytest.raises(OSError, match="Invalid argument"):
+                connect(cut)
+        connect(cut)
+
+
 def test_a_machine_that_is_further_away_is_heard_later(
     lan: Lan, ends: tuple[socket.socket, socket.socket]
 ) -> None:

@@ -1,0 +1,103 @@
+"""Connections that send each request exactly once to one port: no retries and no redirects."""
+
+import socket
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import hiredis
+
+from pycluster.supervisor.links.node_login import log_in_blocking
+from pycluster.supervisor.links.probe import RECEIVE_BYTES, Target
+from pycluster.supervisor.report.node_replies import pack_words
+
+REPLY_BYTES_MAX = 64 * 1024
+
+
+class NotExecutedError(Exception):
+    """The request certainly had no effect: it was not sent, or the server rejected it."""
+
+
+class IndeterminateError(Exception):
+    """The request may have taken effect, or may still do so."""
+
+
+class Connection:
+    """A socket that is opened on demand, and closed after any I/O error."""
+
+    def __init__(self, target: Target, timeout_s: float) -> None:
+        self._target = target
+        self._timeout_s = timeout_s
+        self._socket: socket.socket | None = None
+
+    def close(self) -> None:
+        """Close the socket; the next request opens a new one."""
+        if self._socket is not None:
+            self._socket.close()
+            self._socket = None
+
+    def _prepare(self, connection: socket.socket) -> None:
+        """Initialise a new connection."""
+
+    @contextmanager
+    def _exchange(self, request: bytes) -> Iterator[Iterator[bytes]]:
+        """Send a request, and provide the chunks of its reply."""
+        try:
+            if self._socket is None:
+                self._socket = self._target.connect()
+                self._socket.settimeout(self._timeout_s)
+                self._prepare(self._socket)
+        except OSError as exc:
+            self.close()
+            raise NotExecutedError(str(exc)) from exc
+        try:
+            self._socket.sendall(request)
+            yield _receive(self._socket)
+        except OSError as exc:
+            self.close()
+            raise IndeterminateError(str(exc)) from exc
+
+
+class RespConnection(Connection):
+    """A connection to a cluster port or a plain port."""
+
+    def execute(self, *commands: tuple[str, ...]) -> list[object]:
+        """Send a pipeline and return its replies, with errors as values.
+
+        Raises:
+            NotExecutedError: there is no connection.
+            IndeterminateError: the connection broke or timed out.
+        """
+        reader = hiredis.Reader(encoding="utf-8", errors="replace")
+        replies: list[object] = []
+        with self._exchange(b"".join(map(pack_words, commands))) as chunks:
+            while len(replies) < len(commands):
+                reader.feed(next(chunks))
+                while (reply := reader.gets()) is not False:
+                    replies.append(reply)
+        return replies
+
+    def _prepare(self, connection: socket.socket) -> None:
+        log_in_blocking(connection, self._target.secret)
+
+
+class MemcachedConnection(Connection):
+    """A connection that uses memcached's text protocol, for values without line breaks."""
+
+    def execute(self, *lines: str) -> list[str]:
+        """Send one request and return the lines of its reply; raises as :meth:`RespConnection.execute`."""
+        reply = b""
+        with self._exchange("".join(f"{line}\r\n" for line in lines).encode()) as chunks:
+            while not reply.endswith(b"\r\nEND\r\n" if reply.startswith(b"VALUE ") else b"\r\n"):
+                reply += next(chunks)
+        return reply.decode(errors="replace").splitlines()
+
+
+def _receive(connection: socket.socket) -> Iterator[bytes]:
+    size = 0
+    while size <= REPLY_BYTES_MAX:
+        chunk = connection.recv(RECEIVE_BYTES)
+        if not chunk:
+            raise ConnectionError("the server closed the connection")
+        size += len(chunk)
+        yield chunk
+    raise ConnectionError(f"the reply exceeds {REPLY_BYTES_MAX} bytes")

@@ -1,0 +1,131 @@
+"""The workload of acknowledged mode: a reader and a writer pinned to every port of the cluster."""
+
+import itertools
+import random
+import threading
+import time
+import uuid
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+
+from pycluster.chaos.direct_clients import DirectClient, Keys, Recorder
+from pycluster.chaos.history import Transaction
+from pycluster.chaos.scenarios import keys_in
+from pycluster.chaos.topology import Endpoint, PortKind, Topology
+from pycluster.chaos.workload import OPERATION_TIMEOUT_S
+from pycluster.cluster.charter.charter import ShardRecord
+
+GROUPS_PER_SHARD = 2
+KEY_NAMES = ("a", "b", "c")
+PAUSE_S = 0.015
+IDLE_PAUSE_S = 0.1
+"""The pause of a client whose port served none of its recent requests, as at a replica."""
+EXPLORE_PROBABILITY = 0.2
+"""How often a client picks any key group, rather than one that its port is known to serve."""
+OPERATIONS_MAX = 1_000_000
+"""The clients stop at this length of the history."""
+
+
+class DirectWorkload:
+    """Runs registers, compare-and-set, MULTI and scripts on a few groups of keys that share a slot.
+
+    Readers have connections of their own, so they continue while a write waits for its replicas.
+
+    Args:
+        topology: The cluster.
+        seed: Determines the operations, but not their timing.
+        warn: Called with a message for each port that cannot be checked.
+    """
+
+    def __init__(self, topology: Topology, seed: int, warn: Callable[[str], None]) -> None:
+        self._topology = topology
+        self._seed = seed
+        self._recorder = Recorder()
+        # Keys of an earlier run must not be reused: the checker assumes that no key exists initially.
+        self._run_id = uuid.uuid4().hex[:8]
+        self._group_numbers = itertools.count()
+        self._stopped = threading.Event()
+        self.gate = threading.Event()
+        """Set while background clients may send requests."""
+        self.gate.set()
+        self.endpoints = [each for each in topology.endpoints() if self._is_usable(each, warn)]
+
+    @property
+    def history(self) -> list[Transaction]:
+        """All operations so far, including those of clients from :meth:`client`."""
+        return self._recorder.history
+
+    def client(self, endpoint: Endpoint, timeout_s: float = OPERATION_TIMEOUT_S) -> DirectClient:
+        """A new client that records into this history."""
+        return DirectClient.to(endpoint, self._recorder, timeout_s)
+
+    def new_group(self, shard: ShardRecord, tag_index: int = 0) -> Keys:
+        """Unused keys of one slot of the shard. Groups with the same ``tag_index`` share that slot."""
+        ranges = [(each.start, each.end) for each in shard.slots]
+        tag = next(itertools.islice(keys_in(ranges, "tag"), tag_index, None)) if ranges else "plain"
+        prefix = f"chaos:{{{tag}}}:{self._run_id}:{next(self._group_numbers)}"
+        return [f"{prefix}:{name}" for name in KEY_NAMES]
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        """Run the background clients; raises UnexpectedError afterwards if one got a malformed reply."""
+        groups = self._groups_by_keyspace()
+        roles = list(itertools.product(self.endpoints, (False, True)))
+        with ThreadPoolExecutor(len(roles)) as threads:
+            try:
+                clients = [
+                    threads.submit(self._run, each, groups[each.plain_port, each.database], is_writer, number)
+                    for number, (each, is_writer) in enumerate(roles)
+                ]
+                yield
+            finally:
+                self._stopped.set()
+        for each in clients:
+            each.result()
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Keep background clients from sending further requests."""
+        self.gate.clear()
+        try:
+            yield
+        finally:
+            self.gate.set()
+
+    def _is_usable(self, endpoint: Endpoint, warn: Callable[[str], None]) -> bool:
+        """False for a memcached port that requires a login: the cluster stores only password hashes."""
+        if endpoint.kind is not PortKind.MEMCACHED:
+            return True
+        with closing(self.client(endpoint)) as client:
+            if client.get([f"chaos:{self._run_id}"]) or not client.last_error.startswith("CLIENT_ERROR"):
+                return True
+        warn(f"{endpoint} is not checked: {client.last_error}")
+        return False
+
+    def _groups_by_keyspace(self) -> dict[tuple[int, int], list[Keys]]:
+        shards = [each for each in self._topology.charter.shards if each.slots or each.plain_port]
+        return {
+            (plain_port, database): [
+                self.new_group(shard, index)
+                for shard in shards
+                if shard.plain_port == plain_port
+                for index in range(GROUPS_PER_SHARD)
+            ]
+            for plain_port, database in dict.fromkeys((e.plain_port, e.database) for e in self.endpoints)
+        }
+
+    def _run(self, endpoint: Endpoint, groups: list[Keys], is_writer: bool, number: int) -> None:
+        rng = random.Random(f"{self._seed}:{number}")
+        served: set[int] = set()
+        with closing(self.client(endpoint)) as client:
+            operate = client.random_write if is_writer else client.random_read
+            while groups and not self._stopped.is_set() and len(self.history) < OPERATIONS_MAX:
+                self.gate.wait()
+                explores = not served or rng.random() < EXPLORE_PROBABILITY
+                index = rng.randrange(len(groups)) if explores else rng.choice(sorted(served))
+                if operate(rng.sample(groups[index], len(KEY_NAMES)), rng):
+                    served.add(index)
+                else:
+                    served.discard(index)
+                time.sleep(PAUSE_S if served else IDLE_PAUSE_S)

@@ -1,0 +1,220 @@
+"""Partitions between hosts that leave clients connected, combined with probes and planned steps."""
+
+import itertools
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
+from functools import partial
+
+import attrs
+
+from pycluster.chaos import planned_steps
+from pycluster.chaos.direct_clients import DirectClient, Keys, RespClient
+from pycluster.chaos.host_faults import FAULT_S_MIN
+from pycluster.chaos.hosts import BUS_PORT, Host, HostCluster
+from pycluster.chaos.scenarios import GIVE_UP_S, UnexpectedError
+from pycluster.chaos.stale_reads import ProbeStage, initialise
+from pycluster.chaos.timeline import looks
+from pycluster.cluster.charter.charter import ShardRecord
+from pycluster.cluster.slots import key_slot
+
+PARTITIONS = ("outbound", "inbound", "both", "one-link", "node-ports")
+STEPS = ("failover", "slot-move", "restart")
+PARTITION_S_MAX = 8.0
+"""Long enough for a failover after replication links alone were cut."""
+STEP_DELAY_S_MAX = 1.5
+LONG_ACK_TIMEOUT_MS = 60_000
+OVERTAKING_WRITES = 200
+POLL_S = 0.005
+
+
+@attrs.frozen(kw_only=True)
+class PartitionStage(ProbeStage):
+    """The context of a probe on several hosts."""
+
+    cluster: HostCluster
+
+    def host_of(self, node_id: str) -> Host:
+        """The host of a node."""
+        host_id = self.topology.host_id(node_id)
+        return next(host for host in self.cluster.hosts if host.host_id == host_id)
+
+    @contextmanager
+    def partition(self, kind: str, host: Host) -> Iterator[None]:
+        """Separate a host from other hosts in one of the ways of ``PARTITIONS``."""
+        lan, alone = self.cluster.lan, [host.machine]
+        others = [each.machine for each in self.cluster.hosts if each is not host]
+        peer = self.rng.choice(others)
+        cuts: dict[str, tuple[str, list[AbstractContextManager[None]]]] = {
+            "outbound": ("cannot send to other hosts", [lan.cut(alone, others)]),
+            "inbound": ("receives nothing from other hosts", [lan.cut(others, alone)]),
+            "both": ("is partitioned from other hosts", [lan.cut(alone, others), lan.cut(others, alone)]),
+            "one-link": (f"cannot send to host {peer.address}", [lan.cut(alone, [peer])]),
+            "node-ports": (
+                "is connected to other hosts by its bus only",
+                [lan.cut_except(alone, others, BUS_PORT), lan.cut_except(others, alone, BUS_PORT)],
+            ),
+        }
+        text, contexts = cuts[kind]
+        with ExitStack() as stack:
+            for context in contexts:
+                stack.enter_context(context)
+            self.timeline.note(f"host {host.name} {text}")
+            yield
+        self.timeline.note("the partition ends", is_fault=False)
+
+    def wait_replaced(self, shard: ShardRecord) -> str:
+        """Wait until a shard has another primary, and return its id; raises UnexpectedError."""
+        for _ in looks(GIVE_UP_S):
+            current = self.topology.charter.shards_by_id[shard.shard_id]
+            if current.owner != shard.owner and current.owner_run is not None:
+                return current.owner
+        raise UnexpectedError(f"{self.topology.name(shard.owner)} was not replaced in {GIVE_UP_S:.0f} s")
+
+
+def timed_partition(stage: PartitionStage, kinds: Sequence[str]) -> None:
+    """Partition the host of a primary for a random time. It may or may not be replaced."""
+    with stage.partition(stage.rng.choice(kinds), stage.host_of(stage.choose_shard().owner)):
+        time.sleep(stage.rng.uniform(FAULT_S_MIN, PARTITION_S_MAX))
+
+
+def step_in_partition(stage: PartitionStage, kind: str = "", step: str = "") -> None:
+    """Start a planned step during a partition that involves its source or its target; by default any."""
+    topology, rng = stage.topology, stage.rng
+    kind, step = kind or rng.choice(PARTITIONS), step or rng.choice(STEPS)
+    shard = stage.choose_shard(plain=None if step == "restart" else False)
+    partner, slot = rng.choice(shard.sync_set).node_id, None
+    if step == "slot-move":
+        target, slot = stage.choose_other_shard(shard), key_slot(stage.workload.new_group(shard)[0].encode())
+        partner, start = target.owner, partial(planned_steps.move_slot, topology, slot, target)
+    elif step == "failover":
+        start = partial(planned_steps.fail_over, topology, partner)
+    else:
+        start = partial(planned_steps.restart, topology, shard.owner)
+    with ThreadPoolExecutor(1) as threads:
+        with stage.partition(kind, stage.host_of(rng.choice((shard.owner, partner)))):
+            time.sleep(rng.choice((0, rng.uniform(0, STEP_DELAY_S_MAX))))
+            result = threads.submit(start)
+            time.sleep(rng.uniform(FAULT_S_MIN, PARTITION_S_MAX / 2))
+        stage.timeline.note(str(result.result()))
+    if slot is not None:
+        planned_steps.return_slot(topology, slot, shard)
+
+
+def planned_steps_during_partitions(stage: PartitionStage) -> None:
+    """Combine every kind of partition with every planned step."""
+    for kind, step in itertools.product(PARTITIONS, STEPS):
+        stage.timeline.wait_healed()
+        step_in_partition(stage, kind, step)
+
+
+def dirty_read(stage: PartitionStage, *, plain: bool | None = None, command: str = "") -> None:
+    """Read a write that cannot be replicated, before the primary's lease expires and after the failover."""
+    topology, workload = stage.topology, stage.workload
+    shard = stage.choose_shard(plain=plain)
+    command = command or stage.rng.choice(("SET", "MULTI", "EVAL"))
+    keys, endpoints = workload.new_group(shard), topology.primary_endpoints(shard)
+    with ExitStack() as stack, ThreadPoolExecutor(1 + len(endpoints)) as threads:
+        writer = stack.enter_context(closing(workload.client(endpoints[0])))
+        readers = [stack.enter_context(closing(workload.client(each))) for each in endpoints]
+        assert isinstance(writer, RespClient)
+        writes: dict[str, Callable[[Keys], object]]
+        writes = {"SET": writer.set, "MULTI": writer.multi, "EVAL": writer.script}
+        # An earlier unacknowledged write would delay the reads, and so hide how this write is treated.
+        with ExitStack() as pause:
+            pause.enter_context(workload.paused())
+            for client in (writer, *readers):
+                initialise(client, keys)
+            with stage.partition("outbound", stage.host_of(shard.owner)):
+                written = threads.submit(writes[command], keys)
+                for reads in [threads.submit(_read_until, each, keys, written) for each in readers]:
+                    reads.result()
+                written.result()
+                pause.close()
+                stage.timeline.note(f"read during an unacknowledged {command}", is_fault=False)
+                _read_at(stage, stage.wait_replaced(shard), keys)
+
+
+def dirty_read_at_plain_port(stage: PartitionStage) -> None:
+    """Read an unacknowledged SET at a plain port and at a memcached port."""
+    dirty_read(stage, plain=True, command="SET")
+
+
+def dirty_read_after_transaction(stage: PartitionStage) -> None:
+    """Read the unacknowledged writes of a MULTI block, and then of a script, at a cluster port."""
+    for command in ("MULTI", "EVAL"):
+        stage.timeline.wait_healed()
+        dirty_read(stage, plain=False, command=command)
+
+
+def write_at_deposed_primary(stage: PartitionStage) -> None:
+    """A write waits for its replicas while its primary is replaced, resynchronised and promoted again."""
+    topology, workload = stage.topology, stage.workload
+    shard = stage.choose_shard(plain=False)
+    keys, other_keys = workload.new_group(shard), workload.new_group(shard)
+    with (
+        _ack_timeout(stage, shard.owner, LONG_ACK_TIMEOUT_MS),
+        closing(workload.client(topology.node(shard.owner), LONG_ACK_TIMEOUT_MS / 1_000)) as writer,
+        ThreadPoolExecutor(1) as threads,
+    ):
+        initialise(writer, keys)
+        with stage.partition("outbound", stage.host_of(shard.owner)):
+            written = threads.submit(writer.set, keys)
+            # The new replication history must grow beyond the offset of the waiting write.
+            _write_at(stage, stage.wait_replaced(shard), other_keys, OVERTAKING_WRITES)
+        stage.timeline.wait_healed()
+        stage.timeline.note(str(planned_steps.fail_over(topology, shard.owner)))
+        primary = topology.charter.shards_by_id[shard.shard_id].owner
+        _write_at(stage, primary, other_keys, 1)
+        reply = "OK" if written.result() else writer.last_error
+        stage.timeline.note(f"the reply to the waiting write: {reply}", is_fault=False)
+        _read_at(stage, primary, keys)
+
+
+FAULTS: Mapping[str, Callable[[PartitionStage], None]] = {
+    "one-way": partial(timed_partition, kinds=("outbound", "inbound", "one-link")),
+    "cut-node-ports": partial(timed_partition, kinds=("node-ports",)),
+    "step-in-partition": step_in_partition,
+    "dirty-read": dirty_read,
+    "depose": write_at_deposed_primary,
+}
+SCENARIOS: Mapping[str, Callable[[PartitionStage], None]] = {
+    each.__name__: each
+    for each in (
+        write_at_deposed_primary,
+        dirty_read_at_plain_port,
+        dirty_read_after_transaction,
+        planned_steps_during_partitions,
+    )
+}
+
+
+def _read_until(reader: DirectClient, keys: Keys, written: Future[object]) -> None:
+    while reader.get(keys) and not written.done():
+        time.sleep(POLL_S)
+
+
+def _read_at(stage: PartitionStage, node_id: str, keys: Keys) -> None:
+    with closing(stage.workload.client(stage.topology.node(node_id))) as client:
+        if not any(client.get(keys) for _ in looks(GIVE_UP_S)):
+            raise UnexpectedError(f"no read at {client.endpoint} in {GIVE_UP_S:.0f} s: {client.last_error}")
+
+
+def _write_at(stage: PartitionStage, node_id: str, keys: Keys, count: int) -> None:
+    with closing(stage.workload.client(stage.topology.node(node_id))) as client:
+        for _ in range(count):
+            initialise(client, keys)
+
+
+@contextmanager
+def _ack_timeout(stage: PartitionStage, node_id: str, timeout_ms: int) -> Iterator[None]:
+    """Change ``ack-timeout`` of one node temporarily."""
+    config = partial(planned_steps.send, stage.topology, node_id, "CONFIG")
+    before = config("GET", "ack-timeout")
+    if not isinstance(before, list) or config("SET", "ack-timeout", str(timeout_ms)) != "OK":
+        raise UnexpectedError(f"cannot change ack-timeout of {stage.topology.name(node_id)}: {before}")
+    try:
+        yield
+    finally:
+        config("SET", *before)

@@ -1,0 +1,80 @@
+"""Planned steps that move a shard's data to another primary.
+
+A step may be refused or time out, especially during a partition; that is a result and not an error.
+"""
+
+import attrs
+
+from pycluster.chaos.scenarios import GIVE_UP_S, UnexpectedError
+from pycluster.chaos.timeline import looks
+from pycluster.chaos.topology import Topology
+from pycluster.cluster.charter.charter import ShardRecord
+from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.links import control
+from pycluster.supervisor.links.probe import execute
+
+STEP_TIMEOUT_S = 15.0
+
+
+@attrs.frozen
+class StepResult:
+    """A step, and the reply or error that it got."""
+
+    step: str
+    reply: object
+
+    @property
+    def is_ok(self) -> bool:
+        """Whether the step was accepted."""
+        return self.reply == "OK"
+
+    def __str__(self) -> str:
+        return f"{self.step}: {self.reply}"
+
+
+def fail_over(topology: Topology, replica: str) -> StepResult:
+    """Send ``CLUSTER FAILOVER`` to a replica."""
+    reply = send(topology, replica, "CLUSTER", "FAILOVER")
+    return StepResult(f"CLUSTER FAILOVER at {topology.name(replica)}", reply)
+
+
+def restart(topology: Topology, node_id: str) -> StepResult:
+    """Restart a node; a primary switches over first."""
+    step = f"restart of {topology.name(node_id)}"
+    try:
+        control.request(topology.directory(node_id).control_socket, {"t": "Restart", "node": node_id})
+    except SupervisorError as exc:
+        return StepResult(step, exc)
+    return StepResult(step, "OK")
+
+
+def move_slot(topology: Topology, slot: int, target: ShardRecord) -> StepResult:
+    """Start the migration of a slot to the current primary of ``target``."""
+    source, taker = shard_of_slot(topology, slot).owner, topology.charter.shards_by_id[target.shard_id].owner
+    args = ("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", str(slot), str(slot), "NODE", taker)
+    return StepResult(f"migration of slot {slot} to {topology.name(taker)}", send(topology, source, *args))
+
+
+def return_slot(topology: Topology, slot: int, shard: ShardRecord) -> None:
+    """Wait for running migrations, and move a slot back to ``shard``; raises UnexpectedError."""
+    result = "a migration does not end"
+    for _ in looks(GIVE_UP_S):
+        charter = topology.charter
+        if not any(each.imports for each in charter.shards):
+            if any(slot in slots for slots in charter.shards_by_id[shard.shard_id].slots):
+                return
+            result = str(move_slot(topology, slot, shard))
+    raise UnexpectedError(f"slot {slot} is not back in its shard after {GIVE_UP_S:.0f} s: {result}")
+
+
+def shard_of_slot(topology: Topology, slot: int) -> ShardRecord:
+    """The shard that currently owns a slot."""
+    return next(shard for shard in topology.charter.shards if any(slot in each for each in shard.slots))
+
+
+def send(topology: Topology, node_id: str, *args: str) -> object:
+    """Send one command to a node; returns its reply, or the error."""
+    try:
+        return execute(topology.node(node_id).target, [args], timeout_s=STEP_TIMEOUT_S)[0]
+    except OSError as exc:
+        return exc

@@ -1,0 +1,172 @@
+"""Probes for stale reads: a slow primary is read right after its successor has acknowledged a write."""
+
+import random
+import signal
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import ExitStack, closing, contextmanager
+from functools import partial
+
+import attrs
+
+from pycluster.chaos import planned_steps
+from pycluster.chaos.direct_clients import DirectClient, Keys
+from pycluster.chaos.direct_workload import DirectWorkload
+from pycluster.chaos.history import Transaction
+from pycluster.chaos.planned_steps import StepResult
+from pycluster.chaos.scenarios import GIVE_UP_S, SkippedError, UnexpectedError
+from pycluster.chaos.timeline import Timeline, looks
+from pycluster.chaos.topology import Topology
+from pycluster.cluster.charter.charter import ShardRecord
+from pycluster.cluster.slots import key_slot
+from pycluster.runtime.processes import ProcessIdentity
+
+FAILOVER_ROUNDS, SLOT_MOVE_ROUNDS = 16, 5
+"""The old primary may process the new cluster map before the read, so a scenario repeats its probe."""
+STOPPED_S, RUNNING_S = 0.05, 0.0005
+RUNNING_GROWTH = 1.15
+"""Each burst is longer than the last, so that the step also completes on a busy machine."""
+SLOW_S_MAX = 5.0
+SEND_S = 0.01
+"""The time for a thread to send its request."""
+SUCCESSOR_TIMEOUT_S = 0.25
+"""Below any node timeout: the successor's write may need the stopped node as its replica."""
+
+
+@attrs.frozen(kw_only=True)
+class ProbeStage:
+    """The context of a probe: a fault with requests at the moments at which an anomaly would be visible.
+
+    A probe judges nothing. Its requests become part of the history, which is checked after the run.
+    """
+
+    topology: Topology
+    workload: DirectWorkload
+    timeline: Timeline
+    rng: random.Random
+
+    def shards(self, *, plain: bool | None = None) -> list[ShardRecord]:
+        """The local shards with a replica in sync: all, or only those with or without a plain port."""
+        shards = self.topology.local_shards()
+        return [each for each in shards if each.sync_set and plain in (None, bool(each.plain_port))]
+
+    def choose_shard(self, *, plain: bool | None = None) -> ShardRecord:
+        """Any of :meth:`shards`; raises SkippedError if there is none."""
+        if shards := self.shards(plain=plain):
+            return self.rng.choice(shards)
+        raise SkippedError("no suitable primary with an in-sync replica runs on this machine")
+
+    def choose_other_shard(self, shard: ShardRecord) -> ShardRecord:
+        """A target for a slot of ``shard``; raises SkippedError if there is none."""
+        shards = self.topology.charter.shards
+        if others := [each for each in shards if each.slots and each.shard_id != shard.shard_id]:
+            return self.rng.choice(others)
+        raise SkippedError("a slot move needs two shards")
+
+
+def initialise(client: DirectClient, keys: Keys) -> None:
+    """Write a first value, which also opens the connection; raises UnexpectedError."""
+    if not any(client.set(keys) for _ in looks(GIVE_UP_S)):
+        raise UnexpectedError(f"no write at {client.endpoint} in {GIVE_UP_S:.0f} s: {client.last_error}")
+
+
+def slow_switchover(stage: ProbeStage, *, plain: bool | None = None) -> None:
+    """Replace a slow primary by ``CLUSTER FAILOVER``, or by a restart if it is behind a plain port."""
+    shard = stage.choose_shard(plain=plain)
+    replicas = [run.node_id for run in shard.sync_set]
+    if shard.plain_port:
+        step = partial(planned_steps.restart, stage.topology, shard.owner)
+    else:
+        replicas = [stage.rng.choice(replicas)]
+        step = partial(planned_steps.fail_over, stage.topology, replicas[0])
+    _read_after_step(stage, shard, stage.workload.new_group(shard), replicas, step)
+
+
+def slow_slot_move(stage: ProbeStage) -> None:
+    """Move a slot away from a slow primary, and then back."""
+    shard = stage.choose_shard(plain=False)
+    target, keys = stage.choose_other_shard(shard), stage.workload.new_group(shard)
+    slot = key_slot(keys[0].encode())
+    step = partial(planned_steps.move_slot, stage.topology, slot, target)
+    _read_after_step(stage, shard, keys, [target.owner], step)
+    planned_steps.return_slot(stage.topology, slot, shard)
+
+
+def stale_read_after_switchover(stage: ProbeStage) -> None:
+    """Probe repeated failovers, and a restart behind a plain port if there is one."""
+    for _ in range(FAILOVER_ROUNDS):
+        stage.timeline.wait_healed()
+        slow_switchover(stage, plain=False)
+    if stage.shards(plain=True):
+        stage.timeline.wait_healed()
+        slow_switchover(stage, plain=True)
+
+
+def stale_read_after_slot_move(stage: ProbeStage) -> None:
+    """Probe repeated slot moves."""
+    for _ in range(SLOT_MOVE_ROUNDS):
+        stage.timeline.wait_healed()
+        slow_slot_move(stage)
+
+
+FAULTS: Mapping[str, Callable[[ProbeStage], None]] = {
+    "slow-failover": slow_switchover,
+    "slow-slot-move": slow_slot_move,
+}
+SCENARIOS: Mapping[str, Callable[[ProbeStage], None]] = {
+    each.__name__: each for each in (stale_read_after_switchover, stale_read_after_slot_move)
+}
+
+
+def _read_after_step(
+    stage: ProbeStage,
+    shard: ShardRecord,
+    keys: Keys,
+    successors: Sequence[str],
+    step: Callable[[], StepResult],
+) -> None:
+    """Run the primary in short bursts until a successor acknowledges a write; then read at the primary."""
+    topology, workload = stage.topology, stage.workload
+    process = topology.process(shard.owner)
+    # Successors are reached at their own ports, where clients use database 0.
+    endpoints = [each for each in topology.primary_endpoints(shard) if each in workload.endpoints]
+    endpoints = [each for each in endpoints if not each.database]
+    if process is None or not endpoints:
+        raise SkippedError(f"the primary {topology.name(shard.owner)} cannot be probed")
+    with ExitStack() as stack, ThreadPoolExecutor(1 + len(endpoints)) as threads:
+        readers = [stack.enter_context(closing(workload.client(each))) for each in endpoints]
+        writers = [
+            stack.enter_context(closing(workload.client(topology.node(each), SUCCESSOR_TIMEOUT_S)))
+            for each in successors
+        ]
+        for reader in readers:
+            initialise(reader, keys)
+        stage.timeline.note(f"the primary {topology.name(shard.owner)} is slow")
+        result = threads.submit(step)
+        deadline = time.monotonic() + SLOW_S_MAX
+        reads: list[Future[Transaction | None]] = []
+        running_s = RUNNING_S
+        while not reads and time.monotonic() < deadline:
+            if result.done() and not result.result().is_ok:
+                break
+            time.sleep(running_s)
+            running_s *= RUNNING_GROWTH
+            with _stopped(process):
+                time.sleep(STOPPED_S)
+                if any(writer.set(keys) for writer in writers):
+                    reads = [threads.submit(reader.get, keys) for reader in readers]
+                    time.sleep(SEND_S)
+        for read in reads:
+            read.result()
+        outcome = "read at the old primary" if reads else "no successor acknowledged a write"
+        stage.timeline.note(f"{result.result()}; {outcome}", is_fault=False)
+
+
+@contextmanager
+def _stopped(process: ProcessIdentity) -> Iterator[None]:
+    try:
+        process.send_signal(signal.SIGSTOP)
+        yield
+    finally:
+        process.send_signal(signal.SIGCONT)

@@ -1,0 +1,117 @@
+"""The shards, ports and processes of the cluster under test, read from its hosts' directories."""
+
+import enum
+from collections.abc import Sequence
+
+import attrs
+
+from pycluster.chaos.hosts import memory_in
+from pycluster.cluster.charter.charter import Charter, ShardRecord
+from pycluster.runtime.processes import ProcessIdentity
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.opening import open_cluster
+from pycluster.supervisor.links import control
+from pycluster.supervisor.links.probe import Target
+
+
+class PortKind(enum.StrEnum):
+    """The kinds of ports that serve clients."""
+
+    CLUSTER = "cluster"
+    PLAIN = "plain"
+    MEMCACHED = "memcached"
+
+
+@attrs.frozen
+class Endpoint:
+    """A port on one host. ``plain_port`` and ``database`` identify its keyspace; 0 is the sharded one."""
+
+    kind: PortKind
+    target: Target
+    plain_port: int = 0
+    database: int = 0
+
+    def __str__(self) -> str:
+        return f"{self.kind} port {self.target.host}:{self.target.port}"
+
+
+class Topology:
+    """A view of a running cluster through the directories of those hosts that are on this machine."""
+
+    def __init__(self, directories: Sequence[ClusterDirectory]) -> None:
+        self._directories = {memory_in(each.path).host_id: each for each in directories}
+        self._configs = {host_id: open_cluster(each.path)[1] for host_id, each in self._directories.items()}
+
+    @property
+    def charter(self) -> Charter:
+        """The newest cluster map that any of the hosts has on disk."""
+        charters = (memory_in(each.path).known for each in self._directories.values())
+        return max(charters, key=lambda each: each.version)
+
+    def local_shards(self) -> list[ShardRecord]:
+        """The shards that hold data and whose primary is on this machine."""
+        charter = self.charter
+        return [
+            shard
+            for shard in charter.shards
+            if (shard.slots or shard.plain_port)
+            and charter.members_by_id[shard.owner].host_id in self._directories
+        ]
+
+    def endpoints(self) -> list[Endpoint]:
+        """The ports of all sharded nodes, and the plain and memcached ports of each local host."""
+        charter = self.charter
+        found = []
+        for shard in charter.shards:
+            if not shard.plain_port:
+                found += [self.node(each.node_id) for each in charter.members_by_shard[shard.shard_id]]
+        for host_id in self._configs:
+            found += self._shared_ports(host_id)
+        return found
+
+    def primary_endpoints(self, shard: ShardRecord) -> list[Endpoint]:
+        """The ports at which clients reach the primary of a local shard without a relay."""
+        if not shard.plain_port:
+            return [self.node(shard.owner)]
+        ports = self._shared_ports(self.host_id(shard.owner))
+        return [each for each in ports if each.plain_port == shard.plain_port]
+
+    def node(self, node_id: str) -> Endpoint:
+        """A node's own port."""
+        charter = self.charter
+        member = charter.members_by_id[node_id]
+        if config := self._configs.get(member.host_id):
+            target = attrs.evolve(Target.of(config.host, member.port), secret=config.secret)
+        else:
+            target = Target.anywhere(next(iter(self._configs.values())), member.host, member.port)
+        plain_port = charter.shards_by_id[member.shard_id].plain_port
+        return Endpoint(PortKind.PLAIN if plain_port else PortKind.CLUSTER, target, plain_port)
+
+    def host_id(self, node_id: str) -> str:
+        """The id of a node's host."""
+        return self.charter.members_by_id[node_id].host_id
+
+    def name(self, node_id: str) -> str:
+        """A node's name in reports."""
+        return self.charter.names[node_id]
+
+    def directory(self, node_id: str) -> ClusterDirectory:
+        """The directory of a local node's host."""
+        return self._directories[self.host_id(node_id)]
+
+    def process(self, node_id: str) -> ProcessIdentity | None:
+        """A local node's process; None if it is not running."""
+        nodes = control.request_report(self.directory(node_id).control_socket).nodes
+        pid = next((each.pid for each in nodes if each.node_id == node_id), None)
+        return None if pid is None else ProcessIdentity.of(pid)
+
+    def _shared_ports(self, host_id: str) -> list[Endpoint]:
+        config = self._configs[host_id]
+        found = [
+            Endpoint(PortKind.PLAIN, Target.anywhere(config, config.host, port), port)
+            for port in config.open_plain_ports
+        ]
+        for each in config.open_to_memcached:
+            target = Target.anywhere(config, config.host, each.port)
+            found.append(Endpoint(PortKind.MEMCACHED, target, each.plain_port, each.database))
+        return found
