@@ -78,6 +78,7 @@ const DIAGNOSTICS: &[&str] = &[
     "debug",
     "function|stats",
     "hello",
+    "hotkeys|",
     "info",
     "latency|histogram",
     "memory|doctor",

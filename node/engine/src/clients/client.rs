@@ -101,10 +101,10 @@ impl Client {
         self.input.len() + self.backlog.len_bytes()
     }
 
-    /// Whether all replies have left, as far as this process can know.
+    /// Whether all replies have left, as far as this process can know. A deferred empty reply may still become an error.
     #[inline]
     pub fn has_sent_all(&self) -> bool {
-        self.reply.queue.is_empty() && !self.transport.has_unsent()
+        self.reply.queue.is_empty() && self.session.deferred.is_empty() && !self.transport.has_unsent()
     }
 
     /// Bytes of output that may be sent now.

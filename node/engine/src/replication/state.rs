@@ -20,6 +20,8 @@ pub struct Replication {
     pub data_shard: String,
     /// Of a primary whose changes are in no stream: how many the data had seen when that began.
     pub unrecorded_since: Option<u64>,
+    /// The data was loaded from files, and no primary has accepted it as a prefix of its history since.
+    pub is_from_files: bool,
     /// The primary that this node follows; `None`: it is a primary itself.
     pub upstream: Option<Upstream>,
     /// Why no link with the primary gets on.
@@ -76,6 +78,7 @@ impl Replication {
             version: DataVersion::default(),
             data_shard: String::new(),
             unrecorded_since: Some(0),
+            is_from_files: false,
             upstream: None,
             link_problem: None,
             not_run: None,

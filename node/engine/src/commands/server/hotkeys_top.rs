@@ -63,8 +63,9 @@ fn top(call: &mut Call<'_>) -> CommandResult {
 
 /// The row, which stands among the subcommands.
 pub(super) const ROW: Command = Command::new("hotkeys|top", -3, Group::Server, top)
-    .flags(Flags::READONLY.union(Flags::STALE))
-    .with_categories(Category::KEYSPACE)
+    // Without the `readonly` flag, this diagnostic does not wait for unconfirmed writes.
+    .flags(Flags::STALE)
+    .with_categories(Category::KEYSPACE.union(Category::READ))
     .tips(&["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"])
     .usage("<READS | WRITES | MEMORY> [COUNT count]")
     .about("8.6.0", "Return the most read, most written or biggest keys of this node.");

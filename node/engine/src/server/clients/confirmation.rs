@@ -129,6 +129,13 @@ impl Server {
         }
     }
 
+    /// Treat data that a primary has loaded from its files as unconfirmed: the files may have writes that no replica has.
+    pub fn record_loaded_data(&mut self) {
+        if self.confirms_reads() && std::mem::take(&mut self.replication.is_from_files) {
+            self.record_change(|| None);
+        }
+    }
+
     /// Make the reply to the running request depend on the latest change to `slot`, or to any key if that is `None`.
     pub fn reveal(&self, session: &mut Session, slot: Option<SlotIndex>) {
         if self.confirms_reads() {
@@ -149,9 +156,7 @@ impl Server {
         let was_acknowledged = std::mem::replace(&mut self.deferred_clients.is_acknowledged, is_acknowledged);
         if is_acknowledged != was_acknowledged {
             self.forget_changes();
-            if !self.stream.log.is_empty() {
-                self.record_change(|| None);
-            }
+            self.record_change(|| None);
         }
     }
 
@@ -168,6 +173,7 @@ impl Server {
     /// Forget this node's own changes: its data is a prefix of another primary's history from now on.
     pub fn forget_changes(&mut self) {
         self.change_offsets = ChangeOffsets::default();
+        self.replication.is_from_files = false;
         self.deferred_clients.confirmed = Default::default();
     }
 

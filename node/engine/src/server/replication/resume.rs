@@ -21,6 +21,8 @@ impl Core {
         server.stream.log = Log::at(offset.saturating_sub(tail.len() as u64));
         tail.chunks(PIECE_BYTES).for_each(|piece| server.stream.log.append(piece));
         server.stream.log.records.pass(tail, offset);
+        server.replication.is_from_files = true;
+        server.record_loaded_data();
         let replication = &mut server.replication;
         replication.sent_to = server.stream.log.end();
         replication.progress.restart();

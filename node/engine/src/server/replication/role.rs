@@ -141,6 +141,7 @@ impl Server {
         // They have to hear the new name, and go on from where they are.
         self.replication.close_replicas(&mut self.clients);
         self.replication.alone_since_us = self.now.monotonic_us;
+        self.record_loaded_data();
         keyspace.expiry_mode = self.expiry_mode();
         self.update_stream(keyspace);
         self.place_changed(keyspace);

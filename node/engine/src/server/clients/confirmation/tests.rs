@@ -1,6 +1,7 @@
 //! The parts of the rule that need a reactor. `tests/acknowledged_replies.rs` covers every command of the table.
 
 use crate::clients::WritePause;
+use crate::rdb::write::ReplicationInfo;
 use crate::replication::Handshake;
 use crate::server::Core;
 use crate::testing::{Host, Scratch, Wire};
@@ -77,6 +78,38 @@ fn unconfirmed_write_stays_hidden_when_its_node_is_promoted_again_without_a_sync
     primary.demote();
     primary.host.core.become_primary();
     primary.send("GET other\nGET k", "$-1\r\n");
+}
+
+#[test]
+fn data_from_files_is_hidden_until_a_replica_has_it() {
+    for starts_as_replica in [false, true] {
+        let mut host = Host::alone();
+        let (mut client, mut replica) = (host.connect(), host.connect());
+        host.run(&mut client, "CONFIG SET consistency acknowledged ack-timeout 60000");
+        if starts_as_replica {
+            host.core.set_primary("", 0);
+        }
+        host.core.resume(ReplicationInfo::of_history("c".repeat(40), 1_000), b"");
+        if starts_as_replica {
+            assert_eq!(host.run(&mut client, "GET k"), "$-1\r\n");
+            host.core.become_primary();
+        }
+        assert_eq!(host.run(&mut client, "GET k"), "");
+        host.run(&mut replica, &format!("PSYNC {} 1001\nREPLCONF ACK 1000", "c".repeat(40)));
+        assert_eq!(client.received(), "$-1\r\n");
+    }
+}
+
+#[test]
+fn quit_waits_for_the_outcome_of_a_quiet_write() {
+    let mut primary = Primary::new();
+    let mut clients = [(); 2].map(|()| primary.host.connect_memcached(0));
+    assert_eq!(primary.host.run(&mut clients[0], "ms k 1 q\nx\nquit"), "");
+    primary.confirm();
+    assert_eq!(clients[0].received(), "<closed>");
+    assert_eq!(primary.host.run(&mut clients[1], "ms k 1 q\ny\nquit"), "");
+    primary.demote();
+    assert_eq!(clients[1].received(), format!("SERVER_ERROR {}<closed>", &WRITE_LOST[1..]));
 }
 
 #[test]
@@ -158,6 +191,17 @@ fn background_expiry_is_hidden_until_confirmed_and_delays_no_other_slot() {
     let mut client = primary.send("EXISTS other\nEXISTS k", ":0\r\n");
     primary.confirm();
     assert_eq!(client.received(), ":0\r\n");
+}
+
+#[test]
+fn diagnostics_do_not_wait_for_unconfirmed_writes() {
+    let mut primary = Primary::new();
+    primary.send("SET k v", "");
+    let mut operator = primary.host.connect();
+    for line in ["INFO", "HOTKEYS TOP MEMORY", "SLOWLOG GET", "MEMORY STATS", "FUNCTION STATS", "CLIENT LIST"]
+    {
+        assert!(primary.host.run(&mut operator, line).starts_with(['$', '*']), "{line}");
+    }
 }
 
 #[test]
