@@ -146,8 +146,8 @@ def test_an_error_of_any_name_is_counted(line: CommandLine) -> None:
     name = "a\x0c\u2028b"
     with redis.Redis(port=line.config.port) as client, pytest.raises(redis.ResponseError):
         client.eval("return redis.error_reply(ARGV[1])", 0, f"{name} x")
-    # INFO replaces ASCII control characters in field names.
-    wait_until(lambda: 'err="a_\u2028b"} 1' in get(line)[1], "the error's sample")
+    # INFO escapes both line separators, and the exposition format escapes the backslashes.
+    wait_until(lambda: r'err="a\\x0c\\u2028b"} 1' in get(line)[1], "the error's sample")
     assert get(line, "/ready") == (200, "ready\n")
 
 

@@ -16,9 +16,14 @@ impl Fields {
     }
 
     /// Add a field whose name may not be UTF-8. Names and values can come from clients, and must not begin another field.
-    pub fn add_raw(&mut self, mut name: Vec<u8>, value: impl Display) {
-        name.iter_mut().filter(|byte| byte.is_ascii_control()).for_each(|byte| *byte = b'_');
-        self.0.push((name, escape_controls(value.to_string())));
+    pub fn add_raw(&mut self, name: Vec<u8>, value: impl Display) {
+        let mut escaped = Vec::with_capacity(name.len());
+        for chunk in name.utf8_chunks() {
+            escaped.extend(
+                escape_controls(chunk.valid().to_owned()).bytes().chain(chunk.invalid().iter().copied()),
+            );
+        }
+        self.0.push((escaped, escape_controls(value.to_string())));
     }
 
     /// Add several fields of the same value, for what does not exist here and is a number.
