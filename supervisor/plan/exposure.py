@@ -34,7 +34,7 @@ def notes_on_memcached(config: ClusterConfig) -> list[str]:
         return []
     return [
         f"memcached's clients at {listed(ports)} have to log in: on each connection, the first request is a "
-        "`set` of any key to USER PASSWORD, such as `default secret`"
+        "`set` of the key `login` to USER PASSWORD, such as `default secret`"
     ]
 
 

@@ -7,24 +7,24 @@ use crate::commands::{Outcome, handler, registry};
 use crate::resp::{Arg, Args, Reply};
 use crate::server::Core;
 
-/// The keys that mark a `set` as a login where the server would not need one.
-const LOGIN_KEYS: [&[u8]; 2] = [b"login", b"auth"];
-
 /// Whether the first request of a connection that need not log in is a login nevertheless, so that its password is not stored.
 ///
-/// The protocol cannot tell a login from a `set`. A request counts as one if its value is a valid login, or if it has one of
-/// the [`LOGIN_KEYS`], no expiry, and a value of two words.
+/// The protocol cannot tell a login from a `set`. A request counts as one if its value is a valid login. It also counts if it has
+/// no expiry and a key that clients use for logins: `auth` with the name of a user, or `login` with any two words.
 #[cold]
 pub(super) fn is_login(core: &Core, args: Args<'_>) -> bool {
     let Some((name, password)) = credentials(args).filter(|_| args.get(0) == b"set") else { return false };
-    let is_valid =
-        core.server.access.users.log_in(name, password).is_some_and(|user| !user.needs_no_password());
+    let users = &core.server.access.users;
+    let is_word = |text: &[u8]| !text.is_empty() && !text.iter().any(u8::is_ascii_whitespace);
     let is_name =
-        !name.is_empty() && name.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-_.@".contains(byte));
-    let is_two_words = is_name && !password.is_empty() && !password.iter().any(u8::is_ascii_whitespace);
-    let is_default_user = name == core.server.access.users.default_user().name();
-    is_valid
-        || (LOGIN_KEYS.contains(&args.get(1)) && args.get(4) == b"0" && (is_two_words || is_default_user))
+        is_word(name) && name.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-_.@".contains(byte));
+    let looks_like_login = match args.get(1) {
+        b"auth" => users.get(name).is_some(),
+        b"login" => users.get(name).is_some() || (is_name && is_word(password)),
+        _ => false,
+    };
+    (looks_like_login && args.get(4) == b"0")
+        || users.log_in(name, password).is_some_and(|user| !user.needs_no_password())
 }
 
 /// Run a login, which is the only request that an unauthenticated client may send.

@@ -363,6 +363,7 @@ fn login_is_not_stored_by_a_server_that_needs_none() {
         ("auth", 0, "default two words", "STORED\n", false),
         ("login", 0, "unknown secret", "CLIENT_ERROR authentication failure\n", false),
         ("any", 0, "app secret", "STORED\n", false),
+        ("auth", 0, "Bearer abc123", "STORED\n", true),
         ("theme", 0, "default dark", "STORED\n", true),
         ("login", 60, "hello world", "STORED\n", true),
         ("auth", 0, "{\"user\": 1}", "STORED\n", true),
