@@ -11,6 +11,7 @@
     │   └── ClosedError             the client was closed
     ├── ResponseError               the server's refusal, with ``code`` and ``message``
     │   ├── WrongTypeError, OutOfMemoryError, CrossSlotError, ReadOnlyError, NoScriptError, ...
+    │   ├── NoAckError              a write is unconfirmed; says whether the command may have been executed
     │   ├── AuthenticationError, NoPermissionError
     │   ├── RedirectError           MovedError, AskError: answered by the client itself
     │   └── ClusterDownError, TryAgainError, LoadingError, MasterDownError: retried until the deadline
@@ -135,6 +136,15 @@ class NoScriptError(ResponseError):
 
 class NoReplicasError(ResponseError):
     """Fewer replicas are connected to the primary than a write needs."""
+
+
+class NoAckError(ResponseError):
+    """In acknowledged mode, replicas have not confirmed a write that the command made or would reveal."""
+
+    @property
+    def maybe_executed(self) -> bool:
+        """True if the command's own write is unconfirmed; false if the command has changed nothing."""
+        return not self.message.startswith("NOACK the reply depends on")
 
 
 class AuthenticationError(ResponseError):
@@ -334,6 +344,7 @@ _BY_CODE: dict[str, type[ResponseError]] = {
     "READONLY": ReadOnlyError,
     "NOSCRIPT": NoScriptError,
     "NOREPLICAS": NoReplicasError,
+    "NOACK": NoAckError,
     "NOAUTH": AuthenticationError,
     "WRONGPASS": AuthenticationError,
     "NOPERM": NoPermissionError,
