@@ -1,6 +1,7 @@
 """Backup and import refuse a source that lags, has been replaced, or has unconfirmed writes."""
 
 import os
+import re
 import signal
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -12,9 +13,11 @@ import pytest
 import redis
 import trio
 from support.command_line import CommandLine
+from support.loaded_commands import run_command
 from support.ports import free_port
 from support.programs import installed
 from support.real_server import server
+from support.shell_blocks import CHECKOUT
 from support.waiting import wait_until
 
 from pycluster.client import Address, AsyncCluster, Cluster
@@ -173,6 +176,36 @@ def test_confirmed_data_is_backed_up_while_the_replica_is_away(cluster: LocalClu
             assert client.client_kill_filter(_type="replica") == 1
             assert b"confirmed-earlier" in back_up(source, tmp_path / "alone")
         wait_until(lambda: client.wait(1, 100) == 1, "the replica to reconnect")
+
+
+def test_restore_reports_writes_that_were_not_confirmed(cluster: LocalCluster, tmp_path: Path) -> None:
+    primary, replica = sorted(cluster.status().nodes, key=lambda node: node.role != "primary")
+    assert replica.pid is not None
+    with redis.Redis(port=primary.port) as client:
+        client.flushall()
+        client.mset({"{a}1": "old", "{a}2": "old"})
+    back_up(Address("127.0.0.1", primary.port), tmp_path / "backup")
+    with stopped(replica.pid):
+        target = f"redis://127.0.0.1:{primary.port}"
+        done = run_command(["restore", str(tmp_path / "backup"), "--replace", "--to", target], timeout_s=60)
+    assert done.returncode == 1
+    assert "2 keys may have been written without confirmation" in done.stderr
+    assert "nothing was restored" not in done.stderr
+
+
+def test_backup_needs_only_the_documented_permissions(cluster: LocalCluster, tmp_path: Path) -> None:
+    [rules] = re.findall(r"^\+ping .*", (CHECKOUT / "docs/backup.md").read_text(), re.MULTILINE)
+    source = f"redis://backup:secret@127.0.0.1:{cluster.address[1]}"
+    for name, taken_away, status in (("allowed", [], 0), ("denied", ["-cluster|countkeysinslot"], 1)):
+        for node in cluster.status().nodes:
+            with redis.Redis(port=node.port) as client:
+                client.execute_command("ACL SETUSER backup on >secret", *rules.split(), *taken_away)
+        done = run_command(["backup", str(tmp_path / name), "--from", source], timeout_s=60)
+        assert done.returncode == status, done.stderr
+    assert "NOPERM" in done.stderr
+    with redis.Redis(*cluster.address) as client:
+        # One attempt queries each slot once.
+        assert sum(entry["count"] for entry in client.acl_log()) < 2 * 16_384
 
 
 class OnFollow(PlainProgress):

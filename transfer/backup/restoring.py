@@ -9,7 +9,7 @@ from typing import Literal
 import attrs
 
 from pycluster.client import Cluster, ResponseError
-from pycluster.client.errors import OutOfMemoryError
+from pycluster.client.errors import NoAckError, OutOfMemoryError
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.slots import key_slot
@@ -52,6 +52,7 @@ class Counts:
         expired: their time is over.
         others: are not wanted.
         refused: have a value that the target does not know.
+        unconfirmed: were sent, but the target has not confirmed or refused them.
     """
 
     restored: int = 0
@@ -60,6 +61,7 @@ class Counts:
     expired: int = 0
     others: int = 0
     refused: int = 0
+    unconfirmed: int = 0
 
     def __add__(self, other: "Counts") -> "Counts":
         return Counts(*(a + b for a, b in zip(attrs.astuple(self), attrs.astuple(other), strict=True)))
@@ -256,7 +258,11 @@ class _PartWorker:
                 # A repeat finds what the first one has restored, and leaves or replaces it.
                 words = (b"RESTORE", key, b"%d" % (expiry_ms or 0), for_old_servers(value), *how)
                 pipeline.run(Request(words, key, Access.IDEMPOTENT))
-        return list(pipeline.execute())
+        # If the pipeline fails as a whole, its keys stay counted.
+        self.counts.unconfirmed += len(batch)
+        replies = list(pipeline.execute())
+        self.counts.unconfirmed -= sum(not _is_outcome_unknown(reply) for reply in replies)
+        return replies
 
     def _count(self, key: bytes, reply: object) -> Exception | None:
         """Note what became of a key; returns why it ends the restoration, if it does."""
@@ -268,6 +274,8 @@ class _PartWorker:
             self.counts.refused += 1
             if self.counts.refused <= REFUSALS_MAX:
                 self.refusals.append(f"{key!r:.100} ({reply})")
+        elif isinstance(reply, NoAckError):
+            return TargetError(f"the target's replicas do not confirm writes ({reply})")
         elif isinstance(reply, ResponseError):
             return TargetError(f"key {key!r:.100} is refused: {reply}")
         elif isinstance(reply, Exception):
@@ -278,6 +286,12 @@ class _PartWorker:
             self.counts.restored += 1
             self.counts.replaced += reply == 1
         return None
+
+
+def _is_outcome_unknown(reply: object) -> bool:
+    if isinstance(reply, NoAckError):
+        return reply.maybe_executed
+    return isinstance(reply, Exception) and not isinstance(reply, ResponseError)
 
 
 def _is_unknown_value(reply: object) -> bool:

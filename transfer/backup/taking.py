@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 import attrs
 
 from pycluster.client import Address, Cluster, ClusterError
+from pycluster.client.errors import NoPermissionError
 from pycluster.runtime import clock
 from pycluster.transfer.backup.coverage import Image, Opening, open_slots, whole_slots
 from pycluster.transfer.backup.image_link import ImageLink
@@ -141,6 +142,8 @@ class Taking:
         """Do a job, or note why it has to be tried again."""
         try:
             return job()
+        except NoPermissionError:
+            raise
         except (SourceError, ClusterError) as exc:
             self._problem = SourceError(str(exc))
             return None
