@@ -66,6 +66,9 @@ def notes_on_writes(config: "ClusterConfig", replicas: int) -> list[str]:
     if replicas < wanted:
         # This can only be so with several hosts.
         missing = "a replica" if wanted == 1 else f"{wanted} replicas"
-        return [f"each write needs {missing}: writes wait until further hosts have joined"]
+        return [f"each write needs {missing}: writes fail with NOACK until further hosts have joined"]
     which = "its replica" if wanted == 1 else f"all {wanted} replicas"
-    return [f"each write needs {which}: writes wait while one is away (one more each would avoid that)"]
+    return [
+        f"each write needs {which}: writes fail with NOACK while a replica is down. To avoid that, give "
+        "each primary another replica with `add-node --replica-of PORT`"
+    ]

@@ -140,7 +140,10 @@ def _reader_may_leave() -> Iterator[None]:
 
 
 @click.group(
-    cls=LazyGroup, invoke_without_command=True, context_settings={"help_option_names": ["-h", "--help"]}
+    cls=LazyGroup,
+    invoke_without_command=True,
+    # With `color`, click leaves escape sequences in user text for the standard streams to escape.
+    context_settings={"help_option_names": ["-h", "--help"], "color": True},
 )
 @click.version_option(None, "-v", "--version", package_name="pycluster", message="%(package)s %(version)s")
 @click.pass_context

@@ -114,7 +114,8 @@ def notes_on_copies(report: ClusterReport, config: ClusterConfig, path: Path) ->
         for node in report.nodes
         if node.role == "primary" and (node.slots or node.plain_port) and node.name not in replicated
     ]
-    if not alone or not config.replicas:
+    # A node that does not answer may be the missing replica, and is reported by itself.
+    if not alone or not config.replicas or any(node.role is None for node in report.nodes):
         return []
     command = command_words("add-node", path)
     return [f"{few(alone)}: no replica; `{command} --replica-of {alone[0]}` gives {alone[0]} one"]

@@ -52,7 +52,7 @@ class Site:
         authorization = request.headers.get("authorization", "")
         match await self._door.judge(authorization, is_local=request.is_local):
             case Verdict.REFUSED:
-                text = b"who may run INFO at a node may read this, with the same name and password\n"
+                text = b"log in with the name and password of a user who may run INFO\n"
                 login = {"WWW-Authenticate": 'Basic realm="pycluster", charset="UTF-8"'}
                 return self._response(text, status=HTTPStatus.UNAUTHORIZED, **login)
             case Verdict.UNKNOWN:

@@ -116,7 +116,7 @@ class Metrics:
             case Verdict.REFUSED:
                 return Response(
                     status=HTTPStatus.UNAUTHORIZED,
-                    body=b"who may run INFO at a node may read this, with the same name and password\n",
+                    body=b"log in with the name and password of a user who may run INFO\n",
                     headers={"WWW-Authenticate": 'Basic realm="pycluster"'},
                 )
             case Verdict.UNKNOWN:

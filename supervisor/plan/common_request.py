@@ -58,13 +58,24 @@ def change_all(
     """
     for left in reversed(range(ATTEMPTS_MAX)):
         charter = load_charter(directory)
+        change = change_of(charter.common)
+        _check_utf8(change)
         try:
-            return trio.run(_change, directory, charter, change_of(charter.common))
+            return trio.run(_change, directory, charter, change)
         except _OvertakenError:
             if not left:
                 raise
             time.sleep(ATTEMPT_INTERVAL_S)
     raise AssertionError("the last attempt returns or raises")
+
+
+def _check_utf8(change: ChangeSettings) -> None:
+    """Raise InputError for command-line bytes that the cluster map, which holds text, cannot store."""
+    for name, value in change.given.items():
+        try:
+            (name + value).encode()
+        except UnicodeEncodeError:
+            raise InputError(f"{name}: the name or value is not valid UTF-8") from None
 
 
 async def _change(directory: ClusterDirectory, charter: Charter, change: ChangeSettings) -> list[str]:

@@ -96,7 +96,7 @@ def test_shards_without_an_owner_say_what_they_wait_for() -> None:
 def test_writes_that_need_every_replica_are_mentioned() -> None:
     settings = {"consistency": "acknowledged"}
     (note,) = notes_on_writes(UpOptions(nodes=6, replicas=1, settings=settings).new_config(), 1)
-    assert note.startswith("each write needs its replica: writes wait while one is away")
+    assert note.startswith("each write needs its replica: writes fail with NOACK while a replica is down")
     assert notes_on_writes(UpOptions(nodes=6, replicas=2, settings=settings).new_config(), 2) == []
     assert notes_on_writes(UpOptions(nodes=6, replicas=1).new_config(), 1) == []
 
@@ -106,7 +106,7 @@ def test_replicas_on_other_hosts_count_for_writes_that_need_them() -> None:
     settings = {"consistency": "acknowledged"}
     config = UpOptions(nodes=3, replicas=0, settings=settings, hosts=hosts).new_config()
     assert "until further hosts have joined" in notes_on_writes(config, 0)[0]
-    assert "writes wait while one is away" in notes_on_writes(config, 1)[0]
+    assert "writes fail with NOACK while a replica is down" in notes_on_writes(config, 1)[0]
     assert notes_on_writes(config, 2) == []
 
 

@@ -196,6 +196,9 @@ def test_a_primary_whose_data_is_nowhere_else_is_named(tmp_path: Path) -> None:
     (note,) = notes_on_copies(report, CONFIG, tmp_path)
     assert note.startswith("7000: no replica; `")
     assert notes_on_copies(report, attrs.evolve(CONFIG, replicas=0), tmp_path) == []
+    # A node of unknown role may be its replica.
+    nodes = (report.nodes[0], attrs.evolve(report.nodes[1], role=None))
+    assert notes_on_copies(attrs.evolve(report, nodes=nodes), CONFIG, tmp_path) == []
 
 
 def test_a_node_that_is_being_removed_is_left_out() -> None:
