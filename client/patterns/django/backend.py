@@ -14,6 +14,7 @@ from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError
 from pycluster.client.patterns.django.clients import CLIENTS, Site
+from pycluster.client.patterns.django.key_pattern import escaped
 from pycluster.client.patterns.django.plain_values import PlainValues
 from pycluster.client.patterns.steps.outages import AnyCluster, Outage, is_there
 from pycluster.client.patterns.steps.steps import Steps
@@ -116,26 +117,28 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         mark = "\0"
         return escaped(self.make_key(mark, version=version)).replace(mark, pattern)
 
-    def _scan(self, pattern: str, itersize: int | None) -> Iterator[bytes | str]:
+    def _scan(self, pattern: str, itersize: int | None, type: str | None = None) -> Iterator[bytes | str]:
         """The names of all keys that match; none while the cluster is away, if that is to be ignored."""
         shell = CLIENTS.blocking(self._site)
         if self._ignores and not shell.run(is_there(shell.client.breaker, pattern)):
             return
         with self._ignoring():
-            yield from shell.client.scan_iter(pattern, count=itersize or BATCH)
+            yield from shell.client.scan_iter(pattern, count=itersize or BATCH, type=type)
 
-    async def _ascan(self, pattern: str, itersize: int | None) -> AsyncIterator[bytes | str]:
+    async def _ascan(
+        self, pattern: str, itersize: int | None, type: str | None = None
+    ) -> AsyncIterator[bytes | str]:
         shell = CLIENTS.awaited(self._site)
         if self._ignores and not await shell.run(is_there(shell.client.breaker, pattern)):
             return
         with self._ignoring():
-            async for name in shell.client.scan_iter(pattern, count=itersize or BATCH):
+            async for name in shell.client.scan_iter(pattern, count=itersize or BATCH, type=type):
                 yield name
 
-    def _delete_matching(self, pattern: str, itersize: int | None = None) -> int:
+    def _delete_matching(self, pattern: str, itersize: int | None = None, type: str | None = None) -> int:
         deleted, keys = 0, []
         with self._ignoring():
-            for key in self._scan(pattern, itersize):
+            for key in self._scan(pattern, itersize, type):
                 keys.append(key)
                 if len(keys) == BATCH:
                     deleted += _count(self._client.unlink(*keys), keys)
@@ -143,10 +146,12 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             deleted += _count(self._client.unlink(*keys), keys) if keys else 0
         return deleted
 
-    async def _adelete_matching(self, pattern: str, itersize: int | None = None) -> int:
+    async def _adelete_matching(
+        self, pattern: str, itersize: int | None = None, type: str | None = None
+    ) -> int:
         deleted, keys = 0, []
         with self._ignoring():
-            async for key in self._ascan(pattern, itersize):
+            async for key in self._ascan(pattern, itersize, type):
                 keys.append(key)
                 if len(keys) == BATCH:
                     deleted += _count(await self._aclient.unlink(*keys), keys)
@@ -158,8 +163,3 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
 def _count(deleted: int, keys: list[Any]) -> int:
     """How many values were deleted; a large one has several keys."""
     return max(0, deleted - sum(map(is_part, keys)))
-
-
-def escaped(text: str) -> str:
-    """The pattern that matches exactly this text."""
-    return "".join(f"\\{character}" if character in "*?[]^\\" else character for character in text)

@@ -10,10 +10,10 @@ from typing import Any
 from django.core.cache.backends.base import DEFAULT_TIMEOUT
 
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.django.backend import Backend, escaped
-from pycluster.client.patterns.django.clients import CLIENTS
+from pycluster.client.patterns.django.backend import Backend
+from pycluster.client.patterns.django.key_pattern import key_pattern
 from pycluster.client.patterns.django.lock import AsyncCacheLock, CacheLock, lock_settings
-from pycluster.client.patterns.steps.outages import InOutage, is_there
+from pycluster.client.patterns.steps.outages import InOutage
 from pycluster.client.patterns.values.parts import is_part
 from pycluster.runtime import clock
 
@@ -144,23 +144,11 @@ class ClusterCache(Backend):
         await self._arun(next(iter(names), ""), self._values.delete(names), 0)
 
     def clear(self) -> None:
-        """Delete all keys of the cluster, as Django specifies; with a KEY_PREFIX, only those that have it."""
-        if self.key_prefix:
-            self._delete_matching(f"{escaped(self.key_prefix)}:*")
-            return
-        shell = CLIENTS.blocking(self._site)
-        if not self._ignores or shell.run(is_there(shell.client.breaker, "")):
-            with self._ignoring():
-                shell.client.flush_all()
+        """Delete this cache's keys, in all versions. Other databases and data types are not affected."""
+        self._delete_matching(key_pattern(self.make_key, self.version), type="string")
 
     async def aclear(self) -> None:
-        if self.key_prefix:
-            await self._adelete_matching(f"{escaped(self.key_prefix)}:*")
-            return
-        shell = CLIENTS.awaited(self._site)
-        if not self._ignores or await shell.run(is_there(shell.client.breaker, "")):
-            with self._ignoring():
-                await shell.client.flush_all()
+        await self._adelete_matching(key_pattern(self.make_key, self.version), type="string")
 
     # Further methods of django-redis.
 

@@ -2,7 +2,9 @@
 
 import asyncio
 import datetime
+import hashlib
 import pickle
+import random
 import time
 from collections import OrderedDict
 from collections.abc import Iterator
@@ -26,6 +28,7 @@ from pycluster.client import Cluster
 from pycluster.client.errors import ClusterError, ResponseError, UsageError
 from pycluster.client.patterns import LockTimeoutError, SerializationError
 from pycluster.client.patterns.django import ClusterCache
+from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 BACKEND = "pycluster.client.patterns.django.ClusterCache"
 PICKLE = {"OPTIONS": {"serializer": "pickle"}}
@@ -108,6 +111,59 @@ def test_versions_and_prefixes_keep_keys_apart(cache: ClusterCache, scripted: tu
     cache.clear()
     assert [cache.get("a", version=2), other.get("a")] == [None, "other"]
     other.clear()
+
+
+def digest(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()
+
+
+KEY_FUNCTIONS = {
+    "default": None,
+    "separator": lambda key, prefix, version: f"app/{prefix}/{version:d}/{key}",
+    "suffix": lambda key, prefix, version: f"{key}|{version}|{prefix}",
+    "hashed": lambda key, prefix, version: f"{prefix}#{version}#{digest(key)}",
+    "long keys hashed": lambda key, prefix, version: (
+        f"{prefix}={version}={key}" if len(key) < 200 else f"{prefix}={digest(f'{version}{key}')}"
+    ),
+}
+UNRECOGNIZABLE_KEY_FUNCTIONS = {
+    "identity": lambda key, prefix, version: key,
+    "all hashed": lambda key, prefix, version: digest(f"{prefix}:{version}:{key}"),
+}
+
+
+@pytest.fixture(scope="module")
+def with_plain_port() -> Iterator[LocalCluster]:
+    """A private cluster, as these tests compare the whole keyspace."""
+    with LocalCluster(nodes=2, replicas=0, plain_port=0) as cluster:
+        yield cluster
+
+
+@pytest.mark.parametrize("prefix", ["", "site[1]"])
+@pytest.mark.parametrize("function", [*KEY_FUNCTIONS, *UNRECOGNIZABLE_KEY_FUNCTIONS])
+@pytest.mark.parametrize("port", ["plain", "cluster"])
+def test_clear_deletes_only_the_keys_of_the_cache(
+    with_plain_port: LocalCluster, port: str, function: str, prefix: str
+) -> None:
+    other_database = with_plain_port.plain_url
+    location = other_database.removesuffix("/0") + "/2" if port == "plain" else with_plain_port.url
+    key_function = (KEY_FUNCTIONS | UNRECOGNIZABLE_KEY_FUNCTIONS)[function]
+    cache = ClusterCache(location, {"KEY_PREFIX": prefix, "KEY_FUNCTION": key_function})
+    with Cluster.from_url(location) as client, Cluster.from_url(other_database) as other:
+        client.flushall()
+        other.set(cache.make_key("a"), "other database")
+        client.rpush("celery", "job")
+        if function in KEY_FUNCTIONS:
+            client.set("rq:result:7", "done")
+        foreign = set(client.keys())
+        for clear in (cache.clear, lambda: asyncio.run(cache.aclear())):
+            cache.set_many(
+                {"a": 1, "b": "text", "long" * 50: 2, "large": random.Random(0).randbytes(1_100_000)}
+            )
+            cache.set("a", 2, version=25)
+            clear()
+            assert set(client.keys()) == foreign
+            assert other.get(cache.make_key("a")) == b"other database"
 
 
 def test_keys_are_deleted_by_pattern_on_all_nodes(cache: ClusterCache) -> None:
