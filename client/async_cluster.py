@@ -134,14 +134,18 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], Identity, Target, Generi
         return cls(first.host, first.port, seeds=others, **{**parsed.settings, **settings})
 
     async def connect(self) -> Self:
-        """Fetch the slot table now rather than with the first command.
+        """Fetch the slot table now rather than with the first command. Reopens a closed client.
 
         Raises:
             NoNodeReachableError: no seed answers.
             AuthenticationError: a seed refuses the login.
         """
+        self._executor.reopen()
         await self._executor.ensure_loaded()
         return self
+
+    async def _ensure_loaded(self) -> None:
+        await self._executor.ensure_loaded()
 
     async def initialize(self) -> Self:  # async only
         """The same as :meth:`connect`, by redis-py's name."""
@@ -151,7 +155,10 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], Identity, Target, Generi
         return self.connect().__await__()
 
     async def aclose(self) -> None:
-        """Close all connections; commands that other tasks have begun still finish."""
+        """Close all connections; commands that other tasks have begun still finish.
+
+        Later commands raise ClosedError until :meth:`connect` or ``async with`` reopens the client.
+        """
         self._executor.close()
 
     def abandon(self) -> None:  # async only
@@ -199,7 +206,7 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], Identity, Target, Generi
         timeout_ms = self.options.limit_ms(timeout_s, held_ms=request.block_ms)
         asked = None if node is None else Address(*node)
         if is_wait(request):
-            await self.connect()
+            await self._ensure_loaded()
             part = asking(request, asked, self._executor.router.slots)
         elif asked is None:
             return await self._executor.call(request, timeout_ms)
@@ -213,7 +220,7 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], Identity, Target, Generi
     async def execute_all(self, *args: Argument, replicas: bool = False) -> dict[Address, Any]:
         """Execute a command on every primary, and also on every replica if asked to; returns replies or
         errors by node."""
-        await self.connect()
+        await self._ensure_loaded()
         nodes = self.primaries + (self.replicas if replicas else ())
         request = await self._executor.request_for(args)
         replies = await self._executor.replies(
@@ -281,7 +288,7 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], Identity, Target, Generi
         Raises:
             ConnectionFailedError: no connection.
         """
-        await self.connect()
+        await self._ensure_loaded()
         return AsyncDedicatedConnection(await self._executor.open(key, node), self.options)
 
     async def execute_command(self, *args: Argument) -> Any:

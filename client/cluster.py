@@ -134,17 +134,24 @@ class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
         return cls(first.host, first.port, seeds=others, **{**parsed.settings, **settings})
 
     def connect(self) -> Self:
-        """Fetch the slot table now rather than with the first command.
+        """Fetch the slot table now rather than with the first command. Reopens a closed client.
 
         Raises:
             NoNodeReachableError: no seed answers.
             AuthenticationError: a seed refuses the login.
         """
+        self._executor.reopen()
         self._executor.ensure_loaded()
         return self
 
+    def _ensure_loaded(self) -> None:
+        self._executor.ensure_loaded()
+
     def close(self) -> None:
-        """Close all connections; commands that other threads have begun still finish."""
+        """Close all connections; commands that other threads have begun still finish.
+
+        Later commands raise ClosedError until :meth:`connect` or ``with`` reopens the client.
+        """
         self._executor.close()
 
     def __enter__(self) -> Self:
@@ -188,7 +195,7 @@ class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
         timeout_ms = self.options.limit_ms(timeout_s, held_ms=request.block_ms)
         asked = None if node is None else Address(*node)
         if is_wait(request):
-            self.connect()
+            self._ensure_loaded()
             part = asking(request, asked, self._executor.router.slots)
         elif asked is None:
             return self._executor.call(request, timeout_ms)
@@ -202,7 +209,7 @@ class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
     def execute_all(self, *args: Argument, replicas: bool = False) -> dict[Address, Any]:
         """Execute a command on every primary, and also on every replica if asked to; returns replies or
         errors by node."""
-        self.connect()
+        self._ensure_loaded()
         nodes = self.primaries + (self.replicas if replicas else ())
         request = self._executor.request_for(args)
         replies = self._executor.replies([Part(request, node) for node in nodes], self.options.timeout_ms)
@@ -268,7 +275,7 @@ class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
         Raises:
             ConnectionFailedError: no connection.
         """
-        self.connect()
+        self._ensure_loaded()
         return DedicatedConnection(self._executor.open(key, node), self.options)
 
     def execute_command(self, *args: Argument) -> Any:

@@ -97,7 +97,7 @@ class NotExecutedError(UsageError):
 
 
 class ClosedError(UsageError):
-    """The client was closed."""
+    """The client was closed; ``connect()`` or a new ``with`` block reopens it."""
 
 
 class ResponseError(ClusterError):

@@ -26,7 +26,7 @@ class AsyncIteration(ABC, Generic[V]):
         """The known primaries."""
 
     @abstractmethod
-    async def connect(self) -> Any:
+    async def _ensure_loaded(self) -> None:
         """Load the slot table if there is none yet."""
 
     @abstractmethod
@@ -52,7 +52,7 @@ class AsyncIteration(ABC, Generic[V]):
             type: Only keys of this data type.
             _type: redis-py's name for ``type``.
         """
-        await self.connect()
+        await self._ensure_loaded()
         for node in self.primaries:
             cursor = key_cursor(match, count, type, _type)
             while (args := cursor.next_command()) is not None:

@@ -27,7 +27,7 @@ class Iteration(ABC, Generic[V]):
         """The known primaries."""
 
     @abstractmethod
-    def connect(self) -> Any:
+    def _ensure_loaded(self) -> None:
         """Load the slot table if there is none yet."""
 
     @abstractmethod
@@ -53,7 +53,7 @@ class Iteration(ABC, Generic[V]):
             type: Only keys of this data type.
             _type: redis-py's name for ``type``.
         """
-        self.connect()
+        self._ensure_loaded()
         for node in self.primaries:
             cursor = key_cursor(match, count, type, _type)
             while (args := cursor.next_command()) is not None:

@@ -79,6 +79,13 @@ class AsyncExecutor:
         """Close all connections; commands that other tasks have begun still finish."""
         self.connections.close()
 
+    def reopen(self) -> None:
+        """Accept commands again after :meth:`close`, in any event loop."""
+        if self.connections.closed:
+            self.connections.closed = False
+            if not self._is_here():  # the previous event loop may still be running
+                self._loop, self._is_here = None, nowhere
+
     async def call(self, request: Request[Any], timeout_ms: int, retries_max: int | None = None) -> Any:
         """The reply to one command; raises the error it ended with.
 

@@ -73,6 +73,12 @@ class Executor:
             if pool := self._pools.pop(address, None):
                 pool.close()
 
+    def reopen(self) -> None:
+        """Accept commands again after :meth:`close`."""
+        if self._closed:
+            self._closing = Wakeup()
+            self._closed = False
+
     def call(self, request: Request[Any], timeout_ms: int, retries_max: int | None = None) -> Any:
         """The reply to one command; raises the error it ended with.
 
@@ -196,6 +202,7 @@ class Executor:
         if pool is None:
             pool = self._pools.setdefault(address, ConnectionPool(address, self.options))
         if self._closed:  # perhaps since a moment ago, and then nobody else would close this one
+            self._pools.pop(address, None)
             pool.close()
             raise ClosedError("the client is closed")
         return pool

@@ -178,6 +178,7 @@ class AsyncNearCache(NearState):
 
     async def __aenter__(self) -> Self:
         await self._cluster.__aenter__()
+        self._lock = anyio.Lock()  # a lock from an earlier block may belong to another async library
         self._tasks = await anyio.create_task_group().__aenter__()
         if self._hot.reads:
             self._tasks.start_soon(self._meet)

@@ -43,9 +43,13 @@ class RingClient:
             raise UsageError(f"{len(self.ring)} servers cannot have {copies} copies of a key")
         self._copies = copies
         # Another server is tried at once; a client that repeats would wait for the dead one.
-        options: Any = {"retries_max": 0, **settings}
-        self._clients = {node: Cluster(*node, **options) for node in self.ring.weights}
+        self._settings: Any = {"retries_max": 0, **settings}
+        self._clients = self._new_clients()
+        self._closed = False
         self._down_until_ms: dict[Address, int] = {}
+
+    def _new_clients(self) -> dict[Address, Cluster[bytes]]:
+        return {node: Cluster(*node, **self._settings) for node in self.ring.weights}
 
     def client(self, key: Argument) -> Cluster[bytes]:
         """The client of the server that has a key now, for any command."""
@@ -116,12 +120,15 @@ class RingClient:
             raise NoNodeReachableError(failed) from failed[-1][1]
 
     def close(self) -> None:
-        """Close all connections."""
+        """Close all connections; a new ``with`` block reopens the client."""
+        self._closed = True
         with ExitStack() as stack:
             for client in self._clients.values():
                 stack.callback(client.close)
 
     def __enter__(self) -> Self:
+        if self._closed:
+            self._clients, self._closed = self._new_clients(), False
         return self
 
     def __exit__(self, *exc_info: object) -> None:

@@ -22,8 +22,9 @@ def run(example: str, address: tuple[str, int]) -> dict[str, Any]:
 def test_examples_run(scripted: tuple[str, int], example: str) -> None:
     names = run(example, scripted)
     if "app" in names:
-        with TestClient(names["app"]) as browser:
-            assert [browser.get("/products/7").json() for _ in range(2)] == [{"number": 7}] * 2
-            assert browser.get("/products/7").status_code == 200
+        for _ in range(2):  # a test suite starts the application once for each test
+            with TestClient(names["app"]) as browser:
+                assert [browser.get("/products/7").json() for _ in range(2)] == [{"number": 7}] * 2
+                assert browser.get("/products/7").status_code == 200
     if "database" in names:
         assert names["database"].execute("SELECT * FROM users").fetchall() == [("user:7", "Barbara")]
