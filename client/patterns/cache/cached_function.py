@@ -7,7 +7,7 @@ import functools
 import inspect
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.cache.arguments import CallKeys
@@ -15,8 +15,12 @@ from pycluster.client.patterns.cache.lookup import Wanted
 from pycluster.client.patterns.cache.naming import KnownNames
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.tags import Tags
+from pycluster.client.patterns.values.annotations import UnresolvedAnnotationError, class_of
 from pycluster.client.patterns.values.serializers import NATIVE, Serializer
-from pycluster.client.patterns.values.shapes import shape_of_result, unshaped
+from pycluster.client.patterns.values.shapes import Shape, shape_of_loaded, shape_of_result, unshaped
+
+RECEIVER_CLASSES_MAX: Final = 64
+"""How many subclasses a cached method remembers the result conversion for."""
 
 
 class Decorated:
@@ -104,12 +108,34 @@ class CachedFunction:
         self.key = self._keys.key
         """Makes the key for the result of a call."""
         self._prefix, self._policy = prefix, policy
-        native = NATIVE.get(serializer.code)
-        shape = None if native is None else shape_of_result(function, native)
-        self._shaping = unshaped if shape is None else lambda: shape
+        self._shaping = _shaping(function, NATIVE.get(serializer.code))
         self._untagged = None if tags else Tags(prefix, ())
 
     def wanted(self, key: str, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Wanted:
         """What a call asks the cache for; ``key`` is its own."""
         tags = self._untagged or Tags.of(self._prefix, self._keys.tags(args, kwargs))
-        return Wanted(key, tags, self._policy, self._shaping)
+        return Wanted(key, tags, self._policy, self._shaping(args))
+
+
+def _shaping(
+    function: Callable[..., Any], native: frozenset[type] | None
+) -> Callable[[tuple[Any, ...]], Callable[[], Shape | None]]:
+    """Return a function that maps the arguments of a call to its ``Wanted.shaping``.
+
+    A return annotation that cannot be evaluated yet, such as a method's own class, is evaluated at the first
+    call. It is evaluated again for each subclass, because ``Self`` depends on the receiver.
+
+    Raises:
+        UsageError: the function's results cannot be restored.
+    """
+    try:
+        shape = None if native is None else shape_of_result(function, native)
+    except UnresolvedAnnotationError:
+
+        @functools.lru_cache(maxsize=RECEIVER_CLASSES_MAX)
+        def shape_for(receiver: type | None) -> Shape | None:
+            return shape_of_loaded(function, native, receiver=receiver)
+
+        return lambda args: functools.partial(shape_for, class_of(args[0]) if args else None)
+    shaping = unshaped if shape is None else lambda: shape
+    return lambda _args: shaping

@@ -25,6 +25,7 @@ import attrs
 
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.errors import SerializationError, UnreadableValueError
+from pycluster.client.patterns.values.annotations import UnresolvedAnnotationError, field_types, return_type
 from pycluster.client.patterns.values.times import moment_from, moment_text, time_text
 
 Change: TypeAlias = Callable[[Any], Any]
@@ -97,9 +98,10 @@ def shape_of_result(function: Callable[..., Any], native: frozenset[type]) -> Sh
 
     Raises:
         UsageError: its results cannot be restored.
+        UnresolvedAnnotationError: the result type is not defined yet; use :func:`shape_of_loaded` later.
     """
     try:
-        return _shape_of(_returned(function), native)
+        return _shape_of(return_type(function), native)
     except _UnknownError as exc:
         raise UsageError(
             f"{function} returns {exc}, which cannot be built again from JSON or MessagePack: "
@@ -108,7 +110,11 @@ def shape_of_result(function: Callable[..., Any], native: frozenset[type]) -> Sh
 
 
 def shape_of_loaded(
-    loader: Callable[..., Any], native: frozenset[type] | None, *, many: bool = False
+    loader: Callable[..., Any],
+    native: frozenset[type] | None,
+    *,
+    many: bool = False,
+    receiver: type | None = None,
 ) -> Shape | None:
     """:func:`shape_of_result` for a function that is called at once, and judged by what it returns.
 
@@ -116,35 +122,22 @@ def shape_of_loaded(
         loader: the function.
         native: as there; None: the serializer knows all.
         many: it returns a mapping, whose values are meant.
+        receiver: for an unbound method, the class that it is called on.
     """
     if native is None:
         return None
-    hint = _returned(loader)
-    if many:
-        args = typing.get_args(hint)
-        hint = args[1] if len(args) == 2 else Any
     try:
+        hint = return_type(loader, receiver, at_call=True)
+        if many:
+            args = typing.get_args(hint)
+            hint = args[1] if len(args) == 2 else Any
         return _shape_of(hint, native)
-    except _UnknownError:
-        return None
+    except (_UnknownError, UnresolvedAnnotationError):
+        return None  # the serializer rejects the value unless it is plain
 
 
 def unshaped() -> None:
     """For values that the serializer knows."""
-
-
-def _returned(function: Callable[..., Any]) -> Any:
-    """What a function says it returns."""
-    while isinstance(function, functools.partial):
-        function = function.func
-    function = inspect.unwrap(function)
-    if "return" not in getattr(function, "__annotations__", ()):
-        return Any
-    try:
-        around = inspect.getclosurevars(function).nonlocals  # where a local class is found
-        return typing.get_type_hints(function, localns=dict(around)).get("return", Any)
-    except Exception:  # names that only type checkers import, or not a function at all
-        return Any
 
 
 def _shape_of(hint: Any, native: frozenset[type]) -> Shape | None:
@@ -352,7 +345,7 @@ class _Shapes:
 def _hints(hint: Any, kind: type) -> dict[str, Any]:
     """The types of a class's fields; for ``Page[User]`` with the argument in place of the type variable."""
     given = _given(kind, typing.get_args(hint))
-    return {name: _filled(one, given) for name, one in typing.get_type_hints(kind).items()}
+    return {name: _filled(one, given) for name, one in field_types(kind).items()}
 
 
 def _given(kind: type, args: tuple[Any, ...]) -> dict[Any, Any]:
