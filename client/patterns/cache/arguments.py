@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.cache.naming import PLAIN, FunctionName, KnownNames, text_of
+from pycluster.client.patterns.cache.naming import PLAIN, FunctionName, KnownNames, argument_text
 
 log = logging.getLogger(__name__)
 
@@ -103,7 +103,10 @@ class CallKeys:
 
     def _text(self, value: Any) -> str:
         """The text for an argument; raises UsageError if it has none."""
-        text = text_of(value)
+        try:
+            text = argument_text(value)
+        except RecursionError:  # it contains itself
+            text = None
         if text is None:
             raise UsageError(
                 f"{self._function} was called with a {type(value).__name__}, which has no text of its own: "
@@ -121,7 +124,7 @@ def _check_nameable(named: FunctionName, parameters: Mapping[str, inspect.Parame
     defaults = [
         name
         for name, one in parameters.items()
-        if one.default is not one.empty and text_of(one.default) is None
+        if one.default is not one.empty and argument_text(one.default) is None
     ]
     if named.around:
         # Mostly a connection, where it does not matter which one. Existing programs must continue to work.

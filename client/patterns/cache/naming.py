@@ -27,19 +27,54 @@ _BASES: Final = (str, bytes, bool, int, float)
 
 
 def text_of(value: Any) -> str | None:
-    """The text for a value, or None if it has none."""
+    """The text for a plain value or a collection of plain values, or None if it has none."""
+    return _text(value, text_of)
+
+
+def argument_text(value: Any) -> str | None:
+    """:func:`text_of` for an argument of a call, which may also contain value objects.
+
+    Function names do not use this: a value object in a closure may be mutable state, such as settings.
+    """
+    fields = _fields_of(value)
+    if fields is None:
+        return _text(value, argument_text)
+    text = argument_text(fields)
+    if text is None:
+        return None
+    # Hashed, because fields may hold secrets and anybody who may list keys can read them.
+    digest = hashlib.blake2b(text.encode("utf-8", "surrogateescape"), digest_size=20).hexdigest()
+    return f"{type(value).__module__}.{type(value).__qualname__}({digest})"
+
+
+def _fields_of(value: Any) -> Any:
+    """The state of a pydantic model, or of a dataclass or attrs instance that is hashed by value; or None."""
+    kind: Any = type(value)
+    if isinstance(value, (*_TEXTUAL, *_BASES, list, tuple, set, frozenset, dict)):
+        return None
+    if hasattr(kind, "model_validate") and hasattr(kind, "model_fields"):
+        fields = {name: getattr(value, name) for name in kind.model_fields}
+        return [fields, value.model_extra, value.model_fields_set, value.__pydantic_private__]
+    if kind.__hash__ in (None, object.__hash__):
+        return None
+    if dataclasses.is_dataclass(kind):
+        return {one.name: getattr(value, one.name) for one in dataclasses.fields(kind)}
+    return attrs.asdict(value, recurse=False) if attrs.has(kind) else None
+
+
+def _text(value: Any, item_text: Callable[[Any], str | None]) -> str | None:
     if type(value) in PLAIN or isinstance(value, _TEXTUAL):
         return repr(value)
     for base in _BASES:
         if isinstance(value, base):  # such as Django's SafeString
             return base.__repr__(value)
     if isinstance(value, (list, tuple)):
-        return _joined("[", map(text_of, value), "]")
+        return _joined("[", map(item_text, value), "]")
     if isinstance(value, (set, frozenset)):
-        texts = [text_of(one) for one in value]
+        texts = [item_text(one) for one in value]
         return None if None in texts else f"{{{','.join(sorted(map(str, texts)))}}}"
     if isinstance(value, dict):
-        items = [_joined("", (text_of(key), text_of(item)), "", ":") for key, item in value.items()]
+        items = [_joined("", (item_text(key), item_text(item)), "", ":") for key, item in value.items()]
         return None if None in items else f"{{{','.join(sorted(map(str, items)))}}}"
     return None
 

@@ -1,9 +1,12 @@
 """Which key a call's result has."""
 
+import dataclasses
 import datetime
 import enum
 from typing import Any
 
+import attrs
+import pydantic
 import pytest
 
 from pycluster.client import Cluster
@@ -62,6 +65,61 @@ def test_an_object_without_a_text_of_its_own_is_refused() -> None:
     with pytest.raises(UsageError, match=r"called with a User.*key="):
         CallKeys(page, None, ()).key((User(),), {})
     assert CallKeys(page, "page:{user.id}", ()).key((User(),), {}) == "page:7"
+
+
+@dataclasses.dataclass(frozen=True)
+class FrozenQuery:
+    term: Any = None
+
+
+@attrs.frozen
+class AttrsQuery:
+    term: Any = None
+
+
+class ModelQuery(pydantic.BaseModel, extra="allow"):
+    term: Any = None
+
+
+def test_value_objects_are_keyed_by_class_and_fields() -> None:
+    def queries() -> list[Any]:
+        terms = (
+            "secret",
+            "other",
+            1,
+            "1",
+            None,
+            [FrozenQuery(1)],
+            [FrozenQuery(2)],
+            {"a": ModelQuery(term=1)},
+        )
+        with_terms = [kind(term=term) for kind in (FrozenQuery, AttrsQuery, ModelQuery) for term in terms]
+        return [*with_terms, ModelQuery(), ModelQuery.model_validate({"page": 2})]
+
+    keys = [key(query) for query in queries()]
+    assert keys == [key(query) for query in queries()]
+    assert len(set(keys)) == len(keys)
+    assert "secret" not in "".join(keys)
+
+
+def test_value_object_may_be_a_default_argument() -> None:
+    everything = FrozenQuery()
+
+    def search(query: FrozenQuery = everything) -> None: ...
+
+    keys = CallKeys(search, None, ())
+    assert keys.key((), {}) == keys.key((FrozenQuery(),), {})
+
+
+def test_objects_that_are_not_identified_by_their_fields_are_refused() -> None:
+    mutable = dataclasses.make_dataclass("Mutable", ["term"])
+    by_identity = dataclasses.make_dataclass("ByIdentity", ["term"], frozen=True, eq=False)
+    cyclic = FrozenQuery([])
+    cyclic.term.append(cyclic)
+    masked = ModelQuery(term=pydantic.SecretStr("a"))
+    for value in (mutable(1), by_identity(1), FrozenQuery(User()), masked, cyclic):
+        with pytest.raises(UsageError, match="key="):
+            key(value)
 
 
 def test_long_arguments_are_hashed() -> None:
