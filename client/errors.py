@@ -5,6 +5,7 @@
     ClusterError
     ├── UsageError                  the caller's mistake; nothing was sent
     │   ├── ArgumentError           a value that has no form on the wire (also a TypeError)
+    │   ├── InvalidCallError        arguments that do not fit a command's method (also a TypeError)
     │   ├── UnsupportedCommandError a command that would change the state of a pooled connection
     │   ├── PipelineFullError       more commands queued than allowed
     │   ├── NotExecutedError        a queued command's result was asked for too early
@@ -66,6 +67,10 @@ class ArgumentError(UsageError, TypeError):
         why = " (bool and None are ambiguous)" if value is None or isinstance(value, bool) else ""
         super().__init__(f"argument {position} is {kind}; send bytes, str, int or float{why}")
         self.position, self.kind = position, kind
+
+
+class InvalidCallError(UsageError, TypeError):
+    """The arguments of a command's method do not fit its signature, such as a list instead of a mapping."""
 
 
 class UnencodableError(UsageError, UnicodeEncodeError):

@@ -8,14 +8,15 @@ client defines in :meth:`Target.run` what its methods do with an operation. Type
 from __future__ import annotations
 
 import functools
+import inspect
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Generic, Protocol, TypeVar, overload
 
 import attrs
 
 from pycluster.client.address import Address
-from pycluster.client.errors import UnexpectedReplyError
+from pycluster.client.errors import InvalidCallError, UnexpectedReplyError, UsageError
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.resp import Argument, encode_all, pack, template
 from pycluster.client.protocol.volley import Volley
@@ -240,6 +241,8 @@ class Target(ABC):
         handle."""
 
 
+_TYPES_SHOWN_MAX = 16
+
 B = TypeVar("B", bound=Callable[..., Operation[Any]])
 
 
@@ -271,13 +274,33 @@ def _method(build: Callable[..., Operation[Any]]) -> Callable[..., Any]:
     # The client stays among the arguments, which are then passed on without being copied.
     @functools.wraps(build)
     def method(*args: Any, **kwargs: Any) -> Any:
-        if not kwargs:
-            return args[0].run(build(*args))
-        if names:
-            kwargs = {names.get(name, name): value for name, value in kwargs.items()}
-        return args[0].run(build(*args, **kwargs))
+        try:
+            if not kwargs:
+                operation = build(*args)
+            else:
+                if names:
+                    kwargs = {names.get(name, name): value for name, value in kwargs.items()}
+                operation = build(*args, **kwargs)
+        except UsageError:
+            raise
+        except (TypeError, AttributeError, ValueError, OverflowError) as exc:
+            # A builder does no I/O and depends only on its arguments.
+            raise _invalid_call(build, args[1:], kwargs, exc) from exc
+        return args[0].run(operation)
 
     return method
+
+
+def _invalid_call(
+    build: Callable[..., Any], args: Sequence[Any], kwargs: Mapping[str, Any], cause: Exception
+) -> InvalidCallError:
+    """Make an error that compares the types of the given arguments with the method's signature."""
+    given = [type(one).__name__ for one in args[:_TYPES_SHOWN_MAX]]
+    given += [f"{name}={type(one).__name__}" for name, one in kwargs.items()]
+    _self, *parameters = inspect.signature(build).parameters.values()
+    expected = ", ".join(str(one).replace("'", "") for one in parameters)
+    name = build.__name__
+    return InvalidCallError(f"invalid call {name}({', '.join(given)}): {cause}; expected {name}({expected})")
 
 
 class CommandSet(Generic[V]):

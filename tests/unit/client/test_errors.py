@@ -70,6 +70,7 @@ def test_no_node_reachable_names_every_cause_once() -> None:
 REFUSED = errors.ConnectionFailedError(ASKED, "refused")
 EXAMPLES: list[errors.ClusterError] = [
     errors.ArgumentError(1, None),
+    errors.InvalidCallError("invalid call"),
     errors.UnencodableError("utf-8", "\ud800", 0, 1, "surrogates not allowed"),
     errors.UnsupportedCommandError("MULTI"),
     errors.PipelineFullError(3),
