@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Generic, Literal, Self, TypeVar, Unpack, overload
 
 import anyio
+import attrs
 
 from pycluster.client.address import HOST_DEFAULT, PORT_DEFAULT, Address
 from pycluster.client.commands.arguments import one_by_one
@@ -278,18 +279,25 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], Identity, Target, Generi
                 await anyio.sleep(pause_s)
 
     async def dedicated(
-        self, *, key: Argument | None = None, node: Address | tuple[str, int] | None = None
+        self,
+        *,
+        key: Argument | None = None,
+        node: Address | tuple[str, int] | None = None,
+        protocol: int | None = None,
     ) -> AsyncDedicatedConnection:
         """Open a connection that is not shared, to the primary of a key, to a node, or to any primary.
 
         It is for commands that change a connection's state: invalidation messages (CLIENT TRACKING), WATCH,
-        SUBSCRIBE.
+        SUBSCRIBE. ``protocol`` overrides the client's setting for this connection; push messages need 3.
 
         Raises:
             ConnectionFailedError: no connection.
         """
         await self._ensure_loaded()
-        return AsyncDedicatedConnection(await self._executor.open(key, node), self.options)
+        options = self.options
+        if protocol is not None and protocol != options.protocol:
+            options = attrs.evolve(options, protocol=protocol)
+        return AsyncDedicatedConnection(await self._executor.open(key, node, options), options)
 
     async def execute_command(self, *args: Argument) -> Any:
         """The same as :meth:`execute`, by redis-py's name; ``"CONFIG GET"`` may be one argument, as there."""

@@ -7,6 +7,8 @@ import time
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Generic, Literal, Self, TypeVar, Unpack, overload
 
+import attrs
+
 from pycluster.client.address import HOST_DEFAULT, PORT_DEFAULT, Address
 from pycluster.client.commands.arguments import one_by_one
 from pycluster.client.commands.iteration import Iteration
@@ -265,18 +267,25 @@ class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
                 time.sleep(pause_s)
 
     def dedicated(
-        self, *, key: Argument | None = None, node: Address | tuple[str, int] | None = None
+        self,
+        *,
+        key: Argument | None = None,
+        node: Address | tuple[str, int] | None = None,
+        protocol: int | None = None,
     ) -> DedicatedConnection:
         """Open a connection that is not shared, to the primary of a key, to a node, or to any primary.
 
         It is for commands that change a connection's state: invalidation messages (CLIENT TRACKING), WATCH,
-        SUBSCRIBE.
+        SUBSCRIBE. ``protocol`` overrides the client's setting for this connection; push messages need 3.
 
         Raises:
             ConnectionFailedError: no connection.
         """
         self._ensure_loaded()
-        return DedicatedConnection(self._executor.open(key, node), self.options)
+        options = self.options
+        if protocol is not None and protocol != options.protocol:
+            options = attrs.evolve(options, protocol=protocol)
+        return DedicatedConnection(self._executor.open(key, node, options), options)
 
     def execute_command(self, *args: Argument) -> Any:
         """The same as :meth:`execute`, by redis-py's name; ``"CONFIG GET"`` may be one argument, as there."""

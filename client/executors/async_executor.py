@@ -283,9 +283,11 @@ class AsyncExecutor:
                     self._drop_connections(trip.share.address)
                 batch.settle(trip.share, trip.replies, trip.error, now_ms=end_ms)
 
-    async def open(self, key: Argument | None, node: tuple[str, int] | None) -> AsyncConnection:
+    async def open(
+        self, key: Argument | None, node: tuple[str, int] | None, options: ClientOptions | None = None
+    ) -> AsyncConnection:
         """Open a connection outside the pools; raises as :meth:`AsyncConnection.open`."""
-        return await AsyncConnection.open(self.router.node_for(key, node), self.options)
+        return await AsyncConnection.open(self.router.node_for(key, node), options or self.options)
 
     def pool_of(self, address: Address) -> AsyncConnectionPool:
         """The connections to a node that belong to one task at a time; raises ClosedError."""

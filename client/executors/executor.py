@@ -191,10 +191,14 @@ class Executor:
                 pool.discard(borrowed)
         return reply
 
-    def open(self, key: Argument | None, node: tuple[str, int] | None) -> Connection:
+    def open(
+        self, key: Argument | None, node: tuple[str, int] | None, options: ClientOptions | None = None
+    ) -> Connection:
         """A connection outside the pools; raises as :meth:`Connection.open`."""
         deadline_ms = clock.monotonic_ms() + 2 * self.options.connect_timeout_ms
-        return Connection.open(self.router.node_for(key, node), self.options, deadline_ms=deadline_ms)
+        return Connection.open(
+            self.router.node_for(key, node), options or self.options, deadline_ms=deadline_ms
+        )
 
     def pool_of(self, address: Address) -> ConnectionPool:
         """The connections to a node; raises ClosedError."""

@@ -127,7 +127,9 @@ class AsyncNearCache(NearState):
             if link is None:
                 assert self._tasks is not None
                 now_ms = clock.monotonic_ms()
-                connection = await self._cluster.dedicated(node=node)
+                connection = await self._cluster.dedicated(
+                    node=node, protocol=3
+                )  # invalidations are push messages
                 tracking, *beat = await connection.execute_many([TRACK, *self._question(None, now_ms)])
                 tracks = connection.protocol == 3 and not isinstance(tracking, Exception)
                 link = Link(connection, Health(tracks, now_ms))

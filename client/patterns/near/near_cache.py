@@ -127,7 +127,7 @@ class NearCache(NearState):
             link = self._links.get(node)
             if link is None:
                 now_ms = clock.monotonic_ms()
-                connection = self._cluster.dedicated(node=node)
+                connection = self._cluster.dedicated(node=node, protocol=3)  # invalidations are push messages
                 tracking, *beat = connection.execute_many([TRACK, *self._question(None, now_ms)])
                 tracks = connection.protocol == 3 and not isinstance(tracking, Exception)
                 link = Link(connection, Health(tracks, now_ms))

@@ -58,12 +58,38 @@ def test_a_cached_function_is_answered_in_the_process(address: tuple[str, int]) 
             assert near.lookup(profile.key(1)) is MISSING
 
 
-def test_where_nobody_tells_of_changes_copies_are_short_lived(address: tuple[str, int]) -> None:
-    with Cluster(*address, protocol=2) as cluster, NearCache(cluster, hot_reads=0, bound=0.2) as near:
-        cluster.set("untold", 1)
-        assert [near.get("untold"), near.lookup("untold")] == [b"1", b"1"]
-        cluster.set("untold", 2)
-        wait_until(lambda: near.get("untold") == b"2", "the end of the copy")
+def test_resp2_client_receives_invalidations(address: tuple[str, int]) -> None:
+    with Cluster(*address, protocol=2) as cluster, NearCache(cluster, hot_reads=0, bound=600) as near:
+        cluster.set("resp2", 1)
+        assert [near.get("resp2"), near.lookup("resp2")] == [b"1", b"1"]
+        cluster.set("resp2", 2)
+        wait_until(lambda: near.get("resp2") == b"2", "the invalidation")
+
+
+def test_async_resp2_client_receives_invalidations(address: tuple[str, int]) -> None:
+    async def play() -> None:
+        async with (
+            AsyncCluster(*address, protocol=2) as cluster,
+            AsyncNearCache(cluster, hot_reads=0, bound=600) as near,
+        ):
+            await cluster.set("resp2", 1)
+            assert [await near.get("resp2"), near.lookup("resp2")] == [b"1", b"1"]
+            await cluster.set("resp2", 2)
+            await anyio.to_thread.run_sync(
+                wait_until, lambda: near.lookup("resp2") is MISSING, "the invalidation"
+            )
+
+    anyio.run(play)
+
+
+def test_copies_expire_if_the_server_refuses_tracking() -> None:
+    with ValkeyAlone() as valkey, Cluster(*valkey.address) as cluster:
+        cluster.execute("ACL", "SETUSER", "default", "-client|tracking")
+        with NearCache(cluster, hot_reads=0, bound=1) as near:
+            cluster.set("untold", 1)
+            wait_until(lambda: near.get("untold") == near.lookup("untold") == b"1", "a copy")
+            cluster.set("untold", 2)
+            wait_until(lambda: near.get("untold") == b"2", "the end of the copy")
 
 
 def test_only_hot_keys_get_copies(address: tuple[str, int]) -> None:
