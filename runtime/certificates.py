@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any, Self
+from typing import IO, Any, Self
 
 import attrs
 
@@ -228,10 +228,19 @@ def _without_marks(path: str) -> Iterator[str]:
     if text == Path(path).read_bytes():
         yield path
         return
-    with os.fdopen(os.memfd_create("certificate"), "wb") as file:
+    with _anonymous_file() as file:
         file.write(text)
         file.flush()
         yield f"/proc/self/fd/{file.fileno()}"
+
+
+def _anonymous_file() -> IO[bytes]:
+    """Open a private file without a name. It may hold a private key, so memory is preferred to disk."""
+    if hasattr(os, "memfd_create"):  # missing if Python was built against glibc before 2.27
+        return os.fdopen(os.memfd_create("certificate"), "wb")
+    import tempfile
+
+    return tempfile.TemporaryFile(dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None)
 
 
 def _read(path: str) -> bytes:

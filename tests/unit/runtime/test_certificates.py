@@ -37,6 +37,16 @@ def test_a_good_certificate_says_how_long_it_counts(settings: dict[str, str]) ->
         assert validity.warning(now_s) == ""
 
 
+def test_byte_order_marks_are_removed_without_memfd_create(
+    settings: dict[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delattr("os.memfd_create", raising=False)
+    marked = {name: str(tmp_path / name) for name in settings}
+    for name, path in settings.items():
+        Path(marked[name]).write_text(Path(path).read_text(), encoding="utf-8-sig")
+    assert examine(marked) == examine(settings)
+
+
 def test_files_that_are_of_no_use_are_named(
     settings: dict[str, str], stranger: dict[str, str], tmp_path: Path
 ) -> None:
