@@ -42,7 +42,7 @@ class JsonSerializer:
         exact: False: subclasses are accepted, and come back as their base types.
     """
 
-    code: Final = b"j"
+    code = b"j"
 
     def __init__(self, *, exact: bool = True) -> None:
         self._exact = exact
@@ -100,7 +100,7 @@ def _first_odd(value: Any, path: str = "value") -> str | None:
 class MsgpackSerializer:
     """MessagePack, with tuples, sets, dates, decimals and UUIDs as well. Needs the package ``msgpack``."""
 
-    code: Final = b"m"
+    code = b"m"
 
     def __init__(self) -> None:
         self._pack: Callable[..., bytes] | None = None
@@ -162,7 +162,7 @@ reused."""
 class PickleSerializer:
     """Pickle: any Python object, but also any code that others put into the cache."""
 
-    code: Final = b"p"
+    code = b"p"
 
     def dumps(self, value: Any) -> bytes:
         try:
