@@ -4,6 +4,7 @@ import subprocess
 import sys
 import sysconfig
 import tomllib
+import venv
 import zipfile
 from pathlib import Path
 
@@ -106,3 +107,19 @@ def test_each_package_works_when_the_other_has_gone(wheel: zipfile.ZipFile, pack
     for name in WHOLE:
         (packages / name).unlink()
     assert _found(packages).startswith(f"{packages}/pycluster_client/")
+
+
+def test_client_works_with_the_lowest_declared_dependency_versions(
+    wheel: zipfile.ZipFile, pycluster_server_url: str, tmp_path: Path
+) -> None:
+    project = tomllib.loads((CLIENT / "pyproject.toml").read_text())["project"]
+    declared = [*project["dependencies"], *project["optional-dependencies"]["cache"]]
+    assert all(">=" in requirement for requirement in declared)
+    lowest = [requirement.replace(">=", "==", 1) for requirement in declared]
+    venv.create(tmp_path / "venv", symlinks=True)
+    python = tmp_path / "venv" / "bin" / "python"
+    install = ("install", "--only-binary", ":all:", "--no-compile", "--disable-pip-version-check")
+    _run(
+        sys.executable, "-m", "pip", "--python", python, *install, str(wheel.filename), *lowest, cwd=tmp_path
+    )
+    _run(python, "-I", Path(__file__).with_name("client_smoke.py"), pycluster_server_url, cwd=tmp_path)
