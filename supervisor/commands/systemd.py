@@ -24,6 +24,7 @@ UNIT = """\
 Description={description}
 Wants=network-online.target
 After=network-online.target
+StartLimitIntervalSec=0
 
 [Service]
 Type={type}
@@ -37,9 +38,9 @@ TimeoutStopSec=infinity
 # next start takes them over.
 KillMode=process
 OOMPolicy=continue
+# Retry after every failure, including status 2: a busy port or an unreachable peer may be temporary.
 Restart=on-failure
-# Wrong options are not better the next time.
-RestartPreventExitStatus=2
+RestartSec=5
 NoNewPrivileges=yes
 
 [Install]

@@ -38,6 +38,15 @@ def test_a_unit_runs_this_installation_in_this_folder(unit, tmp_path: Path) -> N
     assert unit("witness")[0]["Type"] == "exec"
 
 
+@pytest.mark.parametrize("command", ["up", "witness", "node"])
+def test_unit_restarts_after_any_failure_without_a_start_limit(unit, command: str) -> None:
+    fields, _errors = unit(command)
+    assert (fields["Restart"], fields["StartLimitIntervalSec"]) == ("on-failure", "0")
+    assert int(fields["RestartSec"]) >= 1
+    # A busy port and an unreachable peer exit with the same status as wrong options.
+    assert "RestartPreventExitStatus" not in fields
+
+
 def test_words_arrive_as_they_were_typed(unit) -> None:
     command = unit("up", "--nodes", "3", "--replicas", "0", "--requirepass", 'a b%h$HOME"\\')[0]["ExecStart"]
     assert command.endswith(' up --nodes 3 --replicas 0 --requirepass "a b%%h$$HOME\\"\\\\"')
