@@ -1,6 +1,7 @@
 """The supervisor's side of the nursery: starts it, sends it requests, and receives deaths."""
 
 import logging
+import os
 import socket
 import subprocess
 import sys
@@ -15,6 +16,7 @@ import trio
 from pycluster.runtime.frames import FrameError, FrameStream, encode_frame
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.errors import StartError
+from pycluster.supervisor.processes.orphans import reap_orphans
 
 log = logging.getLogger(__name__)
 
@@ -72,7 +74,13 @@ class Forker:
         self._reported = trio.Condition()
 
     async def run(self) -> None:
-        """Keep a nursery alive and read its reports, until cancelled."""
+        """Keep a nursery alive and read its reports, until cancelled. As PID 1, also reap orphans."""
+        async with trio.open_nursery() as tasks:
+            if os.getpid() == 1:
+                tasks.start_soon(reap_orphans)
+            await self._keep_nursery()
+
+    async def _keep_nursery(self) -> None:
         try:
             await self._converse()
             while self._failure is None:

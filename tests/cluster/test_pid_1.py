@@ -1,0 +1,70 @@
+"""The supervisor as PID 1 of a container."""
+
+import contextlib
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from support.command_line import CommandLine, pycluster
+from support.processes import running
+from support.waiting import wait_until
+
+from pycluster.supervisor.plan.ports import free_port_range
+
+CONTAINER = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"]
+
+FAILING_CHILDREN = """
+import trio
+from pycluster.supervisor.processes import orphans
+
+async def main():
+    orphans.POLL_INTERVAL_S = 0
+    async with trio.open_nursery() as tasks:
+        tasks.start_soon(orphans.reap_orphans)
+        for _ in range(10):
+            print((await trio.run_process(["false"], check=False)).returncode)
+        tasks.cancel_scope.cancel()
+
+trio.run(main)
+"""
+
+
+def children(parent: int) -> dict[int, bytes]:
+    """The command line of each child, by pid; a zombie's is empty."""
+    found = {}
+    for folder in Path("/proc").glob("[0-9]*"):
+        try:
+            if f"\nPPid:\t{parent}\n".encode() in (folder / "status").read_bytes():
+                found[int(folder.name)] = (folder / "cmdline").read_bytes()
+        except (FileNotFoundError, ProcessLookupError):
+            continue
+    return found
+
+
+def test_supervisor_as_pid_1_reaps_orphans(command_line: CommandLine) -> None:
+    if shutil.which("unshare") is None or subprocess.run([*CONTAINER, "true"], check=False).returncode:
+        pytest.skip("PID namespaces are not permitted here")
+    words = ["up", "--nodes", "1", "--replicas", "0", "--port", str(free_port_range(1))]
+    with running([*CONTAINER, *pycluster(), *words, "--dir", str(command_line.path)]) as container:
+        wait_until(lambda: command_line.run("status").returncode == 0, "the cluster serves")
+        [supervisor] = children(container.pid)
+        [fork_server] = children(supervisor)
+        orphans = children(fork_server).keys()
+        assert orphans
+        os.kill(fork_server, signal.SIGKILL)
+        wait_until(lambda: orphans <= children(supervisor).keys(), "PID 1 inherits the bus and the node")
+        for pid in orphans:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        wait_until(lambda: not orphans & children(supervisor).keys(), "the orphans are reaped")
+
+
+def test_reaper_leaves_the_exit_status_of_a_child_to_its_owner() -> None:
+    done = subprocess.run(
+        [sys.executable, "-c", FAILING_CHILDREN], capture_output=True, text=True, check=True
+    )
+    assert done.stdout.split() == ["1"] * 10
