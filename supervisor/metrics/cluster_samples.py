@@ -1,10 +1,11 @@
 """What only this cluster has: who leads what, what waits, and how often another took over."""
 
+import socket
 from collections import Counter
 
 import attrs
 
-from pycluster.cluster.view import Health, NodeRecord, Role
+from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeRecord, Role
 from pycluster.files.history import HISTORY_NAME, Passage, passages_of, read_history
 from pycluster.runtime.release import VERSION
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -84,8 +85,8 @@ def add_cluster(page: Page, gathered: Gathered[NodeFigures]) -> None:
 
 
 def instance_of(host: str, port: int) -> str:
-    """How a node is called in the label ``instance``."""
-    return f"{host}:{port}"
+    """A node's ``instance`` label. A wildcard address is replaced by the host name, to keep it unique."""
+    return f"{socket.gethostname() if host in WILDCARD_HOSTS else host}:{port}"
 
 
 def _add_member(page: Page, node: NodeRecord, primary: NodeRecord | None) -> None:

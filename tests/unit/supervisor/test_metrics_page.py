@@ -1,8 +1,12 @@
 """The text of `/metrics`, whatever is in it."""
 
+import socket
+
+import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from pycluster.supervisor.figures.node_figures import Histogram, NodeFigures
+from pycluster.supervisor.metrics.cluster_samples import instance_of
 from pycluster.supervisor.metrics.node_samples import BOUNDS_US, COMMANDS_MAX, ERRORS_MAX, add_node
 from pycluster.supervisor.metrics.page import Page, labels_of
 
@@ -73,3 +77,9 @@ def test_fields_that_cannot_be_read_cost_only_their_own_samples():
     found = read(page)
     assert found["redis_connected_clients"] == [({"instance": "node"}, 3)]
     assert "redis_slowlog_last_id" in found
+
+
+@pytest.mark.parametrize("wildcard", ["0.0.0.0", "::", "*", ""])
+def test_instance_label_has_the_host_name_instead_of_a_wildcard_address(wildcard):
+    assert instance_of(wildcard, 7000) == f"{socket.gethostname()}:7000"
+    assert instance_of("10.0.0.1", 7000) == "10.0.0.1:7000"
