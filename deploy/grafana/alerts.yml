@@ -8,6 +8,26 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has not answered for a minute"
+      - alert: PyclusterHostDown
+        # Reported by the remaining hosts, so it also covers witnesses and targets that left service discovery.
+        expr: min by (job, host_id, address) (pycluster_host_up) == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "the other hosts cannot reach {{ $labels.address }}"
+      - alert: PyclusterNoQuorum
+        expr: pycluster_has_quorum == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach a majority of the voters and refuses writes"
+      - alert: PyclusterScrapeFails
+        # `pycluster_info` identifies the targets, whatever the name of their job.
+        expr: up == 0 and on (job, instance) last_over_time(pycluster_info[7d])
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }}: the host may be down"
       - alert: PyclusterDataNotWritable
         expr: pycluster_waits > 0
         for: 10s
@@ -42,7 +62,11 @@ groups:
         annotations:
           summary: "{{ $labels.replica }} has lacked something for {{ $value }} s, and cannot take over"
       - alert: PyclusterMemoryFull
-        expr: redis_memory_used_bytes / (redis_memory_max_bytes > 0) > 0.95 and on (instance) rate(redis_evicted_keys_total[5m]) == 0
+        # Replicas never evict, and a primary with an allkeys policy evicts as soon as a write needs memory.
+        expr: >
+          redis_memory_used_bytes / (redis_memory_max_bytes > 0) > 0.95
+          and on (job, instance) rate(redis_evicted_keys_total[5m]) == 0
+          and on (job, instance) redis_instance_info{role="master", maxmemory_policy!~"allkeys-.*"}
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -20,6 +20,7 @@ from pycluster.supervisor.figures.gathering import Gatherer
 from pycluster.supervisor.figures.node_figures import FiguresQuestion
 from pycluster.supervisor.metrics.certificate import CertificateWatch
 from pycluster.supervisor.metrics.cluster_samples import Failovers, add_cluster, instance_of
+from pycluster.supervisor.metrics.host_samples import add_hosts
 from pycluster.supervisor.metrics.node_samples import add_node
 from pycluster.supervisor.metrics.page import CONTENT_TYPE, Page, labels_of
 from pycluster.supervisor.metrics.readiness import Readiness
@@ -92,6 +93,7 @@ class Metrics:
     """Makes the page."""
 
     def __init__(self, directory: ClusterDirectory) -> None:
+        self._directory = directory
         self._gatherer = Gatherer(directory, FiguresQuestion.full, timeout_s=NODE_TIMEOUT_S)
         self._failovers = Failovers.of(directory)
         self._certificate = CertificateWatch()
@@ -173,5 +175,10 @@ class Metrics:
                         "left out figures of %s that cannot be read: %s", instance, unread
                     )
         add_cluster(page, gathered)
+        if gathered.bus is not None:
+            try:
+                add_hosts(page, self._directory)
+            except (SupervisorError, OSError) as exc:
+                self._complaints.warning("cannot report the state of the hosts: %s", exc)
         self._failovers.add_to(page)
         return page.encode()

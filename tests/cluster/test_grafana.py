@@ -93,6 +93,8 @@ def test_each_query_of_the_board_gives_data(
 
 FAULTS = {
     "PyclusterNodeDown": ('redis_up{instance="a"}', "0x10"),
+    "PyclusterHostDown": ('pycluster_host_up{instance="a",host_id="b",address="b:17000"}', "1 0x9"),
+    "PyclusterNoQuorum": ('pycluster_has_quorum{instance="a"}', "1 0x9"),
     "PyclusterDataNotWritable": ('pycluster_waits{data="slots 0-5460",waits_for="7000"}', "1x10"),
     "PyclusterSlotsNotServed": ('redis_cluster_slots_ok{instance="a"}', "10922x10"),
     "PyclusterBusDown": ('pycluster_bus_up{instance="a"}', "0x10"),
@@ -104,33 +106,63 @@ FAULTS = {
 }
 
 
+def scenario(series: dict[str, str], *alerts: str) -> dict[str, Any]:
+    """A promtool test: exactly these alerts fire after ten minutes of these series."""
+    expected = [{"labels": f'{{alertname="{alert}"}}', "value": 1} for alert in alerts]
+    expression = 'count by (alertname) (ALERTS{alertstate="firing"})' if alerts else "ALERTS"
+    return {
+        "interval": "1m",
+        "input_series": [{"series": name, "values": values} for name, values in series.items()],
+        "promql_expr_test": [{"expr": expression, "eval_time": "10m", "exp_samples": expected}],
+    }
+
+
+def check_rules(folder: Path, *tests: dict[str, Any]) -> None:
+    file = folder / "tests.yml"
+    file.write_text(yaml.safe_dump({"rule_files": [str(RULES)], "evaluation_interval": "1m", "tests": tests}))
+    words = [program("promtool"), "test", "rules", str(file)]
+    done = subprocess.run(words, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
 def test_each_fault_has_its_alert_and_a_healthy_cluster_none(tmp_path: Path) -> None:
-    promtool = program("promtool")
     healthy = {
         "redis_up": 1,
         "redis_cluster_slots_ok": 16384,
         "pycluster_bus_up": 1,
+        "pycluster_host_up": 1,
+        "pycluster_has_quorum": 1,
         "pycluster_lost_bytes_total": 11231,
         "redis_aof_last_write_status": 1,
     }
-    tests: list[dict[str, Any]] = [
-        {
-            "interval": "1m",
-            "input_series": [{"series": name, "values": f"{value}x10"} for name, value in healthy.items()],
-            "promql_expr_test": [{"expr": "ALERTS", "eval_time": "10m", "exp_samples": []}],
+    check_rules(
+        tmp_path,
+        scenario({name: f"{value}x10" for name, value in healthy.items()}),
+        *(scenario({series: values}, alert) for alert, (series, values) in FAULTS.items()),
+    )
+
+
+def test_failed_scrape_alerts_only_for_pycluster_targets(tmp_path: Path) -> None:
+    lost = {'up{job="any",instance="a"}': "1 0x9", 'pycluster_info{job="any",instance="a"}': "1 stale"}
+    unrelated = {'up{job="any",instance="b"}': "1 0x9", 'pycluster_info{job="any",instance="a"}': "1x10"}
+    check_rules(tmp_path, scenario(lost, "PyclusterScrapeFails"), scenario(unrelated))
+
+
+def test_memory_alert_fires_only_for_a_full_primary_that_cannot_evict(tmp_path: Path) -> None:
+    def full(role: str, policy: str, evicted: str = "0x10") -> dict[str, str]:
+        return {
+            'redis_memory_used_bytes{instance="a"}': "99x10",
+            'redis_memory_max_bytes{instance="a"}': "100x10",
+            'redis_evicted_keys_total{instance="a"}': evicted,
+            f'redis_instance_info{{instance="a",role="{role}",maxmemory_policy="{policy}"}}': "1x10",
         }
-    ]
-    for alert, (series, values) in FAULTS.items():
-        expected = [{"labels": f'{{alertname="{alert}"}}', "value": 1}]
-        expression = 'count by (alertname) (ALERTS{alertstate="firing"})'
-        tests.append(
-            {
-                "interval": "1m",
-                "input_series": [{"series": series, "values": values}],
-                "promql_expr_test": [{"expr": expression, "eval_time": "10m", "exp_samples": expected}],
-            }
-        )
-    file = tmp_path / "tests.yml"
-    file.write_text(yaml.safe_dump({"rule_files": [str(RULES)], "evaluation_interval": "1m", "tests": tests}))
-    done = subprocess.run([promtool, "test", "rules", str(file)], capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
+
+    check_rules(
+        tmp_path,
+        scenario(full("master", "noeviction"), "PyclusterMemoryFull"),
+        scenario(full("master", "volatile-lru"), "PyclusterMemoryFull"),
+        scenario(full("master", "volatile-lru", evicted="0+5x10")),
+        scenario(full("master", "allkeys-lru")),
+        scenario(full("slave", "allkeys-lru")),
+        scenario(full("slave", "volatile-lru")),
+    )

@@ -104,6 +104,7 @@ def test_the_cluster_itself_is_shown(line: CommandLine) -> None:
     assert list(found["pycluster_replica_lag_bytes"]) == [(("instance", primary), ("replica", replica))]
     roles = {dict(labels)["instance"]: dict(labels)["role"] for labels in found["pycluster_node_info"]}
     assert roles == {primary: "primary", replica: "replica"}
+    assert list(found["pycluster_host_up"].values()) == list(found["pycluster_has_quorum"].values()) == [1]
 
 
 def test_promtool_reads_it(line: CommandLine) -> None:

@@ -1,0 +1,30 @@
+"""Metrics by which the remaining hosts report a lost host."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from pycluster.cluster.charter.charter import HostRecord
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.metrics import host_samples
+from pycluster.supervisor.metrics.page import Page
+
+UP, DOWN = "a" * 40, "b" * 40
+
+
+@pytest.mark.parametrize(("lease_until_ms", "has_quorum"), [(None, 1), (2**62, 1), (0, 0)])
+def test_lost_hosts_and_an_expired_lease_are_reported(tmp_path, monkeypatch, lease_until_ms, has_quorum):
+    hosts = [
+        HostRecord(host_id=UP, bus_host="one", bus_port=17000),
+        HostRecord(host_id=DOWN, bus_host="two", bus_port=17000, is_out=True),
+    ]
+    memory = SimpleNamespace(known=SimpleNamespace(hosts=hosts))
+    monkeypatch.setattr(host_samples, "load_memory", lambda _directory: memory)
+    monkeypatch.setattr(host_samples, "read_page", lambda _path: (lease_until_ms, ""))
+    page = Page()
+    host_samples.add_hosts(page, ClusterDirectory(tmp_path))
+    assert [line for line in page.encode().decode().splitlines() if not line.startswith("#")] == [
+        f"pycluster_has_quorum {has_quorum}",
+        f'pycluster_host_up{{host_id="{UP}",address="one:17000"}} 1',
+        f'pycluster_host_up{{host_id="{DOWN}",address="two:17000"}} 0',
+    ]
