@@ -125,6 +125,9 @@ podDisruptionBudget:
   # More would be most of three pods, without which nobody may write.
   maxUnavailable: 1
 
+# `helm upgrade` is refused if it would stop a ready pod while another pod is down. True upgrades anyway, at the risk of an outage.
+allowUpgradeWithUnreadyPods: false
+
 networkPolicy:
   # Lets only pods of this release reach each other's other ports than those for clients and metrics.
   enabled: false

@@ -35,6 +35,9 @@
   {{- if le (mul 2 $.Values.replicas) $before -}}
     {{- fail (printf "replicas: more than half of the %d pods have to stay, or nobody may write any more" $before) -}}
   {{- end -}}
+  {{- if not $.Values.allowUpgradeWithUnreadyPods -}}
+    {{- include "pycluster.checkPodsReady" . -}}
+  {{- end -}}
   {{- $had := false -}}
   {{- range .spec.template.spec.volumes -}}{{- $had = or $had (eq .name "tls") -}}{{- end -}}
   {{- if and $had (not $.Values.tls.enabled) -}}
@@ -46,6 +49,27 @@
   {{- $size := (index .spec.volumeClaimTemplates 0).spec.resources.requests.storage -}}
   {{- if ne $size (toString $.Values.persistence.size) -}}
     {{- fail (printf "persistence.size: the volumes have %s, and Kubernetes changes them only like this, while the pods go on:\nfor n in $(seq 0 %d); do kubectl -n %s patch pvc data-%s-$n -p '{\"spec\":{\"resources\":{\"requests\":{\"storage\":\"%s\"}}}}'; done\nkubectl -n %s delete statefulset %s --cascade=orphan\nThen give this command again." $size (sub $before 1) $.Release.Namespace $name (toString $.Values.persistence.size) $.Release.Namespace $name) -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Fails if a rolling update of this StatefulSet would stop a ready pod while another pod is down.
+
+With podManagementPolicy Parallel, Kubernetes replaces pods from the highest ordinal down and ignores the state of the lower
+ones. Unready pods at the top are replaced first, so the upgrade that repairs a failed rollout is allowed. */}}
+{{- define "pycluster.checkPodsReady" -}}
+{{- $unready := "" -}}
+{{- range until (int .spec.replicas) -}}
+  {{- $name := printf "%s-%d" $.metadata.name . -}}
+  {{- $pod := lookup "v1" "Pod" $.metadata.namespace $name -}}
+  {{- $isReady := false -}}
+  {{- range dig "status" "conditions" list $pod -}}
+    {{- $isReady = or $isReady (and (eq .type "Ready") (eq .status "True")) -}}
+  {{- end -}}
+  {{- if or (not $isReady) (dig "metadata" "deletionTimestamp" "" $pod) -}}
+    {{- $unready = $name -}}
+  {{- else if $unready -}}
+    {{- fail (printf "pod %s is not ready, and an upgrade would stop another pod, which may cost the quorum: wait until it is ready, or set allowUpgradeWithUnreadyPods=true" $unready) -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}

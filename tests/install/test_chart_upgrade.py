@@ -1,0 +1,62 @@
+"""The checks that the Helm chart applies to the upgrade of a running release."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+from support.chart import CHART, helm
+from support.kubernetes_api import existing
+
+PODS = {
+    "ready": ({}, "True"),
+    "unready": ({}, "False"),
+    "terminating": ({"deletionTimestamp": "2030-01-01T00:00:00Z"}, "True"),
+}
+
+
+@pytest.fixture(autouse=True)
+def private_discovery_cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("KUBECACHEDIR", str(tmp_path))
+
+
+def upgrade_error(folder: Path, *words: str, pods: str = "ready ready ready", size: str = "8Gi") -> str:
+    """The error of an upgrade with these options; empty if it is accepted."""
+    spec = {
+        "replicas": 3,
+        "template": {"spec": {"volumes": []}},
+        "volumeClaimTemplates": [{"spec": {"resources": {"requests": {"storage": size}}}}],
+    }
+    metadata = {"name": "pycluster", "namespace": "default"}
+    objects: list[dict[str, Any]] = [
+        {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": metadata, "spec": spec}
+    ]
+    for ordinal, state in enumerate(pods.split()):
+        if state != "missing":
+            fields, is_ready = PODS[state]
+            conditions = [{"type": "Ready", "status": is_ready}, {"type": "PodScheduled", "status": "True"}]
+            pod = {
+                "metadata": {"name": f"pycluster-{ordinal}", **fields},
+                "status": {"conditions": conditions},
+            }
+            objects.append({"apiVersion": "v1", "kind": "Pod", **pod})
+    with existing(objects, folder) as options:
+        done = helm("template", "pycluster", str(CHART), *options, *words)
+    return done.stderr if done.returncode else ""
+
+
+@pytest.mark.parametrize(
+    ("pods", "down"),
+    [("unready ready ready", 0), ("ready missing ready", 1), ("terminating ready unready", 0)],
+)
+def test_upgrade_that_would_stop_a_second_pod_is_refused(tmp_path: Path, pods: str, down: int) -> None:
+    assert f"pod pycluster-{down} is not ready" in upgrade_error(tmp_path, pods=pods)
+
+
+@pytest.mark.parametrize("pods", ["ready ready ready", "ready ready unready", "unready missing unready"])
+def test_upgrade_that_replaces_the_unready_pods_first_is_accepted(tmp_path: Path, pods: str) -> None:
+    assert upgrade_error(tmp_path, pods=pods) == ""
+
+
+def test_upgrade_with_an_unready_pod_can_be_forced(tmp_path: Path) -> None:
+    force = ("--set", "allowUpgradeWithUnreadyPods=true")
+    assert upgrade_error(tmp_path, *force, pods="unready ready ready") == ""
