@@ -60,3 +60,16 @@ def test_upgrade_that_replaces_the_unready_pods_first_is_accepted(tmp_path: Path
 def test_upgrade_with_an_unready_pod_can_be_forced(tmp_path: Path) -> None:
     force = ("--set", "allowUpgradeWithUnreadyPods=true")
     assert upgrade_error(tmp_path, *force, pods="unready ready ready") == ""
+
+
+@pytest.mark.parametrize(
+    ("given", "stored"), [("1.5Gi", "1536Mi"), ("1.1Gi", "1181116006400m"), ("2000M", "2G")]
+)
+def test_volume_size_in_another_notation_is_not_a_change(tmp_path: Path, given: str, stored: str) -> None:
+    assert upgrade_error(tmp_path, "--set", f"persistence.size={given}", size=stored) == ""
+
+
+def test_changed_volume_size_is_refused(tmp_path: Path) -> None:
+    assert "the volumes have 1536Mi" in upgrade_error(
+        tmp_path, "--set", "persistence.size=1.5G", size="1536Mi"
+    )

@@ -1,6 +1,7 @@
 {{/* What a schema cannot tell: each ends in one line that says what to do. */}}
 {{- define "pycluster.check" -}}
 {{- $name := include "pycluster.fullname" . -}}
+{{- $ofKubernetes := dict "m" 1e-3 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "E" 1e18 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 "Pi" 1125899906842624 "Ei" 1152921504606846976 -}}
 {{- with .Values.auth -}}
   {{- if and .enabled (not (hasKey .aclUsers "default")) (not (regexMatch "(?m)^\\s*user\\s+default\\s" .aclConfig)) -}}
     {{- fail "auth: without a user `default` in aclUsers or aclConfig, everybody could log in" -}}
@@ -18,7 +19,6 @@
 {{- $limit := dig "limits" "memory" "" (.Values.resources | default dict) -}}
 {{- if and .Values.maxmemory $limit -}}
   {{- $ofRedis := dict "k" 1e3 "m" 1e6 "g" 1e9 "kb" 1024 "mb" 1048576 "gb" 1073741824 -}}
-  {{- $ofKubernetes := dict "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "E" 1e18 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 "Pi" 1125899906842624 "Ei" 1152921504606846976 -}}
   {{- $wanted := include "pycluster.bytes" (list (lower .Values.maxmemory) $ofRedis) | float64 -}}
   {{- if ge $wanted (include "pycluster.bytes" (list (toString $limit) $ofKubernetes) | float64) -}}
     {{- fail (printf "maxmemory: %s do not fit into resources.limits.memory, which is %v: raise that, or leave maxmemory empty" .Values.maxmemory $limit) -}}
@@ -47,7 +47,9 @@
     {{- fail "tls: pods that run without it would not hear the others. It takes three upgrades, the first with extraConfig=\"tls-cluster no\\ntls-required no\" (docs/kubernetes.md)" -}}
   {{- end -}}
   {{- $size := (index .spec.volumeClaimTemplates 0).spec.resources.requests.storage -}}
-  {{- if ne $size (toString $.Values.persistence.size) -}}
+  {{- /* The API server stores a canonical form: 1.5Gi as 1536Mi, and 1.1Gi in thousandths of a byte. */ -}}
+  {{- $present := include "pycluster.bytes" (list $size $ofKubernetes) | float64 | ceil -}}
+  {{- if ne $present (include "pycluster.bytes" (list $.Values.persistence.size $ofKubernetes) | float64 | ceil) -}}
     {{- fail (printf "persistence.size: the volumes have %s, and Kubernetes changes them only like this, while the pods go on:\nfor n in $(seq 0 %d); do kubectl -n %s patch pvc data-%s-$n -p '{\"spec\":{\"resources\":{\"requests\":{\"storage\":\"%s\"}}}}'; done\nkubectl -n %s delete statefulset %s --cascade=orphan\nThen give this command again." $size (sub $before 1) $.Release.Namespace $name (toString $.Values.persistence.size) $.Release.Namespace $name) -}}
   {{- end -}}
 {{- end -}}
