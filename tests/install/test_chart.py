@@ -155,3 +155,8 @@ def test_values_that_valkeys_chart_has_too_are_understood(tmp_path: Path) -> Non
     assert {"appendonly yes", "tls-cert-file /tls/server.crt"} <= set(config.splitlines())
     [claim] = objects["StatefulSet", "pycluster"]["spec"]["volumeClaimTemplates"]
     assert claim["spec"]["storageClassName"] == "fast"
+
+
+def test_topology_spread_ignores_tainted_machines(everything: Objects) -> None:
+    pod = everything["StatefulSet", "pycluster"]["spec"]["template"]["spec"]
+    assert [each["nodeTaintsPolicy"] for each in pod["topologySpreadConstraints"]] == ["Honor"]

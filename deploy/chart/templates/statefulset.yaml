@@ -51,6 +51,8 @@ spec:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
+          # A tainted machine, such as the control plane, must not count as an empty place for a pod.
+          nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: {{- include "pycluster.selector" . | nindent 14 }}
         {{- with .Values.topologySpreadConstraints }}
