@@ -97,7 +97,7 @@ metrics:
     interval: 30s
     labels: {}
     annotations: {}
-    # As whom Prometheus logs in. Empty: as the default user.
+    # The login of Prometheus. Empty: the default user. Set it if that user's password is only in auth.aclConfig.
     basicAuth: {}
     # basicAuth:
     #   username: {name: my-secret, key: username}

@@ -160,3 +160,31 @@ def test_values_that_valkeys_chart_has_too_are_understood(tmp_path: Path) -> Non
 def test_topology_spread_ignores_tainted_machines(everything: Objects) -> None:
     pod = everything["StatefulSet", "pycluster"]["spec"]["template"]["spec"]
     assert [each["nodeTaintsPolicy"] for each in pod["topologySpreadConstraints"]] == ["Honor"]
+
+
+@pytest.mark.parametrize(
+    ("values", "password"),
+    [
+        ("auth.enabled=true", {"name": "pycluster", "key": "default"}),
+        ("auth.aclUsers.default.passwordKey=main", {"name": "pycluster", "key": "main"}),
+        (
+            "auth.usersExistingSecret=own,auth.aclUsers.default.passwordKey=main",
+            {"name": "own", "key": "main"},
+        ),
+        ("auth.aclUsers.default=null,auth.aclConfig=user default on nopass ~* +@all", None),
+    ],
+)
+def test_pod_monitor_and_backups_use_secret_keys_that_exist(values: str, password: Any) -> None:
+    objects = render("--set", f"metrics.podMonitor.enabled=true,backup.enabled=true,{values}")
+    objects = {**objects, ("Secret", "own"): {"stringData": {"main": "hunter2"}}}
+    [endpoint] = objects["PodMonitor", "pycluster"]["spec"]["podMetricsEndpoints"]
+    job = objects["CronJob", "pycluster-backup"]["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+    used = [each["valueFrom"]["secretKeyRef"] for each in job["containers"][0]["env"] if "valueFrom" in each]
+    if password is None:
+        assert "basicAuth" not in endpoint
+        assert used == []
+        return
+    assert used == [endpoint["basicAuth"]["password"]] == [password]
+    assert objects["Secret", password["name"]]["stringData"][password["key"]]
+    username = endpoint["basicAuth"]["username"]
+    assert objects["Secret", username["name"]]["stringData"][username["key"]] == "default"

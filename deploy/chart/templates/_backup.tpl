@@ -42,12 +42,12 @@ spec:
         {{- if $values.cluster.enabled }}
         - {name: CLUSTER, value: {{ printf "%s://%s:%v%s" (include "pycluster.scheme" .root) $address $values.cluster.port $options | quote }}}
         {{- end }}
-        {{- if $values.auth.enabled }}
+        {{- with include "pycluster.defaultPasswordKey" .root }}
         - name: REDISCLI_AUTH
           valueFrom:
             secretKeyRef:
-              name: {{ include "pycluster.usersSecret" .root }}
-              key: {{ dig "default" "passwordKey" "default" $values.auth.aclUsers }}
+              name: {{ include "pycluster.usersSecret" $.root }}
+              key: {{ . }}
         {{- end }}
       resources: {{- toYaml $values.backup.resources | nindent 8 }}
       volumeMounts:

@@ -32,6 +32,15 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{ .Values.tls.existingSecret | default (printf "%s-tls" (include "pycluster.fullname" .)) }}
 {{- end -}}
 
+{{/* The key of the default user's password in "pycluster.usersSecret"; empty if the Secret has no such key. */}}
+{{- define "pycluster.defaultPasswordKey" -}}
+{{- with .Values.auth -}}
+{{- if and .enabled (or .usersExistingSecret (hasKey .aclUsers "default")) -}}
+{{ dig "default" "passwordKey" "" .aclUsers | default "default" }}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{/* Where clients begin, without a password. */}}
 {{- define "pycluster.address" -}}
 {{ include "pycluster.fullname" . }}.{{ .Release.Namespace }}.svc

@@ -1,6 +1,22 @@
 {{- $name := include "pycluster.fullname" . }}
 {{- with .Values.metrics.podMonitor }}
 {{- if .enabled }}
+{{- $login := deepCopy (.basicAuth | default dict) }}
+{{- with include "pycluster.defaultPasswordKey" $ }}
+{{- $login = merge $login (dict "password" (dict "name" (include "pycluster.usersSecret" $) "key" .)) }}
+{{- end }}
+{{- if and $.Values.auth.enabled $login.password (not $login.username) }}
+{{- $_ := set $login "username" (dict "name" (printf "%s-metrics" $name) "key" "username") }}
+# A PodMonitor reads the user name from a Secret too, and auth.usersExistingSecret has only passwords.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}-metrics
+  labels: {{- include "pycluster.labels" $ | nindent 4 }}
+stringData:
+  username: default
+---
+{{- end }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
@@ -18,11 +34,8 @@ spec:
       interval: {{ .interval }}
       # The label `instance` is a node's address, not that of the port.
       honorLabels: true
-      {{- if $.Values.auth.enabled }}
-      {{- $secret := include "pycluster.usersSecret" $ }}
-      basicAuth:
-        {{- $default := dict "username" (dict "name" $secret "key" "username") "password" (dict "name" $secret "key" "default") }}
-        {{- .basicAuth | default $default | toYaml | nindent 8 }}
+      {{- if and $.Values.auth.enabled $login }}
+      basicAuth: {{- toYaml $login | nindent 8 }}
       {{- end }}
       {{- if $.Values.tls.enabled }}
       {{- $files := include "pycluster.tlsSecret" $ }}

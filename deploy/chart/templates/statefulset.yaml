@@ -96,13 +96,13 @@ spec:
             - {name: USERS, value: /secrets/users}
             - {name: SECRET_FILE, value: /secrets/hosts/secret}
             - {name: TMPDIR, value: /tmp}
-            {{- if .Values.auth.enabled }}
+            {{- with include "pycluster.defaultPasswordKey" . }}
             # For `kubectl exec -it {{ $name }}-0 -- redis-cli`.
             - name: REDISCLI_AUTH
               valueFrom:
                 secretKeyRef:
-                  name: {{ include "pycluster.usersSecret" . }}
-                  key: {{ dig "default" "passwordKey" "default" .Values.auth.aclUsers }}
+                  name: {{ include "pycluster.usersSecret" $ }}
+                  key: {{ . }}
                   optional: true
             {{- end }}
             {{- with .Values.extraEnv }}
