@@ -188,3 +188,17 @@ def test_pod_monitor_and_backups_use_secret_keys_that_exist(values: str, passwor
     assert objects["Secret", password["name"]]["stringData"][password["key"]]
     username = endpoint["basicAuth"]["username"]
     assert objects["Secret", username["name"]]["stringData"][username["key"]] == "default"
+
+
+@pytest.mark.parametrize("release", ["a" * 53, "a" * 48 + "--b", "shop.eu", "true"])
+def test_names_and_labels_are_valid_for_any_release_name(release: str) -> None:
+    objects = render("--set", f"{EVERYTHING},nameOverride={'n' * 70}", release=release)
+    for (kind, name), found in objects.items():
+        assert re.fullmatch(r"[a-z]([-a-z0-9]*[a-z0-9])?", name)
+        assert len(name) <= (52 if kind in ("CronJob", "StatefulSet") else 63), f"{kind} {name}"
+        assert found["metadata"]["labels"]["app.kubernetes.io/instance"] == release
+        assert max(map(len, found["metadata"]["labels"].values())) <= 63
+
+
+def test_name_that_fits_is_not_shortened() -> None:
+    assert ("CronJob", f"{'a' * 45}-backup") in render("--set", f"{EVERYTHING},fullnameOverride={'a' * 45}")

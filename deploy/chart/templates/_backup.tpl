@@ -9,7 +9,7 @@
 metadata:
   labels:
     app.kubernetes.io/name: {{ include "pycluster.fullname" .root }}-backup
-    app.kubernetes.io/instance: {{ .root.Release.Name }}
+    app.kubernetes.io/instance: {{ .root.Release.Name | quote }}
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false

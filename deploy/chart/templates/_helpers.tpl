@@ -1,17 +1,29 @@
 {{- define "pycluster.fullname" -}}
 {{- $name := default .Chart.Name .Values.nameOverride -}}
 {{- if .Values.fullnameOverride -}}
-{{- .Values.fullnameOverride | trunc 50 | trimSuffix "-" -}}
+{{- .Values.fullnameOverride | trunc 50 | replace "." "-" | trimAll "-" -}}
 {{- else if contains $name .Release.Name -}}
-{{- .Release.Name | trunc 50 | trimSuffix "-" -}}
+{{- .Release.Name | trunc 50 | replace "." "-" | trimAll "-" -}}
 {{- else -}}
-{{- printf "%s-%s" .Release.Name $name | trunc 50 | trimSuffix "-" -}}
+{{- printf "%s-%s" .Release.Name $name | trunc 50 | replace "." "-" | trimAll "-" -}}
 {{- end -}}
 {{- end -}}
 
+{{/* Takes a list of the root context, a suffix and a length limit; returns the full name with the suffix. A name above the
+limit is shortened, and a digest keeps it unique. */}}
+{{- define "pycluster.limitedName" -}}
+{{- $name := include "pycluster.fullname" (first .) -}}
+{{- $suffix := index . 1 -}}
+{{- $available := sub (last .) (len $suffix) | int -}}
+{{- if gt (len $name) $available -}}
+  {{- $name = printf "%s-%s" (trunc (sub $available 9 | int) $name) (sha256sum $name | trunc 8) -}}
+{{- end -}}
+{{ $name }}{{ $suffix }}
+{{- end -}}
+
 {{- define "pycluster.selector" -}}
-app.kubernetes.io/name: {{ default .Chart.Name .Values.nameOverride }}
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/name: {{ default .Chart.Name .Values.nameOverride | trunc 63 | trimAll "-." | quote }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
 {{- define "pycluster.labels" -}}

@@ -21,7 +21,7 @@ spec:
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: {{ $name }}-backup
+  name: {{ include "pycluster.limitedName" (list . "-backup" 52) }}
   labels: {{- include "pycluster.labels" . | nindent 4 }}
 spec:
   schedule: {{ .Values.backup.schedule | quote }}
@@ -38,7 +38,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # A job cannot be changed, so each backup has its own.
-  name: {{ printf "%s-restore-%s" $name (sha256sum . | trunc 8) }}
+  name: {{ include "pycluster.limitedName" (list $ (printf "-restore-%s" (sha256sum . | trunc 8)) 63) }}
   labels: {{- include "pycluster.labels" $ | nindent 4 }}
 spec:
   backoffLimit: 3
