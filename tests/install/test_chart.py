@@ -202,3 +202,40 @@ def test_names_and_labels_are_valid_for_any_release_name(release: str) -> None:
 
 def test_name_that_fits_is_not_shortened() -> None:
     assert ("CronJob", f"{'a' * 45}-backup") in render("--set", f"{EVERYTHING},fullnameOverride={'a' * 45}")
+
+
+def emptied(values: Any, depth: int, kept: dict[str, Any]) -> Any:
+    """`values` with null for every key at this depth, except for the values in `kept`."""
+    result = {}
+    for key, value in values.items():
+        if key in kept:
+            result[key] = (
+                emptied(value, max(depth - 1, 1), kept[key]) if isinstance(value, dict) else kept[key]
+            )
+        elif depth == 1:
+            result[key] = None
+        elif isinstance(value, dict):
+            result[key] = emptied(value, depth - 1, {})
+    return result
+
+
+FEATURES = {
+    "cluster": {"enabled": True},
+    "tls": {"enabled": True, "certManager": {"enabled": True}},
+    "metrics": {"podMonitor": {"enabled": True, "interval": "30s"}, "prometheusRule": {"enabled": True}},
+    "backup": {"enabled": True},
+}
+
+
+@pytest.mark.parametrize(("depth", "features"), [(1, {}), (2, {}), (1, FEATURES)])
+def test_empty_values_keep_their_defaults(tmp_path: Path, depth: int, features: dict[str, Any]) -> None:
+    def rendered(values: dict[str, Any]) -> str:
+        (tmp_path / "values.yaml").write_text(yaml.safe_dump(values))
+        objects = render("--values", str(tmp_path / "values.yaml"))
+        # Random passwords, and their checksum.
+        return re.sub(r"[A-Za-z0-9=]{32,}", "", str(objects))
+
+    defaults = yaml.safe_load((CHART / "values.yaml").read_text())
+    for removable in ("resources", "podSecurityContext", "securityContext"):
+        del defaults[removable]
+    assert rendered(emptied(defaults, depth, features)) == rendered(features)

@@ -3,7 +3,7 @@
 {{- $name := include "pycluster.fullname" . -}}
 {{- $ofKubernetes := dict "m" 1e-3 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "E" 1e18 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 "Pi" 1125899906842624 "Ei" 1152921504606846976 -}}
 {{- with .Values.auth -}}
-  {{- if and .enabled (not (hasKey .aclUsers "default")) (not (regexMatch "(?m)^\\s*user\\s+default\\s" .aclConfig)) -}}
+  {{- if and .enabled (not (hasKey .aclUsers "default")) (not (include "pycluster.aclConfigHasDefault" $)) -}}
     {{- fail "auth: without a user `default` in aclUsers or aclConfig, everybody could log in" -}}
   {{- end -}}
 {{- end -}}

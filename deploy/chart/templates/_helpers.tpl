@@ -44,6 +44,11 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{ .Values.tls.existingSecret | default (printf "%s-tls" (include "pycluster.fullname" .)) }}
 {{- end -}}
 
+{{/* Not empty if auth.aclConfig defines the default user. */}}
+{{- define "pycluster.aclConfigHasDefault" -}}
+{{ regexFind "(?m)^\\s*user\\s+default\\s" .Values.auth.aclConfig }}
+{{- end -}}
+
 {{/* The key of the default user's password in "pycluster.usersSecret"; empty if the Secret has no such key. */}}
 {{- define "pycluster.defaultPasswordKey" -}}
 {{- with .Values.auth -}}

@@ -1,3 +1,4 @@
+{{- include "pycluster.restoreDefaults" . -}}
 {{- if .Values.backup.enabled }}
 {{- $name := include "pycluster.fullname" . }}
 {{- $claim := .Values.backup.existingClaim | default (printf "%s-backup" $name) }}

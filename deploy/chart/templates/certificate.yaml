@@ -1,3 +1,4 @@
+{{- include "pycluster.restoreDefaults" . -}}
 {{- if .Values.tls.certManager.enabled }}
 {{- $name := include "pycluster.fullname" . }}
 {{- $issuer := .Values.tls.certManager.issuerRef }}

@@ -1,3 +1,4 @@
+{{- include "pycluster.restoreDefaults" . -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,7 +1,8 @@
+{{- include "pycluster.restoreDefaults" . -}}
 {{- $name := include "pycluster.fullname" . }}
 {{- with .Values.metrics.podMonitor }}
 {{- if .enabled }}
-{{- $login := deepCopy (.basicAuth | default dict) }}
+{{- $login := deepCopy .basicAuth }}
 {{- with include "pycluster.defaultPasswordKey" $ }}
 {{- $login = merge $login (dict "password" (dict "name" (include "pycluster.usersSecret" $) "key" .)) }}
 {{- end }}

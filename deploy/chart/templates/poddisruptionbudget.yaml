@@ -1,3 +1,4 @@
+{{- include "pycluster.restoreDefaults" . -}}
 {{- if .Values.podDisruptionBudget.enabled }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget

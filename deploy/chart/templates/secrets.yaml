@@ -1,3 +1,4 @@
+{{- include "pycluster.restoreDefaults" . -}}
 {{- include "pycluster.check" . }}
 {{- if and .Values.auth.enabled (not .Values.auth.usersExistingSecret) }}
 apiVersion: v1

@@ -1,3 +1,4 @@
+{{- include "pycluster.restoreDefaults" . -}}
 {{- $name := include "pycluster.fullname" . }}
 {{- $passwords := "" }}
 {{- if and .Values.auth.enabled .Values.auth.usersExistingSecret }}

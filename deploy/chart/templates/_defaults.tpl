@@ -1,0 +1,53 @@
+{{/* Restores the defaults of empty values. Every template includes this first.
+
+Helm removes a key that is null, such as `auth:` followed only by comments, together with its default, and templates cannot
+read values.yaml. Keys whose absence is meaningful, such as `resources` and `podSecurityContext`, are not listed. */}}
+{{- define "pycluster.restoreDefaults" -}}
+{{- include "pycluster.addMissing" (list .Values (include "pycluster.defaults" . | fromYaml)) -}}
+{{- if not (hasKey .Values.auth "aclUsers") -}}
+  {{- $users := dict "default" (dict "permissions" "~* &* +@all") -}}
+  {{- $_ := set .Values.auth "aclUsers" (ternary dict $users (not (empty (include "pycluster.aclConfigHasDefault" .)))) -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Takes a list of two dictionaries, and recursively copies into the first what only the second has.
+Unlike `merge`, it keeps false, 0 and "". */}}
+{{- define "pycluster.addMissing" -}}
+{{- $target := first . -}}
+{{- range $key, $default := last . -}}
+  {{- if kindIs "invalid" (index $target $key) -}}
+    {{- $_ := set $target $key $default -}}
+  {{- else if kindIs "map" $default -}}
+    {{- include "pycluster.addMissing" (list (index $target $key) $default) -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "pycluster.defaults" -}}
+image: {repository: pycluster, tag: latest, pullPolicy: IfNotPresent}
+replicas: 3
+maxmemory: ""
+maxmemoryPolicy: noeviction
+extraConfig: ""
+persistence: {enabled: true, size: 8Gi, accessModes: [ReadWriteOnce]}
+auth: {enabled: true, aclConfig: ""}
+service: {type: ClusterIP, port: 6379}
+cluster: {enabled: false, port: 7000, shards: 3}
+tls:
+  enabled: false
+  serverPublicKey: tls.crt
+  serverKey: tls.key
+  caPublicKey: ca.crt
+  requireClientCertificate: false
+  certManager:
+    issuerRef: {kind: Issuer, group: cert-manager.io}
+    duration: 2160h
+metrics:
+  podMonitor: {labels: {}, basicAuth: {}}
+  prometheusRule: {labels: {}}
+backup: {schedule: "0 3 * * *", keep: 7, size: 8Gi, restore: "", resources: {}}
+podDisruptionBudget: {enabled: true, maxUnavailable: 1}
+networkPolicy: {}
+hosts: {}
+terminationGracePeriodSeconds: 660
+{{- end -}}
