@@ -52,8 +52,11 @@ def test_any_client_is_served_while_a_pod_stops_and_starts(machines: Sequence[Ma
     stop(processes[0])
     assert not pods[0].is_ready
     assert client(pods[2], password).get("key") == "value"
+    # As after an upgrade that moves the file to a Secret, before the pod is replaced.
+    (pods[0].folders["/etc/pycluster"] / "acl.conf").unlink()
     start(pods[:1])
     assert client(pods[0], password).get("key") == "value"
+    assert client(pods[0], "hunter2", NODE_PORT, username="ada").acl_whoami() == "ada"
 
 
 def test_pods_with_certificates_go_on_when_all_have_moved_and_the_first_has_lost_its_volume(

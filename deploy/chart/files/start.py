@@ -18,6 +18,7 @@ from pathlib import Path
 PLAIN_PORT, BUS_PORT = 6379, 17000
 EMPTY_PORT = 17001
 """Where a pod listens that has nothing yet."""
+CONFIG_FILES = ("pycluster.conf", "users.json", "acl.conf")
 CONNECT_S = 1.0
 LOOK_S = 0.5
 NODE_MIB, SLOTS_MIB, DATA_MIB_MIN = 45, 20, 16
@@ -28,14 +29,12 @@ def main() -> None:
     """Become `pycluster up`."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     config, directory = Path(os.environ["CONFIG"]), Path(os.environ["DIRECTORY"])
-    users = Path(os.environ["TMPDIR"]) / "users.conf"
-    users.write_text("\n".join(user_lines(config)) + "\n")
     words = ["pycluster", "up", "--dir", str(directory), "--announce-host", os.environ["POD_HOST"]]
-    words += ["--config", str(config / "pycluster.conf"), "--config", str(users)]
     # On volumes of the manifest that was there before the chart, it has another name.
     if (older := directory.with_name("pycluster")).exists() and not directory.exists():
         directory.symlink_to(older.name)
     facts = directory / "cluster.json"
+    words += config_options(config, has_cluster=facts.exists())
     if facts.exists():
         nodes = json.loads(facts.read_text())["nodes"]
         of_all, plain_port = memory_options(len(nodes))
@@ -50,6 +49,24 @@ def main() -> None:
         else:
             words += ["--nodes", str(shards), "--replicas", "0", *plain_port]
     os.execvp(words[0], words)
+
+
+def config_options(config: Path, *, has_cluster: bool) -> list[str]:
+    """The `--config` options for the settings and the users.
+
+    An upgrade can move files from the ConfigMap to a Secret, which a pod mounts only once it is replaced. If
+    its container restarts before that, it uses the settings and users that are stored on its volume.
+    """
+    missing = [name for name in CONFIG_FILES if not (config / name).exists()]
+    if missing:
+        problem = f"an upgrade has moved {', '.join(missing)} to a Secret that this pod does not mount"
+        if not has_cluster:
+            sys.exit(f"{problem}: delete the pod")
+        print(f"{problem}: starting with the stored configuration", flush=True)
+        return []
+    users = Path(os.environ["TMPDIR"]) / "users.conf"
+    users.write_text("\n".join(user_lines(config)) + "\n")
+    return ["--config", str(config / "pycluster.conf"), "--config", str(users)]
 
 
 def user_lines(config: Path) -> Iterator[str]:
