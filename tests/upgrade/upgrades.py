@@ -166,6 +166,15 @@ def test_settings_of_all_hosts_wait_for_the_last_one_and_let_no_earlier_version_
     change = ("config", "set", "hz", "20")
     install(installed[0], HERE / ".venv")
     first.line.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
+    if (before / "cluster/charter/common_settings.py").exists():
+        # The earlier version has cluster-wide settings, so it must follow them, and can be installed again.
+        first.line.succeed(*change)
+        assert second.node().config_get("hz") == {"hz": "20"}
+        install(installed[0], before / ".venv")
+        first.line.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
+        assert builds_of_nodes(first.line) == {before.resolve()}
+        assert first.node().config_get("hz") == {"hz": "20"}
+        return
     refused = first.line.run(*change)
     assert (refused.returncode, "earlier version" in refused.stderr) == (2, True), refused.stderr
     install(installed[1], HERE / ".venv")
