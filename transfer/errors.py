@@ -22,3 +22,7 @@ class TargetError(TransferError):
 
 class ProofError(TransferError):
     """Everything was copied as far as known, but both sides are not equal."""
+
+
+class TargetFullError(TargetError):
+    """The target's `maxmemory` is too low for the data, and the target cannot evict enough keys."""

@@ -11,7 +11,14 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, BinaryIO, Protocol
 
-from pycluster.transfer.backup.manifest import MANIFEST_BYTES_MAX, MANIFEST_NAME, BackupError, Manifest
+from pycluster.transfer.backup.dump_file import DumpFile
+from pycluster.transfer.backup.manifest import (
+    MANIFEST_BYTES_MAX,
+    MANIFEST_NAME,
+    BackupError,
+    DataSet,
+    Manifest,
+)
 from pycluster.transfer.backup.writing import SUMS_NAME
 
 PIECE_BYTES = 1024 * 1024
@@ -87,6 +94,16 @@ class Backup:
             raise BackupError(f"{name} is missing") from exc
         except (OSError, EOFError, *_ARCHIVE_ERRORS) as exc:
             raise BackupError(f"{name} cannot be read: {exc}") from exc
+
+    def share_alive(self, data: DataSet, unix_ms: float) -> float:
+        """Return the fraction of `data`, by size, that has not expired at `unix_ms`; raises `BackupError`."""
+        alive_bytes = total_bytes = 0
+        for part in data.parts:
+            for _database, key, expiry_ms, value in DumpFile(part.file, self.pieces(part.file)):
+                total_bytes += len(key) + len(value)
+                if expiry_ms is None or expiry_ms > unix_ms:
+                    alive_bytes += len(key) + len(value)
+        return alive_bytes / max(total_bytes, 1)
 
     def _read(self, name: str) -> bytes:
         """Read the manifest or the digests into memory; raises `BackupError`."""

@@ -151,6 +151,8 @@ def _restore(backup: "Backup", plan: "RestorePlan") -> None:
             raise SupervisorError(f"{reason}; {done}") from exc
     for line in lines:
         click.echo(line)
+    for warning in run.warnings:
+        click.echo(f"warning: {warning}", err=True)
     if run.refusal:
         raise SupervisorError(run.refusal)
 

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 import attrs
@@ -37,7 +38,7 @@ from pycluster.transfer.backup.reading import Backup
 from pycluster.transfer.backup.restoring import TIMEOUT_S, Counts, Restoring, Wish
 from pycluster.transfer.backup.target_state import State, check_fits, check_room, state_of
 from pycluster.transfer.ends import End, connected, ends_by_port
-from pycluster.transfer.errors import TargetError, TransferError
+from pycluster.transfer.errors import TargetError, TargetFullError, TransferError
 from pycluster.transfer.freshness import verify_primaries
 
 REPEATS_MAX = 5
@@ -89,6 +90,9 @@ class RestoreRun:
         plan: what is wanted.
         say: called with each line on what has changed.
         show: told how many keys are done, and of about how many.
+
+    Attributes:
+        warnings: Messages that do not make the restore fail.
     """
 
     def __init__(
@@ -99,6 +103,8 @@ class RestoreRun:
         self._backup = backup
         self._places: list[Place] = []
         self._evicted = 0
+        self._failures: list[str] = []
+        self.warnings: list[str] = []
         patterns = [each.encode("utf-8", "surrogateescape") for each in plan.patterns]
         wish = Wish(
             matches=matcher(*patterns) if patterns else None,
@@ -129,11 +135,7 @@ class RestoreRun:
             if plan.path is not None and (settings.names or users):
                 check_change(plan.path, settings)
             watched = self._check_keys_stay(settings)
-            for each in places:
-                if plan.is_dry:
-                    self._restoring.restore(each.data, each.end)
-                else:
-                    self._restore(each)
+            restored = self._restore_all(places)
             if not plan.is_dry:
                 before = self._states(watched)
                 self._change(places[0].client, users, settings)
@@ -148,7 +150,7 @@ class RestoreRun:
                 f"{counted(repeated, 'key')} {'was' if repeated == 1 else 'were'} restored again"
             )
         would = "would be " if plan.is_dry else ""
-        if functions := [name for each in places for name in each.functions]:
+        if functions := [name for each in restored for name in each.functions]:
             self._say(f"libraries of functions {would}restored: {few(functions)}")
         if users:
             names = [user_name(line) for line in users]
@@ -157,7 +159,7 @@ class RestoreRun:
     @property
     def refusal(self) -> str:
         """Why the target lacks some keys, though all were sent; empty: it has them."""
-        problems = []
+        problems = [*self._failures]
         if count := self.counts.refused:
             names = few(self._restoring.refusals)
             problems.append(f"the target is too old for some keys ({count}), and lacks them: {names}")
@@ -178,6 +180,36 @@ class RestoreRun:
             return False
         return True
 
+    def _restore_all(self, places: Sequence[Place]) -> list[Place]:
+        """Restore each data set that fits, and return those; raises `TargetFullError` if none fits."""
+        plan, restored = self._plan, []
+        for place in places:
+            try:
+                if not plan.patterns and not plan.replace:
+                    share_alive = partial(self._backup.share_alive, place.data)
+                    # A real run reports the actual number of evictions instead.
+                    if (warning := check_room(place.data, place.state, share_alive)) and plan.is_dry:
+                        self.warnings.append(self._about(place, warning))
+                if plan.is_dry:
+                    self._restoring.restore(place.data, place.end)
+                else:
+                    self._restore(place)
+            except TargetFullError as exc:
+                self._failures.append(self._about(place, str(exc)))
+            else:
+                restored.append(place)
+        if not restored:
+            raise TargetFullError("; ".join(self._failures))
+        if self._failures and not plan.is_dry:
+            self._failures.append("the other data is restored, and --missing adds the rest")
+        return restored
+
+    def _about(self, place: Place, message: str) -> str:
+        """Prefix `message` with the name of the data set, if there are several."""
+        if len(self._places) == 1:
+            return message
+        return f"{'port ' if place.data.plain_port else ''}{place.data.name}: {message}"
+
     def _restore(self, place: Place) -> None:
         """Restore functions and keys, and again what was in the memory of a server that has ended since."""
         load_functions(place.client, [place.data.functions[name] for name in place.functions])
@@ -187,7 +219,7 @@ class RestoreRun:
             state = _state_when_up(place.end)
             evicted += state.evicted_since(before)
             if not (lost_slots := state.lost_slots(before)):
-                self._check_evictions(evicted)
+                self._note_evictions(place, evicted)
                 return
             with connected("target", place.end, timeout_s=TIMEOUT_S) as client:
                 names = wanted_functions(
@@ -213,8 +245,6 @@ class RestoreRun:
             if not plan.is_dry:
                 raise InputError(f"{reason}: --missing adds what it lacks, --replace replaces keys as well")
             self._say(f"{reason}, so --missing or --replace will be needed")
-        if not plan.patterns and not plan.replace:
-            check_room(data, state)
         functions = {} if plan.patterns else data.functions
         names = wanted_functions(client, functions, replace=plan.replace)
         return Place(data, end, client, state, names)
@@ -291,13 +321,13 @@ class RestoreRun:
         if path is not None:
             change_cluster(path, settings, merged)
 
-    def _check_evictions(self, evicted: int) -> None:
-        if not evicted:
-            return
-        if not (self._plan.replace or self._plan.missing):
-            raise TargetError(_too_full(evicted))
-        # What it had before may be what it has dropped, so the rest goes on.
-        self._evicted += evicted
+    def _note_evictions(self, place: Place, evicted: int) -> None:
+        if place.state.keys:
+            # The target may have lost keys that the backup does not have, which is a failure.
+            self._evicted += evicted
+        elif evicted:
+            warning = f"the target reached its maxmemory and evicted {counted(evicted, 'key')}"
+            self.warnings.append(self._about(place, warning))
 
 
 def _too_full(evicted: int) -> str:

@@ -14,14 +14,14 @@ from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.slots import key_slot
 from pycluster.cluster.slots import SLOT_COUNT
-from pycluster.node._engine import RdbSplitter
 from pycluster.runtime import clock
-from pycluster.transfer.backup.manifest import BackupError, DataSet, Part
+from pycluster.transfer.backup.dump_file import DumpFile, Record
+from pycluster.transfer.backup.manifest import DataSet, Part
 from pycluster.transfer.backup.origins import ALL_SLOTS
 from pycluster.transfer.backup.reading import Backup
 from pycluster.transfer.copying import FULL
 from pycluster.transfer.ends import End, connected
-from pycluster.transfer.errors import TargetError
+from pycluster.transfer.errors import TargetError, TargetFullError
 from pycluster.transfer.older_forms import OlderForms
 from pycluster.transfer.payloads import for_old_servers
 
@@ -35,8 +35,6 @@ REFUSALS_MAX = 10
 _UNKNOWN_VALUE = ("ERR DUMP payload version or checksum are wrong", "ERR Bad data format")
 """What RESTORE says of a value of a type that the server is too old for; other keys may go in."""
 
-Record = tuple[int, bytes, int | None, bytes]
-"""Database, key, Unix time of its expiry in milliseconds, and its value as RESTORE takes it."""
 Existing = Literal["kept", "replaced"]
 """What happens to keys that the target has already."""
 
@@ -127,6 +125,8 @@ class Restoring:
             BackupError: a dump file cannot be read.
             ClusterError: the servers do not answer.
         """
+        # An earlier data set may have failed.
+        self._is_over = threading.Event()
         at_owners: set[bytes] = set()
         for are_supplements in (False, True):
             workers = [
@@ -200,34 +200,26 @@ class _PartWorker:
             yield batch
 
     def _records(self) -> Iterator[Record]:
-        splitter = RdbSplitter()
         matches, now_ms = self._wish.matches, clock.unix_ms()
         slots = _slots_of(self._part, self._lost_slots)
         open_slots = self._part.slots_open
-        for piece in self._backup.pieces(self._part.file):
-            try:
-                records = splitter.feed(piece)
-            except ValueError as exc:
-                raise BackupError(f"{self._part.file} cannot be read: {exc}") from exc
-            for record in records:
-                _database, key, expiry_ms, _value = record
-                if matches is not None and not matches(key):
-                    self.counts.others += 1
+        for record in DumpFile(self._part.file, self._backup.pieces(self._part.file)):
+            _database, key, expiry_ms, _value = record
+            if matches is not None and not matches(key):
+                self.counts.others += 1
+                continue
+            if slots is not None:
+                if (slot := key_slot(key)) not in slots:
+                    # It was on its way to or from another shard, and counts in another dump.
                     continue
-                if slots is not None:
-                    if (slot := key_slot(key)) not in slots:
-                        # It was on its way to or from another shard, and counts in another dump.
-                        continue
-                    if slot in open_slots:
-                        self._at_owners.add(key)
-                    elif self._part.is_supplement and key in self._at_owners:
-                        continue
-                if expiry_ms is not None and expiry_ms <= now_ms:
-                    self.counts.expired += 1
+                if slot in open_slots:
+                    self._at_owners.add(key)
+                elif self._part.is_supplement and key in self._at_owners:
                     continue
-                yield record
-        if not splitter.done:
-            raise BackupError(f"{self._part.file} ends too early")
+            if expiry_ms is not None and expiry_ms <= now_ms:
+                self.counts.expired += 1
+                continue
+            yield record
 
     def _send(self, client: Cluster[bytes], batch: Sequence[Record]) -> None:
         replies = self._ask(client, batch)
@@ -269,7 +261,7 @@ class _PartWorker:
         if isinstance(reply, ResponseError) and reply.code == "BUSYKEY":
             self.counts.kept += 1
         elif isinstance(reply, OutOfMemoryError):
-            return TargetError(FULL)
+            return TargetFullError(FULL)
         elif _is_unknown_value(reply):
             self.counts.refused += 1
             if self.counts.refused <= REFUSALS_MAX:

@@ -1,16 +1,21 @@
 """What there is where a backup goes: whether it has room, and whether it has lost what it was given."""
 
-from collections.abc import Mapping
+import math
+from collections.abc import Callable, Mapping
 
 import attrs
 
 from pycluster.client import Cluster
+from pycluster.runtime import clock
 from pycluster.transfer.backup.manifest import DataSet
 from pycluster.transfer.backup.origins import ALL_SLOTS, info, keys_by_database, slot_owners
-from pycluster.transfer.errors import TargetError
+from pycluster.transfer.errors import TargetError, TargetFullError
 
-TABLE_BYTES_PER_KEY = 32
-"""What a server's table of keys takes, about, which does not count as data there."""
+TABLE_BYTES_PER_KEY = 8
+"""The minimum size of a key's entry in the hash table, which `used_memory_dataset` does not include."""
+
+ESTIMATE_TOLERANCE = 1.05
+"""The estimate must exceed the free memory by this factor: the backup of a full server needs all of it."""
 
 COMMAND_BYTES_PER_KEY = 64
 """What a replication backlog has of a RESTORE beside key and value, about."""
@@ -105,25 +110,50 @@ def check_fits(data: DataSet, state: State) -> None:
         )
 
 
-def check_room(data: DataSet, state: State) -> None:
-    """See that the memory limit lets all of the data in; raises TargetError.
+def check_room(data: DataSet, state: State, share_alive: Callable[[float], float]) -> str:
+    """Check the data against the target's memory limit; return a warning if the target will evict keys.
 
-    What the target has already is taken for a part of it, as after a restoration that has ended half way.
+    Args:
+        data: The data set to restore.
+        state: The target. Its keys are assumed to be part of the data, as after an interrupted restore.
+        share_alive: Returns the fraction of the data that is still unexpired at a Unix time in milliseconds.
+            It reads the dump files, so it is called only if the complete data set does not fit.
+
+    Raises:
+        TargetFullError: The keys that the target cannot evict do not fit.
     """
-    if state.room_bytes is None or not data.keys:
-        return
-    missing = max(data.keys - state.keys, 0)
+    if not _shortage(data, state, 1.0):
+        return ""
+    if not (shortage := _shortage(data, state, share_alive(clock.unix_ms()))):
+        return ""
+    can_evict = bool(state.policies) and all(
+        policy.startswith(("allkeys", "volatile")) for policy in state.policies
+    )
+    if can_evict and any(policy.startswith("volatile") for policy in state.policies):
+        # These policies never evict keys without an expiry.
+        can_evict = not _shortage(data, state, share_alive(math.inf))
+    if not can_evict:
+        raise TargetFullError(f"the target is too small: {shortage}; raise it, or add nodes")
+    return f"the target will evict keys: {shortage}"
+
+
+def _shortage(data: DataSet, state: State, share: float) -> str:
+    """Describe the memory that the fraction `share` of the data needs; empty if it may fit."""
+    missing = max(round(data.keys * share) - state.keys, 0)
+    if state.room_bytes is None or not missing:
+        return ""
     data_bytes = sum(part.memory_bytes for part in data.parts) * missing // data.keys
     data_bytes += missing * TABLE_BYTES_PER_KEY
     # Values are replicated as they stand in the dump file, each in a command.
     sent_bytes = sum(part.size_bytes for part in data.parts) * missing // data.keys
     backlog_bytes = min(state.backlog_bytes, sent_bytes + missing * COMMAND_BYTES_PER_KEY)
-    if data_bytes + backlog_bytes > state.room_bytes:
-        backlog = f" and up to {_mib(backlog_bytes)} of replication backlog" if backlog_bytes else ""
-        raise TargetError(
-            f"the target is too small: the data takes about {_mib(data_bytes)}{backlog}, and its maxmemory "
-            f"leaves {_mib(max(state.room_bytes, 0))}; raise it, or add nodes"
-        )
+    if data_bytes + backlog_bytes <= state.room_bytes * ESTIMATE_TOLERANCE:
+        return ""
+    backlog = f" and up to {_mib(backlog_bytes)} of replication backlog" if backlog_bytes else ""
+    return (
+        f"the data takes about {_mib(data_bytes)}{backlog}, and its maxmemory "
+        f"leaves {_mib(max(state.room_bytes, 0))}"
+    )
 
 
 def _mib(count: int) -> str:

@@ -1,5 +1,8 @@
 """What is made of the facts about a restoration's target."""
 
+import math
+
+import attrs
 import pytest
 
 from pycluster.transfer.backup.manifest import DataSet, Part
@@ -21,18 +24,52 @@ def state(*, keys: int = 0, room: int | None = None, backlog: int = 0, **memorie
     )
 
 
+def all_alive(_unix_ms: float) -> float:
+    return 1.0
+
+
+def test_data_that_filled_a_server_fits_into_the_same_memory():
+    assert check_room(DATA, state(room=12), all_alive) == ""
+
+
+def test_expired_keys_need_no_memory():
+    assert check_room(DATA, state(room=4), lambda _unix_ms: 0.25) == ""
+
+
+@pytest.mark.parametrize(
+    ("policies", "persistent_share", "is_accepted"),
+    [
+        ({"allkeys-lru"}, 1.0, True),
+        ({"volatile-lru"}, 0.25, True),
+        ({"volatile-lru"}, 0.5, False),
+        ({"noeviction"}, 0.0, False),
+        ({"allkeys-lru", "noeviction"}, 0.0, False),
+    ],
+)
+def test_small_target_is_accepted_only_if_it_can_evict_enough(policies, persistent_share, is_accepted):
+    def share_alive(unix_ms: float) -> float:
+        return persistent_share if unix_ms == math.inf else 1.0
+
+    target = attrs.evolve(state(room=4), policies=frozenset(policies))
+    if is_accepted:
+        assert "will evict" in check_room(DATA, target, share_alive)
+    else:
+        with pytest.raises(TargetError, match="too small"):
+            check_room(DATA, target, share_alive)
+
+
 def test_a_target_needs_room_for_its_replication_backlog_too():
-    check_room(DATA, state(room=13))
-    check_room(DATA, state(backlog=20))
-    check_room(DATA, state(room=26, backlog=20))
-    with pytest.raises(TargetError, match=r"12\.4 MiB and up to 10\.0 MiB of replication backlog"):
-        check_room(DATA, state(room=20, backlog=10))
+    check_room(DATA, state(room=13), all_alive)
+    check_room(DATA, state(backlog=20), all_alive)
+    check_room(DATA, state(room=26, backlog=20), all_alive)
+    with pytest.raises(TargetError, match=r"12\.1 MiB and up to 10\.0 MiB of replication backlog"):
+        check_room(DATA, state(room=20, backlog=10), all_alive)
 
 
 def test_what_is_missing_needs_less_room():
-    check_room(DATA, state(room=4, keys=9_000))
+    check_room(DATA, state(room=4, keys=9_000), all_alive)
     with pytest.raises(TargetError):
-        check_room(DATA, state(room=4, keys=6_000))
+        check_room(DATA, state(room=4, keys=6_000), all_alive)
 
 
 def test_slots_that_another_memory_has_now_may_have_lost_keys():

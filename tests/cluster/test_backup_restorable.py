@@ -1,0 +1,79 @@
+"""Backups that are hard to restore: full caches, and data or users from other servers."""
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import redis
+from support.command_line import COMMAND_TIMEOUT_S
+from support.loaded_commands import run_command
+
+from pycluster.supervisor.testing.local_cluster import LocalCluster
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[LocalCluster]:
+    with LocalCluster(nodes=1, replicas=0, plain_port=0, settings={"enable-debug-command": "yes"}) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def slots(cluster: LocalCluster) -> Iterator[Any]:
+    with redis.Redis(*cluster.address) as client:
+        yield client
+        client.config_set("maxmemory", 0, "maxmemory-policy", "noeviction")
+        client.flushall()
+
+
+@pytest.fixture
+def plain(cluster: LocalCluster) -> Iterator[Any]:
+    with redis.Redis.from_url(cluster.plain_url) as client:
+        yield client
+        client.flushall()
+
+
+def run(*args: object, status: int = 0) -> Any:
+    done = run_command([str(arg) for arg in args], timeout_s=COMMAND_TIMEOUT_S)
+    assert done.returncode == status, done.stdout + done.stderr
+    return done
+
+
+def test_small_target_evicts_with_a_warning_or_fails_without_blocking_other_ports(
+    cluster: LocalCluster, slots: Any, plain: Any, tmp_path: Path
+) -> None:
+    for number in range(300):
+        slots.set(f"page:{number}", bytes(50_000))
+    plain.set("order", "paid")
+    run("backup", tmp_path / "backup", "--dir", cluster.directory)
+    restore = ("restore", tmp_path / "backup", "--dir", cluster.directory)
+    slots.config_set("repl-backlog-size", "64kb", "maxmemory", "8mb")
+
+    def flush() -> None:
+        slots.flushall()
+        plain.flushall()
+
+    for options, reason in (((), "the target is too small"), (("--replace",), "the cluster is full")):
+        flush()
+        assert f"slots: {reason}" in run(*restore, *options, status=1).stderr
+        assert plain.get("order") == b"paid"
+    flush()
+    slots.config_set("maxmemory-policy", "allkeys-lru")
+    assert "warning: slots: the target will evict keys" in run(*restore, "--dry-run").stderr
+    assert "warning: slots: the target reached its maxmemory" in run(*restore).stderr
+    assert slots.dbsize() > 0
+    assert plain.get("order") == b"paid"
+
+
+def test_keys_that_expired_since_the_backup_need_no_memory(
+    cluster: LocalCluster, slots: Any, tmp_path: Path
+) -> None:
+    slots.set("order", "paid")
+    # Without active expiry the snapshot has the key, however late it is taken.
+    slots.execute_command("DEBUG", "SET-ACTIVE-EXPIRE", 0)
+    slots.set("page", bytes(20_000_000), px=1)
+    run("backup", tmp_path / "backup", "--dir", cluster.directory)
+    slots.flushall()
+    slots.config_set("repl-backlog-size", "64kb", "maxmemory", "8mb")
+    assert "1 has expired" in run("restore", tmp_path / "backup", "--dir", cluster.directory).stdout
+    assert slots.keys() == [b"order"]
