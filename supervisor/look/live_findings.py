@@ -119,7 +119,7 @@ def in_users(
     has_file: bool = False,
 ) -> Iterator[Finding]:
     """Find nodes whose users differ from those of most, as after CONFIG SET requirepass or ACL SETUSER on
-    one.
+    one, and configured users that no node has.
 
     ``users_at_start`` are the users that a node of this name will have when it starts again. If they are in a
     file (``has_file``), no command of ours changes them.
@@ -130,6 +130,8 @@ def in_users(
         if (answer := answers.nodes.get(node.node_id)) is not None and answer.users is not None
     }
     if len(set(said.values())) < 2:
+        if local := next((node_id for node_id in cluster.names if node_id in said), None):
+            yield from _missing_users(said[local], users_at_start(cluster.names[local]), words)
         return
     counts = Counter(said.values())
     [(usual, count), (_other, next_count), *_rest] = counts.most_common()
@@ -152,6 +154,21 @@ def in_users(
                 problem=f"it has another password, or other rules, for {few(names)} than most nodes",
                 command=command,
             )
+
+
+def _missing_users(running: Users, configured: Users, words: Words) -> Iterator[Finding]:
+    """Report configured users that all nodes lack, as after a change that every node refused."""
+    present, wanted = (
+        {line.split(" ", 2)[1] for line in lines if line.startswith("user ")}
+        for lines in (running, configured)
+    )
+    if missing := sorted(wanted - present):
+        yield Finding(
+            kind="users",
+            where="all nodes",
+            problem=f"configured users are missing: {few(missing)}",
+            command=words("restart --rolling"),
+        )
 
 
 def _change_of_users(users: Users, usual: Users) -> str:

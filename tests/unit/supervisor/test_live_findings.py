@@ -145,6 +145,15 @@ def test_a_restart_is_no_advice_where_it_brings_the_other_users_back(line: str, 
     assert finding.command == f"pycluster {command}"
 
 
+def test_configured_user_that_no_node_has_is_found() -> None:
+    running = frozenset({"user default on nopass ~* +@all"})
+    nodes = {node.node_id: attrs.evolve(WELL, users=running) for node in VIEW.nodes}
+    answers = Answers(bus_version=VIEW.current_epoch, nodes=nodes)
+    [finding] = in_users(cluster_of(), answers, words, lambda _name: running | {"user ada off"})
+    assert finding.problem == "configured users are missing: ada"
+    assert finding.command == "pycluster restart --rolling"
+
+
 def test_a_node_behind_a_plain_port_says_no_version_and_is_not_behind() -> None:
     answers = answers_with(0, Answer(version=0, slots={}))
     assert list(in_answers(cluster_of(), answers, words)) == []
