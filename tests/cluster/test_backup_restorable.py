@@ -8,6 +8,9 @@ import pytest
 import redis
 from support.command_line import COMMAND_TIMEOUT_S
 from support.loaded_commands import run_command
+from support.programs import installed
+from support.real_server import server
+from support.redis88 import redis_88_program
 
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
@@ -77,3 +80,38 @@ def test_keys_that_expired_since_the_backup_need_no_memory(
     slots.config_set("repl-backlog-size", "64kb", "maxmemory", "8mb")
     assert "1 has expired" in run("restore", tmp_path / "backup", "--dir", cluster.directory).stdout
     assert slots.keys() == [b"order"]
+
+
+def address(client: Any) -> str:
+    return f"127.0.0.1:{client.connection_pool.connection_kwargs['port']}"
+
+
+def test_rules_for_unknown_commands_are_skipped(cluster: LocalCluster, slots: Any, tmp_path: Path) -> None:
+    backup = tmp_path / "backup"
+    with server(str(redis_88_program()), tmp_path) as source:
+        rules = ("on", ">secret", "~a*", "+get", "+trimslots", "+@array", "(~b* +set -arget)")
+        source.execute_command("ACL", "SETUSER", "ada", *rules)
+        source.execute_command("ACL", "SETUSER", "bob", "on", "+@all", "-@array")
+        run("backup", backup, "--from", address(source))
+
+    def check_ada(target: Any) -> None:
+        port = target.connection_pool.connection_kwargs["port"]
+        with redis.Redis(port=port, username="ada", password="secret") as ada:
+            assert (ada.get("a"), ada.set("b", 1)) == (None, True)
+            with pytest.raises(redis.exceptions.NoPermissionError):
+                ada.set("a", 1)
+
+    warning = "warning: user ada: skipped rules for unknown commands: "
+    assert warning in run("restore", backup, "--dir", cluster.directory, "--dry-run").stderr
+    assert slots.acl_users() == ["default"]
+    assert warning in run("restore", backup, "--dir", cluster.directory).stderr
+    assert slots.acl_users() == ["ada", "bob", "default"]
+    check_ada(slots)
+    run("doctor", "--dir", cluster.directory)
+    with server(installed("redis-server"), tmp_path) as older:
+        # Without its denied category, bob might get more permissions than in the source.
+        assert (
+            "user bob cannot be restored" in run("restore", backup, "--to", address(older), status=1).stderr
+        )
+        assert older.acl_users() == ["ada", "default"]
+        check_ada(older)

@@ -10,6 +10,7 @@ from pycluster.transfer.errors import TargetError
 
 _UNTOUCHED = frozenset({"on", "nopass", "~*", "&*", "+@all", "sanitize-payload", "alldbs"})
 """The rules of a default user that nobody has changed, in all servers' words."""
+_INVALID_RULE = "pycluster-dry-run"
 
 
 def wanted_functions(client: Cluster[bytes], functions: Mapping[str, str], *, replace: bool) -> list[str]:
@@ -47,9 +48,37 @@ def wanted_users(backup: Sequence[str], there: Sequence[str], *, replace: bool, 
     ]
 
 
-def merged_users(there: Sequence[str], wanted: Sequence[str]) -> list[str]:
-    """All users of the target with these lines among them, or in place of those of the same name."""
-    return list({user_name(line): line for line in (*_each(there), *wanted)}.values())
+def without_unknown_rules(client: Cluster[bytes], line: str) -> tuple[str, list[str]]:
+    """Remove the rules for commands that the target lacks from a user's line; also return those rules.
+
+    A rule that denies an unknown category stays: the target may have its commands in another category.
+    """
+    name, *args = words_of(line)
+    if not why_refused(client, name, args):
+        return line, []
+    kept, removed = [name], []
+    for arg in args:
+        # The last rule of a selector carries its closing parenthesis.
+        rule = arg.removesuffix(")")
+        is_removable = rule.startswith(("+", "-")) and not rule.startswith("-@")
+        if is_removable and "Unknown command" in why_refused(client, name, [rule]):
+            removed.append(rule)
+            kept[-1] += arg.removeprefix(rule)
+        else:
+            kept.append(arg)
+    return " ".join(kept), removed
+
+
+def why_refused(client: Cluster[bytes], name: str, rules: Sequence[str]) -> str:
+    """Return the target's error for these ACL rules, or an empty string. Changes nothing.
+
+    `ACL SETUSER` is atomic and reports the first invalid rule, so a final invalid rule makes it a dry run.
+    """
+    try:
+        client.execute("ACL", "SETUSER", name, "reset", *rules, _INVALID_RULE, node=client.primaries[0])
+    except ResponseError as exc:
+        return "" if _INVALID_RULE in exc.message else exc.message
+    raise TargetError(f"the target does not validate ACL rules: it accepted {_INVALID_RULE!r} for {name}")
 
 
 def set_users(client: Cluster[bytes], lines: Sequence[str]) -> bool:

@@ -7,12 +7,11 @@ import attrs
 
 from pycluster.cluster.charter.setting_changes import ChangeSettings
 from pycluster.runtime.text import words_of
-from pycluster.runtime.user_lines import COMMON_USER, USERS, user_line, users_among
+from pycluster.runtime.user_lines import COMMON_USER, user_name
 from pycluster.supervisor.claiming.checks import check_clients, check_memory_shares, checked_change
 from pycluster.supervisor.claiming.claim import claim
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.opening import open_cluster
-from pycluster.supervisor.directory.state import has_other_hosts
 from pycluster.supervisor.links import control
 from pycluster.supervisor.plan.common_change import check_nodes
 from pycluster.supervisor.plan.common_request import change_all
@@ -58,11 +57,10 @@ def has_user_file(path: Path) -> bool:
     return bool(config.settings.get("aclfile"))
 
 
-def has_common_users(path: Path) -> bool:
-    """Whether users are what all hosts have in common."""
-    directory, config = open_cluster(path)
-    is_common = has_other_hosts(directory) or bool(users_among(config.common))
-    return is_common and not config.settings.get("aclfile")
+def stored_user(line: str) -> str:
+    """Return a user's line as `acl set` would store it; raises `InputError` for an invalid rule."""
+    name, *rules = words_of(line)
+    return changed_user({}, name, ["reset", *rules])
 
 
 def give_users(path: Path, users: Sequence[str]) -> list[str]:
@@ -70,24 +68,17 @@ def give_users(path: Path, users: Sequence[str]) -> list[str]:
 
     Raises SupervisorError.
     """
-    directory, config = open_cluster(path)
-    given = {}
-    for name, *rules in map(str.split, users):
-        line = changed_user(config.settings, name, ["reset", *rules])
-        given[COMMON_USER + name] = line.partition(" ")[2]
+    directory, _config = open_cluster(path)
+    given = {COMMON_USER + user_name(line): stored_user(line).partition(" ")[2] for line in users}
     return change_all(directory, lambda common: ChangeSettings(since=common.version, given=given))
 
 
-def change_cluster(path: Path, settings: Settings, users: Sequence[str]) -> None:
-    """Have the cluster run with these settings, and with these users if there are any; says what changes.
+def change_cluster(path: Path, settings: Settings) -> None:
+    """Apply these settings to the running cluster and print the changes.
 
     Raises:
         InputError, SupervisorError: it cannot.
     """
-    directory, config = open_cluster(path)
-    wanted = {}
-    if users and not config.settings.get("aclfile"):
-        wanted[USERS] = "\n".join(user_line(words_of(line)) for line in users)
-    if wanted or settings.names:
-        # Restored users are named one by one.
-        claim(directory, attrs.evolve(settings.options(wanted), unsaid=(USERS,)), may_be_up=True)
+    if settings.names:
+        directory, _config = open_cluster(path)
+        claim(directory, settings.options(), may_be_up=True)

@@ -1,7 +1,6 @@
 """Which settings of a cluster a backup keeps, and which of them another one has to be given; does no I/O."""
 
 from collections.abc import Iterable, Mapping
-from types import MappingProxyType
 
 import attrs
 
@@ -38,10 +37,10 @@ class Settings:
         own = [f"{name} of port {port}" for port, settings in self.by_port.items() for name in settings]
         return [*self.shared, *(["cache"] if self.cache else []), *own]
 
-    def options(self, users: Mapping[str, str] = MappingProxyType({})) -> UpOptions:
+    def options(self) -> UpOptions:
         """The options of an ``up`` that gives these."""
         return UpOptions(
-            settings={**self.staying, **self.shared, **users}, cache=self.cache, port_settings=self.by_port
+            settings={**self.staying, **self.shared}, cache=self.cache, port_settings=self.by_port
         )
 
 

@@ -11,24 +11,26 @@ import attrs
 from pycluster.client import Cluster, ClusterError
 from pycluster.runtime import clock
 from pycluster.runtime.key_patterns import matcher
+from pycluster.runtime.text import words_of
 from pycluster.runtime.user_lines import user_name
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.wording import counted, few, listed
 from pycluster.transfer.backup.belongings import (
     load_functions,
-    merged_users,
     set_users,
     wanted_functions,
     wanted_users,
+    why_refused,
+    without_unknown_rules,
 )
 from pycluster.transfer.backup.cluster_changes import (
     before_and_after,
     change_cluster,
     check_change,
     give_users,
-    has_common_users,
     has_user_file,
+    stored_user,
 )
 from pycluster.transfer.backup.evictions import changes_eviction, why_exposed
 from pycluster.transfer.backup.kept_settings import Settings, describe_wanted, differing_settings
@@ -158,7 +160,7 @@ class RestoreRun:
 
     @property
     def refusal(self) -> str:
-        """Why the target lacks some keys, though all were sent; empty: it has them."""
+        """Why the target lacks some keys or users after a complete run; empty if it has all of them."""
         problems = [*self._failures]
         if count := self.counts.refused:
             names = few(self._restoring.refusals)
@@ -182,7 +184,7 @@ class RestoreRun:
 
     def _restore_all(self, places: Sequence[Place]) -> list[Place]:
         """Restore each data set that fits, and return those; raises `TargetFullError` if none fits."""
-        plan, restored = self._plan, []
+        plan, restored, failures = self._plan, [], []
         for place in places:
             try:
                 if not plan.patterns and not plan.replace:
@@ -195,13 +197,14 @@ class RestoreRun:
                 else:
                     self._restore(place)
             except TargetFullError as exc:
-                self._failures.append(self._about(place, str(exc)))
+                failures.append(self._about(place, str(exc)))
             else:
                 restored.append(place)
         if not restored:
-            raise TargetFullError("; ".join(self._failures))
-        if self._failures and not plan.is_dry:
-            self._failures.append("the other data is restored, and --missing adds the rest")
+            raise TargetFullError("; ".join(failures))
+        if failures and not plan.is_dry:
+            failures.append("the other data is restored, and --missing adds the rest")
+        self._failures += failures
         return restored
 
     def _about(self, place: Place, message: str) -> str:
@@ -252,7 +255,27 @@ class RestoreRun:
     def _wanted_users(self, places: Sequence[Place]) -> list[str]:
         is_new = not any(each.state.keys for each in places) and not self._has_data_elsewhere()
         there = users_of(places[0].client)
-        return wanted_users(self._backup.manifest.users, there, replace=self._plan.replace, is_new=is_new)
+        lines = wanted_users(self._backup.manifest.users, there, replace=self._plan.replace, is_new=is_new)
+        return [adapted for line in lines if (adapted := self._adapt_user(places[0].client, line))]
+
+    def _adapt_user(self, client: Cluster[bytes], line: str) -> str:
+        """Return a user's line as the target accepts it, or record a failure and return an empty string."""
+        line, removed = without_unknown_rules(client, line)
+        name, *rules = words_of(line)
+        path, problem = self._plan.path, ""
+        if path is None or has_user_file(path):
+            problem = why_refused(client, name, rules)
+        else:
+            try:
+                stored_user(line)
+            except InputError as exc:
+                problem = str(exc).removeprefix(f"{name}: ")
+        if problem:
+            self._failures.append(f"user {name} cannot be restored: {problem}")
+            return ""
+        if removed:
+            self.warnings.append(f"user {name}: skipped rules for unknown commands: {few(removed)}")
+        return line
 
     def _has_data_elsewhere(self) -> bool:
         """Whether another part of the cluster, which has the same users, is in use; raises ClusterError."""
@@ -309,17 +332,15 @@ class RestoreRun:
     def _change(self, client: Cluster[bytes], users: Sequence[str], settings: Settings) -> None:
         """Set users and settings, after all else: who logs in may be another one then."""
         path = self._plan.path
-        if path is not None and users and has_common_users(path):
+        if users and path is not None and not has_user_file(path):
             for line in give_users(path, users):
                 self._say(line)
-            users = []
-        merged = merged_users(users_of(client), users) if users else []
-        if users and (path is None or has_user_file(path)) and not set_users(client, users):
+        elif users and not set_users(client, users):
             self._say(
                 "the servers know the users until they are restarted: they have no file to keep them in"
             )
         if path is not None:
-            change_cluster(path, settings, merged)
+            change_cluster(path, settings)
 
     def _note_evictions(self, place: Place, evicted: int) -> None:
         if place.state.keys:

@@ -1,6 +1,6 @@
 """Which users of a backup a cluster gets."""
 
-from pycluster.transfer.backup.belongings import merged_users, wanted_users
+from pycluster.transfer.backup.belongings import wanted_users
 
 OPEN = "user default on nopass ~* &* +@all"
 CLOSED = "user default on #1234 ~* &* +@all"
@@ -29,7 +29,3 @@ def test_the_password_of_a_cluster_in_use_stays():
 def test_users_of_the_same_name_are_replaced_if_that_is_said():
     assert wanted([ADA], [OTHER_ADA, OPEN]) == []
     assert wanted([ADA], [OTHER_ADA, OPEN], replace=True) == [ADA]
-    assert merged_users([OTHER_ADA, CLOSED], [ADA.removeprefix("user ")]) == [
-        ADA.removeprefix("user "),
-        CLOSED.removeprefix("user "),
-    ]
