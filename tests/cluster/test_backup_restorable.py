@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 import redis
+from differential.server import oracle_binary
 from support.command_line import COMMAND_TIMEOUT_S
 from support.loaded_commands import run_command
 from support.programs import installed
@@ -115,3 +116,15 @@ def test_rules_for_unknown_commands_are_skipped(cluster: LocalCluster, slots: An
         )
         assert older.acl_users() == ["ada", "default"]
         check_ada(older)
+
+
+def test_hash_field_expiry_survives_a_backup_of_valkey(
+    cluster: LocalCluster, slots: Any, tmp_path: Path
+) -> None:
+    with server(str(oracle_binary()), tmp_path) as source:
+        source.hset("session", mapping={"token": 1, "name": 2})
+        source.hexpire("session", 3_600, "token")
+        expiries = source.hpexpiretime("session", "token", "name")
+        run("backup", tmp_path / "backup", "--from", address(source))
+    run("restore", tmp_path / "backup", "--dir", cluster.directory)
+    assert slots.hpexpiretime("session", "token", "name") == expiries

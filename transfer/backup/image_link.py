@@ -9,6 +9,7 @@ from collections.abc import Callable
 from pycluster.client import Address
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.resp import pack
+from pycluster.node.replication.replication import REPLICA_VERSION
 from pycluster.transfer.errors import SourceError
 from pycluster.transfer.freshness import Position
 
@@ -100,6 +101,8 @@ class ImageLink:
             user = (self._options.username,) if self._options.username else ()
             words.append(("AUTH", *user, self._options.password))
         words += [("REPLCONF", "capa", "eof"), ("REPLCONF", "rdb-only", "1")]
+        # Valkey 9 refuses to send hash-field expiries to a replica of unknown version.
+        words.append(("REPLCONF", "version", REPLICA_VERSION))
         self._socket.sendall(b"".join(map(pack, words)))
         for each in words:
             line = self._next_line()
