@@ -21,6 +21,9 @@ from pycluster.transfer.backup.manifest import MANIFEST_NAME, BackupError, Manif
 SUMS_NAME = "SHA256SUMS"
 """As ``sha256sum --check`` reads it."""
 RELEASE_EVERY_BYTES = 8 << 20
+_INNER_PARTIAL_NAME = "backup" + PARTIAL_SUFFIX
+_IGNORED_NAMES = (_INNER_PARTIAL_NAME, "lost+found")
+"""A folder with only these entries counts as empty."""
 
 
 class Output(Protocol):
@@ -90,19 +93,32 @@ class BackupWriter(ABC):
 
 
 class FolderWriter(BackupWriter):
-    """Writes into a folder beside the one that is wanted; to be used as a context, which removes the rest."""
+    """Writes into a private `.partial` folder. Use it as a context manager, which removes a failed backup.
+
+    A new folder gets its name by a rename. An existing folder may be a mount point, which a rename cannot
+    replace: the `.partial` folder is then inside it, and the files are moved up with the manifest last.
+    """
 
     is_one_stream = False
 
     def __init__(self, path: Path) -> None:
         """Raises BackupError if there is something already, OSError if nothing can be written there."""
         super().__init__()
-        self.path = path.absolute()
-        is_empty_folder = self.path.is_dir() and not any(self.path.iterdir())
-        if self.path.is_symlink() or (self.path.exists() and not is_empty_folder):
-            raise BackupError(f"{path} is there already: name a folder that is not, or an empty one")
-        self._partial = self.path.with_name(self.path.name + PARTIAL_SUFFIX)
-        self.path.parent.mkdir(parents=True, exist_ok=True)
+        is_symlink = path.is_symlink()
+        if is_symlink and not _has_trusted_owner(path):
+            raise BackupError(f"{path} is a symlink of another user: name the folder that it points to")
+        self.path = Path(os.path.realpath(path)) if is_symlink else path.absolute()
+        self._check_unused()
+        # Another user's empty folder is replaced if possible: that user could swap the files in it.
+        self._is_in_place = self.path.is_dir() and (
+            is_symlink or self.path.is_mount() or _has_trusted_owner(self.path)
+        )
+        self._moved: list[Path] = []
+        if self._is_in_place:
+            self._partial = self.path / _INNER_PARTIAL_NAME
+        else:
+            self._partial = self.path.with_name(self.path.name + PARTIAL_SUFFIX)
+            self.path.parent.mkdir(parents=True, exist_ok=True)
         try:
             with contextlib.suppress(FileNotFoundError), LockedFolder(self._partial) as leftover:
                 leftover.check_only_backup_files()
@@ -120,13 +136,22 @@ class FolderWriter(BackupWriter):
 
     def __exit__(self, *exc_info: object) -> None:
         with self._folder:
+            for path in self._moved:
+                path.unlink(missing_ok=True)
             if self._folder.is_at_path():
                 self._folder.remove()
+
+    def _check_unused(self) -> None:
+        is_empty = self.path.is_dir() and all(each.name in _IGNORED_NAMES for each in self.path.iterdir())
+        if os.path.lexists(self.path) and not is_empty:
+            raise BackupError(f"{self.path} is there already: name a folder that is not, or an empty one")
 
     @contextmanager
     def _open(self, name: str) -> Iterator[Output]:
         folder = self._folder.descriptor
-        descriptor = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o666, dir_fd=folder)
+        # An existing folder keeps its permissions, so the files themselves must be private.
+        mode = 0o600 if self._is_in_place else 0o666
+        descriptor = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode, dir_fd=folder)
         try:
             # Pieces are large: a buffer would only copy them.
             with os.fdopen(descriptor, "wb", buffering=0) as file:
@@ -140,9 +165,27 @@ class FolderWriter(BackupWriter):
     def _complete(self) -> None:
         if not self._folder.is_at_path():
             raise BackupError(f"{self._partial} was moved or replaced during the backup")
-        sync_directory(self._partial)
-        self._partial.rename(self.path)
-        sync_directory(self.path.parent)
+        if self._is_in_place:
+            self._move_files_up()
+        else:
+            sync_directory(self._partial)
+            self._partial.rename(self.path)
+            sync_directory(self.path.parent)
+
+    def _move_files_up(self) -> None:
+        # Another backup may have completed before this one got the lock.
+        self._check_unused()
+        for names in ([*self._digests.keys() - {MANIFEST_NAME}, SUMS_NAME], [MANIFEST_NAME]):
+            for name in names:
+                self._moved.append(self.path / name)
+                os.rename(name, self.path / name, src_dir_fd=self._folder.descriptor)
+            sync_directory(self.path)
+        self._moved.clear()
+
+
+def _has_trusted_owner(path: Path) -> bool:
+    """True if `path` itself, not its symlink target, belongs to this user or to root."""
+    return path.lstat().st_uid in (0, os.geteuid())
 
 
 @attrs.define

@@ -252,3 +252,54 @@ def test_what_has_reached_the_disk_leaves_the_page_cache(tmp_path):
             os.fsync(written.fileno())
         file.write(bytes(RELEASE_EVERY_BYTES))
         assert not begins_in_memory(path)
+
+
+def write_backup(place: Path) -> None:
+    with FolderWriter(place) as writer:
+        with writer.file("slots-0-16383.rdb") as file:
+            file.write(CONTENT)
+        writer.finish(MANIFEST)
+
+
+@pytest.mark.parametrize("name", ["volume", "link"])
+def test_existing_empty_folder_is_filled_in_place(name: str, tmp_path: Path) -> None:
+    """A mount point cannot be replaced, and its parent is on another file system."""
+    volume = tmp_path / "volume"
+    (volume / "lost+found").mkdir(parents=True)
+    (tmp_path / "link").symlink_to("volume")
+    before = volume.stat()
+    with pytest.raises(ZeroDivisionError):
+        write_in_vain(FolderWriter(tmp_path / name))
+    assert [path.name for path in volume.iterdir()] == ["lost+found"]
+    # The leftover of a killed backup.
+    (volume / "backup.partial").mkdir()
+    with FolderWriter(tmp_path / name):
+        assert {path.name for path in tmp_path.iterdir()} == {"volume", "link"}
+        with pytest.raises(BackupError, match="another backup is being written"):
+            FolderWriter(volume)
+    write_backup(tmp_path / name)
+    assert check(str(tmp_path / name)) == MANIFEST
+    assert os.path.samestat(before, volume.stat())
+    assert {path.stat().st_mode & 0o777 for path in volume.iterdir() if path.name != "lost+found"} == {0o600}
+
+
+def test_dangling_symlink_gets_its_folder(tmp_path: Path) -> None:
+    (tmp_path / "link").symlink_to("new")
+    write_backup(tmp_path / "link")
+    assert check(str(tmp_path / "new")) == MANIFEST
+
+
+def test_partial_symlink_in_an_existing_folder_is_not_followed(tmp_path: Path) -> None:
+    (tmp_path / "volume").mkdir()
+    (tmp_path / "volume" / "backup.partial").symlink_to(tmp_path)
+    with pytest.raises(BackupError, match=r"backup\.partial is a symlink"):
+        FolderWriter(tmp_path / "volume")
+
+
+def test_symlink_of_another_user_is_not_followed(tmp_path: Path) -> None:
+    if os.geteuid():
+        pytest.skip("only root can give a symlink to another user")
+    (tmp_path / "link").symlink_to("theirs")
+    os.lchown(tmp_path / "link", 12345, 12345)
+    with pytest.raises(BackupError, match="symlink of another user"):
+        FolderWriter(tmp_path / "link")
