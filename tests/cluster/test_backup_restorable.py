@@ -8,6 +8,7 @@ import pytest
 import redis
 from differential.server import oracle_binary
 from support.command_line import COMMAND_TIMEOUT_S
+from support.every_type import assert_equal, fill
 from support.loaded_commands import run_command
 from support.programs import installed
 from support.real_server import server
@@ -128,3 +129,14 @@ def test_hash_field_expiry_survives_a_backup_of_valkey(
         run("backup", tmp_path / "backup", "--from", address(source))
     run("restore", tmp_path / "backup", "--dir", cluster.directory)
     assert slots.hpexpiretime("session", "token", "name") == expiries
+
+
+def test_bare_dump_is_restored(cluster: LocalCluster, plain: Any, tmp_path: Path) -> None:
+    with server(installed("redis-server"), tmp_path) as source:
+        fill(source)
+        source.function_load("#!lua name=one\nredis.register_function('one', function() return 1 end)")
+        source.save()
+        port = plain.connection_pool.connection_kwargs["port"]
+        done = run("restore", tmp_path / "dump.rdb", "--dir", cluster.directory, "--plain-port", port)
+        assert "warning: function libraries in an RDB file are not restored (1)" in done.stderr
+        assert_equal(source, plain)

@@ -1,16 +1,15 @@
-"""A backup that is there: a folder, an archive, or a stream, which is kept until it is whole."""
+"""Opens a backup: a folder, a zip archive or an RDB file. A stream is spooled to disk first."""
 
 import hashlib
 import os
 import stat
 import tempfile
-import zipfile
-import zlib
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, BinaryIO, Protocol
 
+from pycluster.transfer.backup.archive import ARCHIVE_ERRORS, Archive
 from pycluster.transfer.backup.dump_file import DumpFile
 from pycluster.transfer.backup.manifest import (
     MANIFEST_BYTES_MAX,
@@ -18,6 +17,7 @@ from pycluster.transfer.backup.manifest import (
     BackupError,
     DataSet,
     Manifest,
+    Part,
 )
 from pycluster.transfer.backup.writing import SUMS_NAME
 
@@ -25,8 +25,10 @@ PIECE_BYTES = 1024 * 1024
 SPOOL_FOLDER_DEFAULT = "/var/tmp"
 """For large files; ``/tmp`` may be memory. ``TMPDIR`` names another one."""
 _HEAD_BYTES = 16
-_ARCHIVE_ERRORS = (zipfile.BadZipFile, zlib.error, RuntimeError, ValueError)
-"""What `zipfile` raises for damaged, encrypted or unsupported archives."""
+_DUMP_NAME = "the RDB file"
+_DATABASES_MAX = 65_536
+_EOF_MARK_BYTES = 40
+"""`redis-cli --rdb -` leaves the end mark of a diskless transfer after the RDB data."""
 _COMPRESSORS = {
     b"\x1f\x8b": "gzip",
     b"\x28\xb5\x2f\xfd": "zstd",
@@ -61,12 +63,17 @@ class Backup:
 
     Attributes:
         manifest: what it says of itself.
+        warnings: Messages about content that cannot be restored.
     """
 
     def __init__(self, files: Files) -> None:
         """Raises BackupError if it cannot be read by this version."""
         self._files = files
-        self.manifest = Manifest.from_bytes(self._read(MANIFEST_NAME))
+        self.warnings: list[str] = []
+        self.manifest = self._load_manifest()
+
+    def _load_manifest(self) -> Manifest:
+        return Manifest.from_bytes(self._read(MANIFEST_NAME))
 
     def check(self, show: Callable[[int], None] = lambda _done_bytes: None) -> None:
         """Compare all files with their digests; ``show`` is told how far that is. Raises BackupError."""
@@ -92,7 +99,7 @@ class Backup:
                     yield piece
         except (KeyError, FileNotFoundError) as exc:
             raise BackupError(f"{name} is missing") from exc
-        except (OSError, EOFError, *_ARCHIVE_ERRORS) as exc:
+        except (OSError, EOFError, *ARCHIVE_ERRORS) as exc:
             raise BackupError(f"{name} cannot be read: {exc}") from exc
 
     def share_alive(self, data: DataSet, unix_ms: float) -> float:
@@ -115,6 +122,49 @@ class Backup:
         return bytes(text)
 
 
+class _SingleFile:
+    def __init__(self, file: IO[bytes]) -> None:
+        self._file = file
+
+    def open(self, name: str) -> IO[bytes]:
+        self._file.seek(0)
+        return open(self._file.fileno(), "rb", buffering=0, closefd=False)
+
+
+class _BareDump(Backup):
+    """An RDB file without a manifest. Opening it reads and validates the complete file."""
+
+    def _load_manifest(self) -> Manifest:
+        dump = DumpFile(_DUMP_NAME, self.pieces(_DUMP_NAME))
+        keys, size_bytes, databases = 0, 0, set[int]()
+        for database, key, _expiry_ms, value in dump:
+            keys += 1
+            size_bytes += len(key) + len(value)
+            databases.add(database)
+            if len(databases) > _DATABASES_MAX:
+                raise BackupError(f"it has keys in more than {_DATABASES_MAX} databases")
+        if dump.trailing_bytes not in (0, _EOF_MARK_BYTES):
+            raise BackupError(
+                "it has data after the snapshot, as an append-only file does: load it into a server, "
+                "and `import` from that"
+            )
+        if dump.functions:
+            self.warnings.append(
+                f"function libraries in an RDB file are not restored ({dump.functions}): use FUNCTION LOAD"
+            )
+        part = Part(
+            file=_DUMP_NAME,
+            keys=keys,
+            databases=tuple(sorted(databases)),
+            memory_bytes=size_bytes,
+            size_bytes=size_bytes,
+        )
+        return Manifest(release="", unix_ms=0, source=_DUMP_NAME, data=(DataSet(parts=(part,)),))
+
+    def check(self, show: Callable[[int], None] = lambda _done_bytes: None) -> None:
+        """There are no digests to compare: opening the file has verified its own checksum."""
+
+
 @contextmanager
 def open_backup(place: str, stream: BinaryIO) -> Iterator[Backup]:
     """The backup in a folder or file, or in ``stream`` for ``-``.
@@ -129,15 +179,15 @@ def open_backup(place: str, stream: BinaryIO) -> Iterator[Backup]:
         with _kept(folder) as file:
             while piece := stream.read(PIECE_BYTES):
                 _keep(piece, file, folder)
-            with _open_archive(file) as archive:
-                yield Backup(archive)
+            with _open_file(file) as backup:
+                yield backup
     elif path.is_dir():
         if not (path / MANIFEST_NAME).exists():
             raise BackupError(f"there is no {MANIFEST_NAME} in it")
         yield Backup(_Folder(path))
     else:
-        with path.open("rb") as given, _open_archive(given) as archive:
-            yield Backup(archive)
+        with path.open("rb", buffering=0) as given, _open_file(given) as backup:
+            yield backup
 
 
 def _kept(folder: str) -> IO[bytes]:
@@ -164,17 +214,20 @@ def _no_place(folder: str, exc: OSError) -> BackupError:
     )
 
 
-def _open_archive(file: IO[bytes]) -> zipfile.ZipFile:
+@contextmanager
+def _open_file(file: IO[bytes]) -> Iterator[Backup]:
+    """Open the RDB file or zip archive in an unbuffered, seekable file."""
+    file.seek(0)
+    head = file.read(_HEAD_BYTES)
+    if head.startswith((b"REDIS", b"VALKEY")):
+        yield _BareDump(_SingleFile(file))
+        return
     try:
-        archive = zipfile.ZipFile(file)
-    except _ARCHIVE_ERRORS as exc:
-        file.seek(0)
-        raise BackupError(_why_no_archive(file.read(_HEAD_BYTES))) from exc
-    # With any other method, `zipfile` does not limit the memory that one read may take.
-    if any(each.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED) for each in archive.filelist):
-        archive.close()
-        raise BackupError("its files use a compression other than deflate: unpack it first (`unzip`)")
-    return archive
+        archive = Archive(file)
+    except ARCHIVE_ERRORS as exc:
+        raise BackupError(_why_no_archive(head)) from exc
+    with archive:
+        yield Backup(archive)
 
 
 def _why_no_archive(head: bytes) -> str:
@@ -183,17 +236,12 @@ def _why_no_archive(head: bytes) -> str:
         return "it is empty"
     if b"PK\x03\x04".startswith(head[:4]):
         return "it is cut off: its end is missing"
-    if head.startswith((b"REDIS", b"VALKEY")):
-        return (
-            "it is a single dump file: name the backup's folder, or have a server load the file "
-            "and `import` from that"
-        )
     if head.startswith(b'{\n  "format"'):
         return f"it is only a {MANIFEST_NAME}: name the folder that it is in"
     for magic, program in _COMPRESSORS.items():
         if head.startswith(magic):
             return f"it is compressed by {program}: unpack it first (`{program} -dc | pycluster restore -`)"
-    return "it is no backup: that is a folder, or the zip archive that `backup -` writes"
+    return "it is no backup: that is a folder, a zip archive or an RDB file"
 
 
 def _parse_sums(text: bytes) -> Mapping[str, str]:

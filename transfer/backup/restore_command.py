@@ -69,7 +69,8 @@ def restore(
     """Restore a backup, whole or in part.
 
     The target can be of any size, and clients can use it meanwhile. One that has data is refused without
-    --replace or --missing. The backup is checked before anything changes.
+    --replace or --missing. The backup is checked before anything changes. FILE is a zip archive of a backup,
+    or an RDB file.
     """
     from pycluster.client import ClusterError
     from pycluster.client.errors import UsageError
@@ -151,7 +152,7 @@ def _restore(backup: "Backup", plan: "RestorePlan") -> None:
             raise SupervisorError(f"{reason}; {done}") from exc
     for line in lines:
         click.echo(line)
-    for warning in run.warnings:
+    for warning in (*backup.warnings, *run.warnings):
         click.echo(f"warning: {warning}", err=True)
     if run.refusal:
         raise SupervisorError(run.refusal)

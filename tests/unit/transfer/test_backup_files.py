@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from support.page_cache import begins_in_memory, skip_unless_files_leave_memory
 
+from pycluster.transfer.backup.archive import INDEX_BYTES_MAX
 from pycluster.transfer.backup.manifest import MANIFEST_BYTES_MAX, BackupError, DataSet, Manifest, Part
 from pycluster.transfer.backup.reading import open_backup
 from pycluster.transfer.backup.writing import RELEASE_EVERY_BYTES, FolderWriter, StreamWriter
@@ -84,8 +85,8 @@ def test_a_stream_that_is_cut_off_is_refused(archive: Path) -> None:
     [
         (b"", "it is empty$"),
         (b"PK", "cut off"),
-        (b"REDIS0011", "a single dump file"),
-        (b"VALKEY080", "a single dump file"),
+        (b"REDIS0011", "the RDB file ends too early"),
+        (b"VALKEY080", "the RDB file ends too early"),
         (MANIFEST.to_bytes(), "name the folder"),
         (gzip.compress(CONTENT, mtime=0), "`gzip -dc"),
         (lzma.compress(CONTENT, preset=0), "`xz -dc"),
@@ -150,7 +151,7 @@ def test_invalid_manifest_is_refused_in_a_folder_and_in_a_stream(case: str, tmp_
     (tmp_path / "backup.json").write_bytes(make())
     stream = io.BytesIO()
     with zipfile.ZipFile(stream, "w", zipfile.ZIP_DEFLATED, compresslevel=1) as archive:
-        archive.writestr("backup.json", make())
+        archive.writestr("monday/backup.json", make())
     for place in (str(tmp_path), "-"):
         with pytest.raises(BackupError, match=reason):
             check(place, stream.getvalue())
@@ -303,3 +304,60 @@ def test_symlink_of_another_user_is_not_followed(tmp_path: Path) -> None:
     os.lchown(tmp_path / "link", 12345, 12345)
     with pytest.raises(BackupError, match="symlink of another user"):
         FolderWriter(tmp_path / "link")
+
+
+def zipped(folder: Path, *prefixes: str) -> bytes:
+    stream = io.BytesIO()
+    with zipfile.ZipFile(stream, "w", zipfile.ZIP_DEFLATED) as archive:
+        archive.writestr("__MACOSX/monday/._backup.json", b"")
+        for prefix in prefixes:
+            for path in folder.iterdir():
+                archive.writestr(prefix + path.name, path.read_bytes())
+    return stream.getvalue()
+
+
+@pytest.mark.parametrize("prefix", ["monday/", "var/backups/monday/", "../monday/"])
+def test_zipped_folder_is_read_without_extraction(prefix: str, folder: Path, tmp_path: Path) -> None:
+    path = tmp_path / "monday.zip"
+    path.write_bytes(zipped(folder, prefix))
+    assert check(str(path)) == check("-", path.read_bytes()) == MANIFEST
+    assert set(tmp_path.iterdir()) == {folder, path}
+
+
+def test_archive_must_contain_exactly_one_backup(folder: Path) -> None:
+    with pytest.raises(BackupError, match="it contains 2 backups"):
+        check("-", zipped(folder, "monday/", "tuesday/"))
+    with pytest.raises(BackupError, match=r"there is no backup\.json"):
+        check("-", zipped(folder))
+
+
+def test_archive_with_a_huge_index_is_refused() -> None:
+    stream = io.BytesIO()
+    with zipfile.ZipFile(stream, "w") as archive:
+        for number in range(INDEX_BYTES_MAX // 60_000 + 1):
+            archive.writestr(f"{number:060000}", b"")
+    with pytest.raises(BackupError, match="too many files"):
+        check("-", stream.getvalue())
+
+
+DUMP = b"REDIS0011\xfe\x03\x00\x03key\x05value\xff" + bytes(8)
+"""One key in database 3, with the checksum disabled."""
+
+
+@pytest.mark.parametrize("eof_mark", [b"", b"a" * 40])
+def test_bare_dump_can_be_read_repeatedly_from_a_stream(eof_mark: bytes) -> None:
+    with open_backup("-", io.BytesIO(DUMP + eof_mark)) as backup:
+        backup.check()
+        [part] = backup.manifest.data[0].parts
+        assert (part.keys, part.databases) == (1, (3,))
+        assert b"".join(backup.pieces(part.file)) == DUMP + eof_mark
+
+
+@pytest.mark.parametrize(
+    ("content", "cause"),
+    [(DUMP[:-1] + b"x", "cannot be read"), (DUMP + b"*1\r\n$5\r\nMULTI\r\n", "append-only file")],
+    ids=["checksum", "commands"],
+)
+def test_damaged_bare_dump_is_refused_when_it_is_opened(content: bytes, cause: str) -> None:
+    with pytest.raises(BackupError, match=cause), open_backup("-", io.BytesIO(content)):
+        pass

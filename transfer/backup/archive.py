@@ -1,0 +1,65 @@
+"""Reads a backup from a zip archive without extracting it."""
+
+import io
+import zipfile
+import zlib
+from typing import IO, Self, cast
+
+from pycluster.transfer.backup.manifest import MANIFEST_NAME, BackupError
+
+ARCHIVE_ERRORS = (zipfile.BadZipFile, zlib.error, RuntimeError, ValueError)
+"""What `zipfile` raises for damaged, encrypted or unsupported archives."""
+INDEX_BYTES_MAX = 8 << 20
+"""The limit for the central directory, which `zipfile` loads completely."""
+
+
+class Archive:
+    """The files of the one backup in a zip archive, at its top level or in a folder. A context manager.
+
+    Raises:
+        BackupError: The archive is unsupported, or does not contain exactly one backup.
+        ARCHIVE_ERRORS: The file is not a valid zip archive.
+    """
+
+    def __init__(self, file: IO[bytes]) -> None:
+        self._zip = zipfile.ZipFile(cast("IO[bytes]", _BoundedReads(file)))
+        entries = self._zip.filelist
+        # With any other method, `zipfile` does not limit the memory that one read may take.
+        if any(each.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED) for each in entries):
+            raise BackupError("its files use a compression other than deflate: unpack it first (`unzip`)")
+        manifests = {each.filename for each in entries if each.filename.rpartition("/")[2] == MANIFEST_NAME}
+        if not manifests:
+            raise BackupError(f"there is no {MANIFEST_NAME} in it")
+        if len(manifests) > 1:
+            raise BackupError(
+                f"it contains {len(manifests)} backups: unpack it (`unzip`), and name one folder"
+            )
+        self._prefix = manifests.pop().removesuffix(MANIFEST_NAME)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exc_info: object) -> None:
+        self._zip.close()
+
+    def open(self, name: str) -> IO[bytes]:
+        """Open a file of the backup; raises `KeyError` if it is missing."""
+        return self._zip.open(self._prefix + name)
+
+
+class _BoundedReads(io.RawIOBase):
+    """A seekable file that refuses one very large read. `zipfile` makes that only for the index."""
+
+    def __init__(self, file: IO[bytes]) -> None:
+        self._file = file
+
+    def seekable(self) -> bool:
+        return True
+
+    def seek(self, offset: int, whence: int = io.SEEK_SET, /) -> int:
+        return self._file.seek(offset, whence)
+
+    def read(self, size: int = -1, /) -> bytes:
+        if size > INDEX_BYTES_MAX:
+            raise BackupError("it contains too many files: unpack it (`unzip`), and name the backup's folder")
+        return self._file.read(size)
