@@ -102,16 +102,6 @@ class Backup:
         except (OSError, EOFError, *ARCHIVE_ERRORS) as exc:
             raise BackupError(f"{name} cannot be read: {exc}") from exc
 
-    def share_alive(self, data: DataSet, unix_ms: float) -> float:
-        """Return the fraction of `data`, by size, that has not expired at `unix_ms`; raises `BackupError`."""
-        alive_bytes = total_bytes = 0
-        for part in data.parts:
-            for _database, key, expiry_ms, value in DumpFile(part.file, self.pieces(part.file)):
-                total_bytes += len(key) + len(value)
-                if expiry_ms is None or expiry_ms > unix_ms:
-                    alive_bytes += len(key) + len(value)
-        return alive_bytes / max(total_bytes, 1)
-
     def _read(self, name: str) -> bytes:
         """Read the manifest or the digests into memory; raises `BackupError`."""
         text = bytearray()
@@ -188,6 +178,17 @@ def open_backup(place: str, stream: BinaryIO) -> Iterator[Backup]:
     else:
         with path.open("rb", buffering=0) as given, _open_file(given) as backup:
             yield backup
+
+
+def share_alive(backup: Backup, data: DataSet, unix_ms: float) -> float:
+    """Return the fraction of `data`, by size, that has not expired at `unix_ms`; raises `BackupError`."""
+    alive_bytes = total_bytes = 0
+    for part in data.parts:
+        for _database, key, expiry_ms, value in DumpFile(part.file, backup.pieces(part.file)):
+            total_bytes += len(key) + len(value)
+            if expiry_ms is None or expiry_ms > unix_ms:
+                alive_bytes += len(key) + len(value)
+    return alive_bytes / max(total_bytes, 1)
 
 
 def _kept(folder: str) -> IO[bytes]:

@@ -36,7 +36,7 @@ from pycluster.transfer.backup.evictions import changes_eviction, why_exposed
 from pycluster.transfer.backup.kept_settings import Settings, describe_wanted, differing_settings
 from pycluster.transfer.backup.manifest import DataSet
 from pycluster.transfer.backup.origins import users_of
-from pycluster.transfer.backup.reading import Backup
+from pycluster.transfer.backup.reading import Backup, share_alive
 from pycluster.transfer.backup.restoring import TIMEOUT_S, Counts, Restoring, Wish
 from pycluster.transfer.backup.target_state import State, check_fits, check_room, state_of
 from pycluster.transfer.ends import End, connected, ends_by_port
@@ -188,9 +188,9 @@ class RestoreRun:
         for place in places:
             try:
                 if not plan.patterns and not plan.replace:
-                    share_alive = partial(self._backup.share_alive, place.data)
+                    alive = partial(share_alive, self._backup, place.data)
                     # A real run reports the actual number of evictions instead.
-                    if (warning := check_room(place.data, place.state, share_alive)) and plan.is_dry:
+                    if (warning := check_room(place.data, place.state, alive)) and plan.is_dry:
                         self.warnings.append(self._about(place, warning))
                 if plan.is_dry:
                     self._restoring.restore(place.data, place.end)
