@@ -73,20 +73,26 @@ const DUMPED: &[u8] = b"\x00\x01xP\x00\xed\xaaO\xce#\xba/$";
 /// Name prefixes of the commands that describe a node or a connection rather than the data set, and are exempt from the rule (`docs/reliability.md`).
 const DIAGNOSTICS: &[&str] = &[
     "acl|genpass",
+    "bgrewriteaof",
+    "bgsave",
     "client|",
+    "cluster|slot-stats",
+    "commandlog|",
     "config|get",
     "debug",
     "function|stats",
     "hello",
     "hotkeys|",
     "info",
-    "latency|histogram",
+    "latency|",
     "memory|doctor",
     "memory|malloc-stats",
     "memory|stats",
     "psync",
     "replconf",
     "role",
+    "save",
+    "slowlog|",
     "wait",
 ];
 
