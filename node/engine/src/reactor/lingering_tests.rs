@@ -1,5 +1,7 @@
 //! A turn that waits for more traffic ends in time, though the wait has no limit of its own.
 
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::testing::{Host, Scratch, Wire};
@@ -37,8 +39,30 @@ fn the_append_only_file_does_not_wait_for_the_end_of_the_budget() {
         assert!(start.elapsed() < TICK, "the file has no base");
         host.wait();
     }
-    for _ in 0..5 {
-        turn_with_a_write(&mut host, &mut wire, TICK);
+    let (waker, folder) = (host.waker(), scratch.path().join(&host.core.server.config.aof.folder));
+    for count in 1..=5 {
+        // A write that is handed over in the turn's first batch leaves the turn waiting for its whole budget, which is correct.
+        // So another thread ends the turn, but only once the write is in the file.
+        let (start, is_over) = (Instant::now(), AtomicBool::new(false));
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                while !is_over.load(Ordering::Relaxed) && start.elapsed() < TICK {
+                    if appended_writes(&folder) >= count {
+                        waker.wake();
+                    }
+                    std::thread::yield_now();
+                }
+            });
+            turn_with_a_write(&mut host, &mut wire, TICK);
+            is_over.store(true, Ordering::Relaxed);
+        });
         assert_eq!(host.core.server.aof.hand_over_due_us(&host.core.server.stream.log), None);
     }
+}
+
+/// The number of SET commands in the files of a directory. A file that is being renamed may be missed.
+fn appended_writes(folder: &Path) -> usize {
+    let files = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let contents = files.filter_map(|file| std::fs::read(file.path()).ok());
+    contents.map(|bytes| memchr::memmem::find_iter(&bytes, b"\r\nSET\r\n").count()).sum()
 }
