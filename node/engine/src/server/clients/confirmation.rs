@@ -156,7 +156,10 @@ impl Server {
         let was_acknowledged = std::mem::replace(&mut self.deferred_clients.is_acknowledged, is_acknowledged);
         if is_acknowledged != was_acknowledged {
             self.forget_changes();
-            self.record_change(|| None);
+            // A node without a stream has had no replica, so no failover can undo its earlier changes.
+            if !self.stream.log.is_empty() {
+                self.record_change(|| None);
+            }
         }
     }
 
