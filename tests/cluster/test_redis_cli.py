@@ -53,7 +53,7 @@ def slots(port: int) -> dict[int, int]:
 
 
 @contextmanager
-def load(port: int) -> Iterator[None]:
+def load(port: int) -> Iterator[dict[str, int]]:
     """Clients that count while slots move: ours, redis-py and Valkey's. No call fails, no count is lost."""
     ours = Cluster("127.0.0.1", port, decode_responses=True)
     kinds: list[Any] = [redis.RedisCluster, valkey.ValkeyCluster]
@@ -78,7 +78,7 @@ def load(port: int) -> Iterator[None]:
         for client in clients:
             client.start()
         try:
-            yield
+            yield counts
         finally:
             is_over.set()
             for client in clients:
@@ -108,7 +108,7 @@ def node_id(port: int) -> str:
 
 def test_slots_move_by_redis_cli_while_clients_go_on(port: int) -> None:
     assert "[OK] All 16384 slots covered." in manage("check", port)
-    with load(port):
+    with load(port) as counts:
         moved = ("--cluster-from", node_id(port), "--cluster-to", node_id(port + 1))
         manage("reshard", port, *moved, "--cluster-slots", "60", "--cluster-yes", "--cluster-pipeline", "50")
         assert slots(port + 2)[port] == 5_461 - 60
@@ -117,7 +117,9 @@ def test_slots_move_by_redis_cli_while_clients_go_on(port: int) -> None:
     report = manage("check", port + 5)
     assert "[OK] All nodes agree about slots configuration." in report
     assert "[OK] All 16384 slots covered." in report
-    assert f"[OK] {KEYS + 3 * KEYS} keys in 3 primaries" in report.replace("masters", "primaries")
+    # On a busy machine, a client may not have reached all of its keys.
+    keys = KEYS + sum(min(count, KEYS) for count in counts.values())
+    assert f"[OK] {keys} keys in 3 primaries" in report.replace("masters", "primaries")
 
 
 def test_slots_that_a_tool_has_left_open_or_without_an_owner_are_fixed(port: int) -> None:

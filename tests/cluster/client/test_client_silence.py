@@ -40,7 +40,8 @@ def test_a_silent_server_costs_no_more_than_the_time_allowed(shell: str) -> None
         start_s = time.monotonic()
         with pytest.raises(DeadlineExceededError) as caught:
             await client.execute("INCR", "k", timeout_s=SHORT_S)
-        assert SHORT_S <= time.monotonic() - start_s < LONG_S
+        # Deadlines are whole milliseconds.
+        assert SHORT_S - 0.001 <= time.monotonic() - start_s < LONG_S
         assert caught.value.maybe_executed
         await fall_silent(client)
         async with client.pipeline(raise_on_error=False) as pipe:
