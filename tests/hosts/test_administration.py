@@ -62,7 +62,7 @@ def _add_shard(host: Host, other: Host, *, is_acknowledged: bool) -> None:
 
 def _inspect(host: Host) -> None:
     wait_until(lambda: host.line.run("doctor").returncode == 0, "all views agree")
-    assert "handed over" in host.line.succeed("history")
+    wait_until(lambda: "handed over" in host.line.succeed("history"), "the switchover in the history")
     assert len(json.loads(host.line.succeed("top", "--once", "--json", "--interval", "0.1"))["rows"]) == 5
     assert "key:" in host.line.succeed("hotkeys", "--big")
     assert "bus" in host.line.succeed("logs")

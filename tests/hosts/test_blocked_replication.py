@@ -50,7 +50,10 @@ def test_blocked_replication_is_reported_everywhere_and_fails_over_when_that_hel
         assert plain.get("key") == "plain"
         assert plain.set("key", "later")
         assert "" in (second.set("key", "later"), third.set("key", "later"))
-        assert second.line.succeed("history").count("unreachable") == len(primaries)
+        # A failover is recorded after the new primary's first write, or a second later without one.
+        wait_until(
+            lambda: second.line.succeed("history").count("unreachable") == len(primaries), "the history"
+        )
 
     for host in hosts:
         host.machine.kill_all()

@@ -4,6 +4,7 @@ import os
 import signal
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 from support.waiting import wait_until
@@ -42,6 +43,9 @@ class Node:
 @pytest.fixture
 def sleeping():
     node = Node(["sleep", "600"])
+    # While it starts, the process uses the CPU and may wait for the disk, so it counts as busy.
+    stat = Path(f"/proc/{node.process.pid}/stat")
+    wait_until(lambda: stat.read_text().split()[1:3] == ["(sleep)", "S"], "the process sleeps")
     yield node
     node.close()
 
