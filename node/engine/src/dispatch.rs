@@ -298,7 +298,7 @@ fn checked<const SPECIAL: bool>(
             Err(error) => return redirect(core, session, reply, entry, error),
         }
     }
-    let permitted = make_room(core, flags)
+    let permitted = make_room(core, session, reply, args, flags)
         .and_then(|()| core.server.permit_now::<SPECIAL>(session, reply.protocol, spec, flags));
     if let Err(error) = permitted {
         if core.server.scripts.are_asking() {

@@ -1,7 +1,8 @@
 //! Keeping `maxmemory`: freeing and evicting until no more is in use.
 //!
-//! Memory in use is everything the engine has allocated, as it is allocated. As in Redis, that includes what clients
-//! have sent and what they have not yet been sent, but not what replicas and the append-only file have yet to get.
+//! The limit applies to everything that the engine has allocated, except memory that eviction cannot reclaim and that is
+//! released by itself: client buffers, the heaps of scripts, and output that is waiting for replicas or the append-only file.
+//! A read therefore never causes an eviction.
 //!
 //! Evicting takes time, during which nobody is served. What is above the limit because it was lowered is therefore freed
 //! in slices. What commands and clients have added since is freed before the next command runs, however long that takes,
@@ -33,6 +34,11 @@ const DISPLACED_SHIFT: u32 = 1;
 /// What a request may take in any case.
 const REQUEST_BYTES_MIN: u64 = 1 << 20;
 
+/// Reads allocate a little for statistics and logs. Until the next write, the limit may be exceeded by so much for that, or by
+/// an eighth if that is less.
+const READ_OVERHEAD_BYTES_MAX: u64 = 1 << 20;
+const READ_OVERHEAD_SHIFT: u32 = 3;
+
 /// How far it went.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Room {
@@ -52,6 +58,10 @@ pub struct Pressure {
     reached_bytes: u64,
     /// Bytes of keys that may not be evicted, as far as the last look at some has shown.
     lasting_bytes: u64,
+    /// The keyspace's count of changes when the limit was last known to be kept.
+    kept_at_dirty: Option<u64>,
+    /// Bytes above the limit that were allocated since then without any change to the data.
+    read_overhead_bytes: u64,
     /// The last attempt has found nothing to evict.
     pub has_no_candidate: bool,
 }
@@ -75,12 +85,31 @@ impl Pressure {
     pub fn is_high(&self, now: Now) -> bool {
         self.was_high() && self.batch_us == now.monotonic_us
     }
+}
 
-    /// Take so many bytes for what was there before: only what is added from now on has to go at once.
-    #[inline]
-    pub fn accept(&mut self, used_bytes: u64) {
-        (self.reached_bytes, self.spent_us) = (used_bytes, 0);
-    }
+/// Record that the limit is kept, or is not this node's to enforce.
+pub fn note_limit_kept(keyspace: &Keyspace, server: &mut Server) {
+    (server.pressure.reached_bytes, server.pressure.spent_us) = (charged_bytes(keyspace, server), 0);
+    server.pressure.kept_at_dirty = Some(keyspace.stats.dirty);
+}
+
+/// Record that the limit may have been lowered. The memory that is in use now may be freed in slices.
+pub fn note_limit_changed(keyspace: &Keyspace, server: &mut Server) {
+    server.clients.count_buffers(server.config.maxmemory > 0);
+    (server.pressure.kept_at_dirty, server.pressure.read_overhead_bytes) = (None, 0);
+    (server.pressure.reached_bytes, server.pressure.spent_us) = (charged_bytes(keyspace, server), 0);
+}
+
+/// Bytes in use without client buffers and the heaps of scripts.
+#[inline]
+pub fn charged_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
+    keyspace.used_bytes().saturating_sub(transient_bytes(server))
+}
+
+#[inline]
+fn transient_bytes(server: &Server) -> u64 {
+    server.clients.buffers.bytes()
+        + (server.scripts.machine_bytes() + server.functions.machine_bytes()) as u64
 }
 
 /// Whether more memory is in use than may be, and it is this node's to do something about it.
@@ -88,7 +117,7 @@ impl Pressure {
 pub fn is_exceeded(keyspace: &Keyspace, server: &Server) -> bool {
     let limit_bytes = server.config.maxmemory;
     limit_bytes > 0
-        && keyspace.used_bytes() > limit_bytes
+        && charged_bytes(keyspace, server) > limit_bytes.saturating_add(server.pressure.read_overhead_bytes)
         // A replica's keys are its primary's to evict, and a paused node changes nothing.
         && !server.topology.is_replica()
         && !server.replication.is_replica()
@@ -117,17 +146,17 @@ fn displaced_bytes_max(server: &Server) -> u64 {
 }
 
 fn backlog_bytes_max(server: &Server) -> u64 {
-    if server.replication.backlog { server.config.replication.backlog_bytes } else { 0 }
+    if server.replication.backlog { server.config.backlog_bytes() } else { 0 }
 }
 
 /// How many bytes may be added at once: what is free, or as much as others may be evicted for. Nothing is evicted within a
 /// transaction or script, so what its commands have added before counts too.
 pub fn added_bytes_max(keyspace: &Keyspace, server: &Server) -> u64 {
     let before_bytes = server.config.maxmemory.max(server.pressure.reached_bytes);
-    request_bytes_max(keyspace, server, 0, keyspace.used_bytes().saturating_sub(before_bytes))
+    request_bytes_max(keyspace, server, 0, charged_bytes(keyspace, server).saturating_sub(before_bytes))
 }
 
-/// How long a request may be of which `received_bytes` have come, and are in use already. The client has queued
+/// How long a request may be of which `received_bytes` have come and are charged already. The client has queued
 /// `queued_bytes` before.
 pub fn request_bytes_max(
     keyspace: &Keyspace,
@@ -139,7 +168,7 @@ pub fn request_bytes_max(
     if limit_bytes == 0 {
         return u64::MAX;
     }
-    let free_bytes = (limit_bytes + received_bytes).saturating_sub(keyspace.used_bytes());
+    let free_bytes = (limit_bytes + received_bytes).saturating_sub(charged_bytes(keyspace, server));
     let displaced_bytes = displaced_bytes_max(server).saturating_sub(queued_bytes);
     free_bytes.max(displaced_bytes).max(REQUEST_BYTES_MIN)
 }
@@ -161,11 +190,16 @@ pub fn may_queue(keyspace: &Keyspace, server: &Server, queued_bytes: u64) -> boo
         || queued_bytes <= REQUEST_BYTES_MIN
         || queued_bytes <= displaced_bytes_max(server)
         // What is free is more than evicting for the last request has left.
-        || keyspace.used_bytes() + REQUEST_BYTES_MIN <= limit_bytes
+        || charged_bytes(keyspace, server) + REQUEST_BYTES_MIN <= limit_bytes
 }
 
-/// Bytes in use that don't count: evicting would not make them leave sooner, and what is evicted adds to them.
+/// Bytes in use that do not count towards the limit.
 pub fn uncounted_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
+    transient_bytes(server) + outgoing_bytes(keyspace, server)
+}
+
+/// Bytes that wait to be written to replicas, other nodes or files. Evicting would add to them.
+fn outgoing_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
     keyspace.image_only_bytes()
         + server.images.pending_bytes()
         + server.exported_bytes_waiting()
@@ -183,6 +217,9 @@ pub fn make_room(
     server: &mut Server,
     evictor: &mut dyn Evictor,
 ) -> Result<Room, NoCandidate> {
+    if tolerate_read_overhead(keyspace, server) {
+        return Ok(Room::Enough);
+    }
     let config = &server.config;
     let policy = config.maxmemory_policy;
     evictor.configure(policy, usize::try_from(config.maxmemory_samples).unwrap_or(1));
@@ -199,8 +236,8 @@ pub fn make_room(
     let goal_bytes = limit_bytes - (limit_bytes >> AHEAD_SHIFT).min(AHEAD_BYTES_MAX);
     let mut steps = 0;
     let result = loop {
-        let used_bytes = keyspace.used_bytes();
-        let counted_bytes = used_bytes.saturating_sub(uncounted_bytes(keyspace, server));
+        let used_bytes = charged_bytes(keyspace, server);
+        let counted_bytes = used_bytes.saturating_sub(outgoing_bytes(keyspace, server));
         if counted_bytes <= if steps == 0 { limit_bytes } else { goal_bytes } {
             break Ok(Room::Enough);
         }
@@ -222,11 +259,23 @@ pub fn make_room(
     };
     let elapsed_us = monotonic_us() - start_us;
     *server.pressure.spent_in_batch(batch_us) += elapsed_us;
-    server.pressure.reached_bytes = keyspace.used_bytes();
+    server.pressure.reached_bytes = charged_bytes(keyspace, server);
+    server.pressure.kept_at_dirty = (result == Ok(Room::Enough)).then_some(keyspace.stats.dirty);
     server.pressure.has_no_candidate = result.is_err();
     server.stats.eviction.note(result != Ok(Room::Enough), server.now);
     server.note_latency(LatencyEvent::EvictionCycle, elapsed_us);
     result
+}
+
+/// Whether the excess over the limit is small and has arisen without a write. The next write evicts for it.
+fn tolerate_read_overhead(keyspace: &Keyspace, server: &mut Server) -> bool {
+    let limit_bytes = server.config.maxmemory;
+    let counted_bytes = keyspace.used_bytes().saturating_sub(uncounted_bytes(keyspace, server));
+    let excess_bytes = counted_bytes.saturating_sub(limit_bytes);
+    let is_tolerated = server.pressure.kept_at_dirty == Some(keyspace.stats.dirty)
+        && excess_bytes <= (limit_bytes >> READ_OVERHEAD_SHIFT).min(READ_OVERHEAD_BYTES_MAX);
+    server.pressure.read_overhead_bytes = if is_tolerated { excess_bytes } else { 0 };
+    is_tolerated
 }
 
 /// Evict a key that is hard to find, as most others are protected.

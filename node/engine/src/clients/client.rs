@@ -43,6 +43,8 @@ pub struct Client {
     pub parser: Parser,
     /// The command in `input` is whole and waits to be run; it takes this many bytes.
     pub ready: Option<usize>,
+    /// `input` is the beginning of a long command that adds data, and therefore counts towards `maxmemory`.
+    pub is_sending_data: bool,
     pub reply: Reply,
     pub session: Session,
     /// What epoll watches for.
@@ -81,6 +83,7 @@ impl Client {
             backlog: Backlog::default(),
             parser: Parser::default(),
             ready: None,
+            is_sending_data: false,
             reply: Reply::new(Protocol::Resp2),
             session,
             watched: Watched { read: true, write: false },

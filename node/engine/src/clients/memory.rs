@@ -56,12 +56,11 @@ impl ClientMemory {
             && let Some((bytes, key)) = found.pop()
         {
             let Some(client) = clients.get_mut(key) else { continue };
-            // What it has not read is given back at once, and it is not counted when it goes.
-            client.reply.queue.clear();
+            // It is not discounted again when it is closed.
             client.counted_bytes = 0;
             self.total_bytes -= bytes;
             count += 1;
-            clients.kill(key);
+            clients.evict(key);
         }
         count
     }
@@ -79,7 +78,7 @@ impl ClientMemory {
 
 impl Client {
     /// Replicas have limits of their own, our primary is not a client that anybody could do without.
-    fn may_be_evicted(&self) -> bool {
+    pub fn may_be_evicted(&self) -> bool {
         matches!(self.session.kind(), ClientKind::Normal | ClientKind::PubSub)
             && !self.session.flags.intersects(SessionFlags::NO_EVICT | SessionFlags::KILLED)
     }

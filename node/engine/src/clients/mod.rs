@@ -5,6 +5,7 @@
 
 mod backlog;
 mod blocked;
+mod buffers;
 mod challenge;
 mod client;
 mod control;
@@ -24,6 +25,7 @@ mod tracking;
 mod transaction;
 
 pub use blocked::{Blocked, WaitedFor};
+pub use buffers::{BufferCount, BufferTotal};
 pub use challenge::{Challenge, relay_token};
 pub use client::{Client, ClientKey, PIECE_WORK, Watched};
 pub use control::{Asker, ControlQueue, ControlRequest, ReplyValue};
@@ -34,7 +36,7 @@ pub use memory::ClientMemory;
 pub use partial_reply::PartialReply;
 pub use pause::{ClientPause, Pauses, WritePause};
 pub use replica_link::{ReplicaLink, ReplicaState};
-pub use session::{ClientKind, Session, SessionFlags, Waiting, host_of};
+pub use session::{ClientKind, Listing, Session, SessionFlags, Waiting, host_of};
 pub use sleepers::Sleepers;
 pub use subscriptions::{Name, Subscriptions, Topic};
 pub use table::Clients;

@@ -22,7 +22,7 @@ impl Session {
             _ if self.hears_broadcasts() => limits.pubsub,
             // Who comes back is sent the backlog at once.
             ClientKind::Replica if limits.replica.hard_bytes > 0 => OutputLimit {
-                hard_bytes: limits.replica.hard_bytes.max(config.replication.backlog_bytes),
+                hard_bytes: limits.replica.hard_bytes.max(config.backlog_bytes()),
                 ..limits.replica
             },
             ClientKind::Replica => limits.replica,

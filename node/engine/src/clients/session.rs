@@ -7,8 +7,8 @@ use bitflags::bitflags;
 use super::deferred::DeferredReplies;
 use super::subscriptions::Subscriptions;
 use super::{
-    Blocked, Challenge, ClientKey, ClientTracking, PartialReply, ReplicaLink, Topic, TrackingMode,
-    Transaction, UnwaitedWrites,
+    Blocked, BufferCount, Challenge, ClientKey, ClientTracking, PartialReply, ReplicaLink, Topic,
+    TrackingMode, Transaction, UnwaitedWrites,
 };
 use crate::acl::{User, superuser};
 use crate::clock::Now;
@@ -143,6 +143,15 @@ impl Waiting {
     }
 }
 
+/// The state of a key listing that is produced in slices. Its request is run again for each slice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Listing {
+    /// The scan cursor of the next slice.
+    pub cursor: u64,
+    /// The latest run has produced a slice and was not refused.
+    pub has_advanced: bool,
+}
+
 /// What a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientKind {
@@ -232,6 +241,9 @@ pub struct Session {
     pub reveals: u64,
     /// It speaks memcached's protocol and has sent no request yet.
     pub is_before_first_request: bool,
+    /// The key listing that its current request is producing.
+    pub listing: Option<Listing>,
+    pub buffers: BufferCount,
 }
 
 impl Session {
@@ -272,6 +284,8 @@ impl Session {
             unwaited_writes: UnwaitedWrites::None,
             reveals: 0,
             is_before_first_request: false,
+            listing: None,
+            buffers: BufferCount::default(),
         }
     }
 

@@ -2,7 +2,8 @@
 
 use std::collections::VecDeque;
 
-use super::{Client, ClientKey, SessionFlags};
+use super::{BufferTotal, Client, ClientKey, SessionFlags};
+use crate::resp::Reply;
 
 /// All clients but the one whose command is running: that one is taken out for the time.
 #[derive(Debug, Default)]
@@ -15,6 +16,8 @@ pub struct Clients {
     pub touched: VecDeque<ClientKey>,
     /// Clients that were killed and are still to be closed.
     pub dying: VecDeque<ClientKey>,
+    /// A client's buffers are counted whenever it is put back or touched.
+    pub buffers: BufferTotal,
 }
 
 impl Clients {
@@ -46,7 +49,8 @@ impl Clients {
 
     /// Put a client in its place.
     #[inline]
-    pub fn put(&mut self, client: Box<Client>) {
+    pub fn put(&mut self, mut client: Box<Client>) {
+        self.buffers.count(&mut client);
         let index = client.key.index as usize;
         self.places[index] = Some(client);
     }
@@ -100,10 +104,33 @@ impl Clients {
 
     /// Have the reactor look after a client that another client's command has written to or killed.
     pub fn touch(&mut self, key: ClientKey) {
-        if let Some(client) = self.get_mut(key).filter(|client| !client.touched) {
+        let place = self.places.get_mut(key.index as usize).and_then(Option::as_deref_mut);
+        let Some(client) = place.filter(|client| client.key == key) else { return };
+        self.buffers.count_request(&mut client.session, &client.reply, 0);
+        if !client.touched {
             client.touched = true;
             self.touched.push_back(key);
         }
+    }
+
+    /// Start or stop maintaining [`Clients::buffers`].
+    pub fn count_buffers(&mut self, is_enabled: bool) {
+        self.buffers.enable(is_enabled, self.places.iter_mut().filter_map(Option::as_deref_mut));
+    }
+
+    /// Add the values that only unsent replies keep alive to [`Clients::buffers`]. `running` belongs to the running client.
+    pub fn measure_orphans(&mut self, running: Option<&Reply>) {
+        let clients = self.places.iter().filter_map(Option::as_deref);
+        let readers = clients.filter(|client| !client.session.flags.contains(SessionFlags::REPLICA));
+        self.buffers.measure_orphans(readers.map(|client| &client.reply).chain(running));
+    }
+
+    /// Mark a client to be closed, and free its unsent replies at once.
+    pub fn evict(&mut self, key: ClientKey) {
+        if let Some(client) = self.get_mut(key) {
+            client.reply.queue.clear();
+        }
+        self.kill(key);
     }
 
     /// Mark a client to be closed.

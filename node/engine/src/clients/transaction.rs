@@ -147,6 +147,13 @@ impl Transaction {
         self.args.len_bytes() + self.commands.len() * size_of::<QueuedCommand>() + self.watches_bytes
     }
 
+    /// Bytes allocated for the queued commands and the watched keys, without large arguments.
+    pub fn memory_bytes(&self) -> usize {
+        self.args.capacity_bytes()
+            + self.commands.capacity() * size_of::<QueuedCommand>()
+            + self.watches_bytes
+    }
+
     /// Note that a command was refused: what was queued is lost, and what follows will be.
     pub fn refuse(&mut self) {
         self.clear();

@@ -93,6 +93,8 @@ pub struct Config {
     pub client_query_buffer_limit: u64,
     /// Bytes of unsent replies from which on a client's next command waits.
     pub client_output_pause_bytes: u64,
+    /// Seconds without progress after which a client that holds buffers counts as stalled; 0: never.
+    pub client_stall_timeout: i64,
     /// What may wait for one other node; 0: [`crate::links::QUEUE_BYTES_MAX`].
     pub cluster_link_sendbuf_limit: u64,
     pub output_limits: OutputLimits,
@@ -225,6 +227,7 @@ impl Default for Config {
             databases: 16,
             client_query_buffer_limit: 1 << 30,
             client_output_pause_bytes: 1 << 20,
+            client_stall_timeout: 30,
             cluster_link_sendbuf_limit: 0,
             output_limits: OutputLimits::default(),
             replication: ReplicationSettings::default(),

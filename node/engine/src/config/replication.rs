@@ -1,5 +1,9 @@
 //! Settings of replication.
 
+use super::Config;
+
+const BACKLOG_BYTES_DEFAULT: u64 = 10 << 20;
+
 /// Whether writes are confirmed before replicas have them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consistency {
@@ -38,7 +42,7 @@ pub struct ReplicationSettings {
 impl Default for ReplicationSettings {
     fn default() -> Self {
         Self {
-            backlog_bytes: 10 << 20,
+            backlog_bytes: BACKLOG_BYTES_DEFAULT,
             backlog_ttl_s: 3_600,
             ping_period_s: 10,
             timeout_s: 60,
@@ -54,6 +58,19 @@ impl Default for ReplicationSettings {
             consistency: Consistency::Eventual,
             ack_replicas: 1,
             ack_timeout_ms: 1_000,
+        }
+    }
+}
+
+impl Config {
+    /// The size of the replication backlog in effect. The backlog counts towards `maxmemory`, so the default size is limited to a
+    /// quarter of that, and any other size to half.
+    #[inline]
+    pub fn backlog_bytes(&self) -> u64 {
+        match (self.maxmemory, self.replication.backlog_bytes) {
+            (0, bytes) => bytes,
+            (limit_bytes, BACKLOG_BYTES_DEFAULT) => BACKLOG_BYTES_DEFAULT.min(limit_bytes / 4),
+            (limit_bytes, bytes) => bytes.min(limit_bytes / 2),
         }
     }
 }

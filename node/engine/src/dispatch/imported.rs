@@ -33,7 +33,7 @@ pub(super) fn from_source(
         return Outcome::Postponed;
     }
     let permitted = expected(core, session, slot)
-        .and_then(|()| make_room(core, spec.flags))
+        .and_then(|()| make_room(core, session, reply, args, spec.flags))
         .and_then(|()| core.server.permit_now::<false>(session, reply.protocol, spec, spec.flags));
     if let Err(error) = permitted {
         refuse(core, session, reply, spec.name, Some(entry.id), error);

@@ -6,7 +6,7 @@ use super::memcached_login::{is_login, log_in};
 use super::prepared::Prepared;
 use super::refusal;
 use super::{Asking, ReplyStart, checked, finish, special};
-use crate::clients::{Session, SessionFlags};
+use crate::clients::{Listing, Session, SessionFlags, Waiting};
 use crate::command_table::{CommandError, Entry, FirstKey};
 use crate::commands::Outcome;
 use crate::commands::call::Call;
@@ -79,7 +79,21 @@ pub fn run_memcached(
         reply.truncate(start.mark);
     }
     finish(core, session, reply, start, outcome, prepared);
-    outcome
+    if session.listing.is_some() && outcome == Outcome::Done { continue_listing(session) } else { outcome }
+}
+
+/// Have a listing's request run again once the client has read enough of it, unless this run was refused.
+#[cold]
+fn continue_listing(session: &mut Session) -> Outcome {
+    session.listing = session
+        .listing
+        .filter(|listing| listing.has_advanced)
+        .map(|listing| Listing { has_advanced: false, ..listing });
+    if session.listing.is_none() {
+        return Outcome::Done;
+    }
+    session.waiting = Waiting::Output;
+    Outcome::Postponed
 }
 
 /// What is asked of the dispatcher: `args` are those of the command that does the same.

@@ -1,32 +1,63 @@
 //! Memory for what a command adds.
 
+use crate::clients::{Client, Session};
 use crate::command_table::{CommandError, Flags};
 use crate::evict::weigh_newcomer;
 use crate::memory_limit;
+use crate::resp::{Args, Parser, Reply, SHARED_BYTES_MIN};
 use crate::server::Core;
+
+/// Searching the replies for orphaned values costs about as much per client as evicting so many bytes.
+const SEARCH_COST_BYTES: usize = 16;
 
 /// Evict until the memory limit is kept, before a command with these flags runs.
 ///
 /// # Errors
 /// There is nothing to evict, and the command may add something.
 #[inline]
-pub(super) fn make_room(core: &mut Core, flags: Flags) -> Result<(), CommandError> {
-    weigh_newcomer(&mut core.keyspace);
-    if memory_limit::is_exceeded(&core.keyspace, &core.server) && !core.server.loading.is_active() {
-        evict(core, flags)?;
+pub(super) fn make_room(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &Reply,
+    args: Args<'_>,
+    flags: Flags,
+) -> Result<(), CommandError> {
+    if is_over_limit(core) {
+        core.server.clients.buffers.count_request(session, reply, Parser::index_bytes_max(args.len()));
+        evict(core, reply, flags)?;
     }
     Ok(())
 }
 
-/// The same for what clients have sent that is no whole command yet.
+/// Evict for the commands that a client has just run, and for the large argument that it is sending.
 #[inline]
-pub fn make_room_for_input(core: &mut Core) {
-    // It is refused when it is whole, if it has to be.
-    let _ = make_room(core, Flags::empty());
+pub fn make_room_for_input(core: &mut Core, client: &mut Client) {
+    if is_over_limit(core) {
+        core.server.clients.buffers.count(client);
+        // Without flags there is no error: a request is refused when it is complete.
+        let _ = evict(core, &client.reply, Flags::empty());
+    }
 }
 
+#[inline]
+fn is_over_limit(core: &mut Core) -> bool {
+    weigh_newcomer(&mut core.keyspace);
+    memory_limit::is_exceeded(&core.keyspace, &core.server) && !core.server.loading.is_active()
+}
+
+/// Evict, unless the excess is in client buffers. `reply` belongs to the running client.
 #[cold]
-fn evict(core: &mut Core, flags: Flags) -> Result<(), CommandError> {
+fn evict(core: &mut Core, reply: &Reply, flags: Flags) -> Result<(), CommandError> {
+    if core.server.clients.buffers.may_have_orphans() {
+        let charged_bytes = memory_limit::charged_bytes(&core.keyspace, &core.server);
+        let worthwhile_bytes = SHARED_BYTES_MIN.max(core.server.clients.len() * SEARCH_COST_BYTES);
+        if charged_bytes.saturating_sub(core.server.config.maxmemory) >= worthwhile_bytes as u64 {
+            core.server.clients.measure_orphans(Some(reply));
+        }
+    }
+    if !memory_limit::is_exceeded(&core.keyspace, &core.server) {
+        return Ok(());
+    }
     let Core { keyspace, server, evictor } = core;
     let result = memory_limit::make_room(keyspace, server, evictor.as_mut());
     server.settle(keyspace);

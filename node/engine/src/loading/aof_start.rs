@@ -51,7 +51,7 @@ impl AofStart {
             log_lines::add(&cut.to_string());
         }
         if let Some(LoadedPlace { place, tail }) = self.load.take_place().filter(|_| self.resumes) {
-            let backlog_bytes = core.server.config.replication.backlog_bytes;
+            let backlog_bytes = core.server.config.backlog_bytes();
             core.resume(place, &tail.map(|tail| tail.read(backlog_bytes)).unwrap_or_default());
         }
         if !core.server.config.aof.on {

@@ -11,6 +11,9 @@ use super::random::Random;
 use super::registration::Registration;
 use crate::resp::{Reply, Words};
 
+/// A larger buffer is not kept for the next script.
+const BUFFER_KEPT_BYTES_MAX: usize = 64 << 10;
+
 /// Why a script is not running at the moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
@@ -52,6 +55,16 @@ pub struct Context {
 }
 
 impl Context {
+    /// Free the buffers of the script's commands if a long request or reply has made them grow.
+    pub fn release_large_buffers(&self) {
+        if self.reply.borrow().queue.owned_bytes() > BUFFER_KEPT_BYTES_MAX {
+            self.reply.borrow_mut().queue.clear();
+        }
+        if self.words.borrow().capacity_bytes() > BUFFER_KEPT_BYTES_MAX {
+            self.words.take();
+        }
+    }
+
     /// The context of a state that may use so much memory.
     pub fn new(limit_bytes: usize) -> Self {
         Self {

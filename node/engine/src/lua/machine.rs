@@ -315,6 +315,7 @@ impl Machine {
             }
         };
         stack.set_len(0);
+        self.context().release_large_buffers();
         if self.used_bytes() >= COLLECTED_BYTES_MIN {
             self.collect_garbage();
         }

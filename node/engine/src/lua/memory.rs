@@ -6,6 +6,7 @@ use std::ffi::c_void;
 use std::ptr;
 
 use super::context::Context;
+use crate::memory::chunk_bytes;
 
 /// Lua's values need no more than this.
 const ALIGN_BYTES: usize = 16;
@@ -26,7 +27,7 @@ impl Memory {
         Self { used_bytes: Cell::new(0), limit_bytes: Cell::new(limit_bytes), is_unlimited: Cell::new(true) }
     }
 
-    /// Bytes in use.
+    /// Bytes in use, with the allocator's overhead.
     pub fn used_bytes(&self) -> usize {
         self.used_bytes.get()
     }
@@ -93,6 +94,7 @@ pub unsafe extern "C" fn allocate(
     if new_block.is_null() && new_bytes > 0 {
         return ptr::null_mut();
     }
-    memory.used_bytes.set(memory.used_bytes.get() - old_bytes + new_bytes);
+    let occupied = |bytes| if bytes == 0 { 0 } else { chunk_bytes(bytes) };
+    memory.used_bytes.set(memory.used_bytes.get() - occupied(old_bytes) + occupied(new_bytes));
     new_block.cast()
 }

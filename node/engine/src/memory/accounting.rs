@@ -38,7 +38,9 @@ pub fn trim_heap() {
 /// never come here, so an atomic addition (some 6 ns) a call costs less than a counter that may drift.
 pub struct CountingAllocator;
 
-fn chunk_bytes(size: usize) -> usize {
+/// The heap memory that an allocation of `size` bytes occupies.
+#[inline]
+pub(crate) fn chunk_bytes(size: usize) -> usize {
     (size + CHUNK_HEADER_BYTES).next_multiple_of(CHUNK_ALIGN_BYTES)
 }
 

@@ -9,8 +9,8 @@ mod region;
 mod slab;
 mod slab_bytes;
 
-pub(crate) use accounting::count_heap_bytes;
 pub use accounting::{CountingAllocator, heap_bytes, trim_heap};
+pub(crate) use accounting::{chunk_bytes, count_heap_bytes};
 pub use allocator::SlabAllocator;
 pub use drain::Choice;
 pub use keeper::start_keeper;

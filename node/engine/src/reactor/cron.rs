@@ -77,6 +77,7 @@ impl Reactor {
             self.close_silent(core);
             core.server.follow_tls_files();
             core.server.kill_overdue_readers();
+            core.server.disconnect_stalled_clients();
             core.server.limit_tracked_keys();
         }
         core.server.stats.batch_times.ticks_us += monotonic_us() - start_us;

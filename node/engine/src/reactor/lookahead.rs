@@ -1,7 +1,9 @@
 //! Requests that are parsed before the first of them runs, so that their cache misses overlap.
 
+use super::READ_BYTES;
 use super::dialect::Dialect;
 use crate::clients::{Client, SessionFlags};
+use crate::command_table::Flags;
 use crate::dispatch::{self, Prepared};
 use crate::memory_limit;
 use crate::resp::{Args, Parser, Progress, ProtocolError, RequestLimits};
@@ -44,9 +46,18 @@ fn kept_bytes_max(core: &Core, client: &Client, bytes: &[u8]) -> u64 {
     if core.server.config.maxmemory == 0 || client.session.flags.contains(SessionFlags::SLOT_IMPORT) {
         return u64::MAX;
     }
-    let received_bytes = (client.parser.received_bytes() + bytes.len()) as u64;
+    let input_bytes = if client.is_sending_data { bytes.len() } else { 0 };
+    let received_bytes = (client.parser.received_bytes() + input_bytes) as u64;
     let queued_bytes = client.session.kept_bytes() as u64;
     memory_limit::request_bytes_max(&core.keyspace, &core.server, received_bytes, queued_bytes)
+}
+
+/// Whether the incomplete request at the start of `bytes` is a command that adds data.
+#[cold]
+fn adds_data(core: &Core, client: &Client, bytes: &[u8]) -> bool {
+    let name = client.parser.args(bytes).iter_from(0).next();
+    name.and_then(|name| core.server.command(&client.session, name))
+        .is_some_and(|entry| entry.spec.flags.contains(Flags::DENYOOM))
 }
 
 impl Lookahead {
@@ -75,6 +86,7 @@ impl Lookahead {
                     at += consumed;
                 }
                 Ok(Progress::Incomplete { keep }) => {
+                    client.is_sending_data = keep >= READ_BYTES && adds_data(core, client, &bytes[at..]);
                     return self.prepare::<D>(core, client, bytes, Rest::Partial(at..at + keep));
                 }
                 Err(error) => return self.prepare::<D>(core, client, bytes, Rest::Error(error)),

@@ -35,6 +35,7 @@ impl Reactor {
         if client.input.is_empty() && client.backlog.is_empty() {
             return Ok(());
         }
+        core.server.clients.buffers.count(client);
         let mut input = std::mem::take(&mut client.input);
         let left = self.run(core, client, &input)?;
         input.truncate(left.end);

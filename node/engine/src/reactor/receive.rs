@@ -123,7 +123,7 @@ impl Reactor {
             core.server.stats.query_buffer_limit_disconnections += 1;
             return Err(Closed);
         }
-        make_room_for_input(core);
+        make_room_for_input(core, client);
         self.finish(core, client)
     }
 }
@@ -141,8 +141,7 @@ pub(super) fn receive_into(client: &mut Client, buffer: &mut [u8]) -> Result<usi
     })
 }
 
-/// Have room for so many bytes more. Others are evicted for what a long one gets: twice as much at once could be more than
-/// there is.
+/// Reserve space for `bytes` more. A long buffer grows in steps, because doubling it could exhaust the machine's memory.
 fn make_room_in(input: &mut Vec<u8>, bytes: usize) {
     if input.capacity() - input.len() < bytes {
         input.reserve_exact(input.len().min(GROWTH_BYTES_MAX).max(bytes));

@@ -24,6 +24,6 @@ pub use number::{parse_i64, push_i64};
 pub use parser::{Parser, Progress, RequestLimits};
 pub use protocol_error::ProtocolError;
 pub use push::Push;
-pub use reply::{Deferred, Protocol, Reply};
+pub use reply::{Deferred, Protocol, Reply, SHARED_BYTES_MIN};
 pub use send_queue::{Mark, SendQueue};
 pub use words::Words;

@@ -172,9 +172,20 @@ impl Parser {
         self.large_bytes + self.large.as_ref().map_or(0, Vec::len)
     }
 
+    /// Bytes allocated for the positions of the arguments.
+    #[inline]
+    pub fn index_bytes(&self) -> usize {
+        self.args.capacity() * size_of::<Arg>()
+    }
+
+    /// An upper bound of [`Parser::index_bytes`] for a request with `args_len` arguments.
+    pub fn index_bytes_max(args_len: usize) -> usize {
+        2 * args_len * size_of::<Arg>()
+    }
+
     /// Bytes held by the parser itself.
     pub fn memory_bytes(&self) -> usize {
-        self.args.capacity() * size_of::<Arg>()
+        self.index_bytes()
             + self.large.as_ref().map_or(0, Vec::capacity)
             + self
                 .args

@@ -8,7 +8,7 @@ use super::number::push_i64;
 use super::send_queue::{Mark, SendQueue};
 
 /// Values of at least this size are sent from where they lie.
-const SHARED_BYTES_MIN: usize = 16 << 10;
+pub const SHARED_BYTES_MIN: usize = 16 << 10;
 
 /// What a connection speaks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

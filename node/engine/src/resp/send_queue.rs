@@ -32,6 +32,13 @@ impl Chunk {
             Self::Shared(shared) => shared,
         }
     }
+
+    fn owned_bytes(&self) -> usize {
+        match self {
+            Self::Bytes(bytes) => bytes.capacity(),
+            Self::Shared(_) => 0,
+        }
+    }
 }
 
 /// Bytes on their way to a client: whole chunks first, then the tail that is being written.
@@ -39,6 +46,8 @@ impl Chunk {
 pub struct SendQueue {
     chunks: VecDeque<Chunk>,
     chunk_bytes: usize,
+    /// Bytes allocated for the chunks that are not shared.
+    owned_chunk_bytes: usize,
     tail: Vec<u8>,
     /// Bytes of the first piece that have been sent.
     sent: usize,
@@ -75,6 +84,20 @@ impl SendQueue {
     /// Bytes allocated for what waits, shared values included.
     pub fn memory_bytes(&self) -> usize {
         self.chunk_bytes + self.tail.capacity()
+    }
+
+    /// Bytes allocated by the queue itself, without shared values.
+    #[inline]
+    pub fn owned_bytes(&self) -> usize {
+        self.owned_chunk_bytes + self.chunks.capacity() * size_of::<Chunk>() + self.tail.capacity()
+    }
+
+    /// The large values that the queue refers to.
+    pub fn shared_values(&self) -> impl Iterator<Item = &Arc<Vec<u8>>> {
+        self.chunks.iter().filter_map(|chunk| match chunk {
+            Chunk::Bytes(_) => None,
+            Chunk::Shared(value) => Some(value),
+        })
     }
 
     /// The only piece, when there is but one: the common case.
@@ -114,6 +137,7 @@ impl SendQueue {
             }
             self.sent -= length;
             self.chunk_bytes -= length;
+            self.owned_chunk_bytes -= first.owned_bytes();
             self.chunks.pop_front();
         }
         if self.sent == self.tail.len() {
@@ -166,6 +190,7 @@ impl SendQueue {
             {
                 let sent = std::mem::take(&mut from.sent);
                 from.chunk_bytes -= first.bytes().len();
+                from.owned_chunk_bytes -= first.owned_bytes();
                 self.push_chunk(first);
                 // Only the first piece of a queue may have been sent in part.
                 self.sent += sent;
@@ -208,9 +233,11 @@ impl SendQueue {
         if !self.tail.is_empty() {
             let tail = std::mem::take(&mut self.tail);
             self.chunk_bytes += tail.len();
+            self.owned_chunk_bytes += tail.capacity();
             self.chunks.push_back(Chunk::Bytes(tail));
         }
         self.chunk_bytes += chunk.bytes().len();
+        self.owned_chunk_bytes += chunk.owned_bytes();
         self.chunks.push_back(chunk);
     }
 
@@ -233,9 +260,10 @@ impl SendQueue {
             Some(Chunk::Bytes(bytes)) => (bytes, true),
             Some(Chunk::Shared(_)) | None => (&mut self.tail, false),
         };
-        let length = bytes.len();
+        let (length, capacity) = (bytes.len(), piece.capacity());
         piece.splice(at..at, bytes);
         if in_chunk {
+            self.owned_chunk_bytes += piece.capacity() - capacity;
             self.chunk_bytes += length;
         }
     }
@@ -258,6 +286,7 @@ impl SendQueue {
         if self.chunks.len() > mark.chunks {
             let mut dropped = self.chunks.split_off(mark.chunks);
             self.chunk_bytes -= dropped.iter().map(|chunk| chunk.bytes().len()).sum::<usize>();
+            self.owned_chunk_bytes -= dropped.iter().map(Chunk::owned_bytes).sum::<usize>();
             self.tail = match dropped.pop_front() {
                 Some(Chunk::Bytes(bytes)) => bytes,
                 Some(Chunk::Shared(_)) | None => Vec::new(),

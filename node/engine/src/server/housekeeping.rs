@@ -199,9 +199,12 @@ impl Core {
     fn evict_slice(&mut self) -> bool {
         let Self { keyspace, server, evictor } = self;
         memory_limit::measure_lasting(keyspace, server);
+        if server.clients.buffers.may_have_orphans() {
+            server.clients.measure_orphans(None);
+        }
         if !memory_limit::is_exceeded(keyspace, server) {
             server.stats.eviction.note(false, server.now);
-            server.pressure.accept(keyspace.used_bytes());
+            memory_limit::note_limit_kept(keyspace, server);
             return false;
         }
         memory_limit::make_room(keyspace, server, evictor.as_mut()) == Ok(Room::Unfinished)

@@ -273,6 +273,7 @@ impl Server {
             self.monitors.retain(|key| *key != client.key);
         }
         self.client_memory.discount(client);
+        self.clients.buffers.discount(&mut client.session);
         if client.session.flags.contains(SessionFlags::SLOT_IMPORT) {
             self.imports.forget(client.key);
         }

@@ -4,6 +4,7 @@ use super::Server;
 use crate::config::{ConfigError, Consistency, EventClass};
 use crate::keyspace::{ExpiryMode, Keyspace};
 use crate::memory::use_huge_pages;
+use crate::memory_limit::note_limit_changed;
 
 /// What the settings about TLS begin with.
 const PREFIX: &[u8] = b"tls-";
@@ -43,8 +44,7 @@ impl Server {
         self.config.apply_to(&mut keyspace.access_clock);
         keyspace.protect(&self.config.eviction_protect);
         use_huge_pages(self.config.huge_pages);
-        // The limit may have been lowered.
-        self.pressure.accept(keyspace.used_bytes());
+        note_limit_changed(keyspace, self);
         let wanted = self.config.notify_keyspace_events;
         let is_published = wanted.intersects(PLACES);
         self.changes.want_classes(if is_published { wanted - PLACES } else { EventClass::empty() });

@@ -6,6 +6,7 @@ use base64ct::{Base64, Encoding};
 
 use super::BAD_FORMAT;
 use super::fetch::is_string;
+use crate::clients::Listing;
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::text::length_of;
@@ -18,22 +19,17 @@ const CLASS: u64 = 1;
 /// `stats cachedump` answers no more.
 const CACHEDUMP_BYTES_MAX: usize = 2 << 20;
 
+/// Keys that one slice of a listing visits. Other clients are served between two slices.
+const SLICE_KEYS: usize = 256;
+
 /// lru_crawler metadump classes: what is known of each. Its lines end as memcached's do.
 pub(super) fn metadump(call: &mut Call<'_>) -> CommandResult {
-    let mut out = Vec::new();
-    each(call, |entry| {
-        write_facts(&mut out, entry, call);
-        true
-    });
-    out.extend_from_slice(b"END\r\n");
-    call.reply.raw_shared(&out.into());
-    Ok(())
+    list_slice(call, b"END\r\n", write_facts)
 }
 
 /// lru_crawler mgdump classes: the request that gets each.
 pub(super) fn mgdump(call: &mut Call<'_>) -> CommandResult {
-    let mut out = Vec::new();
-    each(call, |entry| {
+    list_slice(call, b"EN\r\n", |out, entry, _| {
         out.extend_from_slice(b"mg ");
         if is_word(entry.key()) {
             out.extend_from_slice(entry.key());
@@ -42,10 +38,27 @@ pub(super) fn mgdump(call: &mut Call<'_>) -> CommandResult {
             out.extend_from_slice(b" b");
         }
         out.extend_from_slice(b"\r\n");
-        true
+    })
+}
+
+/// Write the next slice of the client's listing, and `end` after the last one. The guarantees are those of SCAN.
+fn list_slice(
+    call: &mut Call<'_>,
+    end: &[u8],
+    write: impl Fn(&mut Vec<u8>, &EntryRef<'_>, &Call<'_>),
+) -> CommandResult {
+    let (mut out, now_ms) = (Vec::new(), call.now.unix_ms());
+    let start = call.session.listing.map_or(0, |listing| listing.cursor);
+    let cursor = call.keys.database().scan(start, SLICE_KEYS, |entry| {
+        if is_string(&entry) && !entry.is_expired(now_ms) {
+            write(&mut out, &entry, call);
+        }
     });
-    out.extend_from_slice(b"EN\r\n");
-    call.reply.raw_shared(&out.into());
+    call.reply.raw(&out);
+    call.session.listing = (cursor != 0).then_some(Listing { cursor, has_advanced: true });
+    if cursor == 0 {
+        call.reply.raw(end);
+    }
     Ok(())
 }
 
@@ -77,7 +90,7 @@ pub(super) fn cachedump(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
         });
     }
     out.extend_from_slice(b"END\r\n");
-    call.reply.raw_shared(&out.into());
+    call.reply.raw(&out);
     Ok(())
 }
 

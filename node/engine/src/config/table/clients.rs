@@ -60,6 +60,7 @@ pub(super) const TABLE: &[Setting] = &[
     inert("socket-mark-id", "0", Allowed::Default("sockets are not marked")).fixed(),
     memory!("client-query-buffer-limit", client_query_buffer_limit, REQUEST_BYTES_MIN, SIZE),
     memory!("client-output-pause-bytes", client_output_pause_bytes, 0, SIZE),
+    integer!("client-stall-timeout", client_stall_timeout, 0, INT).counts("s"),
     row(
         "client-output-buffer-limit",
         Kind::Other {

@@ -65,7 +65,7 @@ impl Server {
             until: Until::Durable(durability),
             deadline_us: (durability.replicas > 0).then_some(deadline_us),
             is_write,
-            is_one_reply: session.partial_reply.is_none(),
+            is_one_reply: session.partial_reply.is_none() && session.listing.is_none(),
         };
         self.push_deferred(session, mark);
         self.replication.acknowledgement_wanted |= durability.replicas > 0;

@@ -9,6 +9,7 @@ mod output_limit;
 mod pause;
 mod permission;
 mod pubsub;
+mod stalled;
 mod tracking;
 mod transactions;
 

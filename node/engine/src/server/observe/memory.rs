@@ -36,7 +36,7 @@ impl MemoryUse {
         let replication = &server.replication;
         let stream = if replication.backlog { server.stream.log.memory_bytes() as u64 } else { 0 };
         let is_shared = !replication.replicas.is_empty();
-        let backlog = if is_shared { stream.min(server.config.replication.backlog_bytes) } else { stream };
+        let backlog = if is_shared { stream.min(server.config.backlog_bytes()) } else { stream };
         let databases = keyspace.database_numbers().map(|index| keyspace.database(index));
         Self {
             used,

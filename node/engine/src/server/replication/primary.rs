@@ -61,7 +61,7 @@ impl Server {
         }
         let end = self.stream.log.end();
         self.replication.sent_to = end;
-        let mut needed = end.saturating_sub(self.config.replication.backlog_bytes);
+        let mut needed = end.saturating_sub(self.config.backlog_bytes());
         for index in 0..self.replication.replicas.len() {
             let key = self.replication.replicas[index];
             let Some(client) = self.clients.get_mut(key) else { continue };
@@ -106,7 +106,7 @@ impl Server {
         let settings = self.config.replication;
         if self.replication.replicas.is_empty() {
             // What the last one has left unread goes, although nothing new comes.
-            self.keep_backlog_from(self.stream.log.end().saturating_sub(settings.backlog_bytes));
+            self.keep_backlog_from(self.stream.log.end().saturating_sub(self.config.backlog_bytes()));
             // The first sign of life is due a period after the first replica came.
             self.replication.pinged_us = now_us;
             let alone_us = now_us.saturating_sub(self.replication.alone_since_us);

@@ -54,7 +54,7 @@ pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
     }
     fields.add("second_repl_offset", second.map_or(-1, |second| second.end as i64));
     fields.add("repl_backlog_active", u8::from(replication.backlog));
-    fields.add("repl_backlog_size", server.config.replication.backlog_bytes);
+    fields.add("repl_backlog_size", server.config.backlog_bytes());
     fields.add("repl_backlog_first_byte_offset", if replication.backlog { log.start() + 1 } else { 0 });
     fields.add("repl_backlog_histlen", if replication.backlog { log.len() } else { 0 });
 }

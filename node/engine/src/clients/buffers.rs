@@ -1,0 +1,117 @@
+//! Memory in client buffers, which does not count towards `maxmemory`.
+//!
+//! Evicting keys does not shrink a buffer, and a buffer is freed as soon as its client has read it. Only input that is about to
+//! become data is left to `maxmemory`: large arguments and long writes that are being received, and queued transactions
+//! that write.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use super::{Client, Session, SessionFlags};
+use crate::command_table::Flags;
+use crate::resp::Reply;
+
+/// One client's contribution to [`BufferTotal`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct BufferCount {
+    /// Replies and the queued transaction, which grow while a command runs.
+    request_bytes: u64,
+    /// The connection itself and its input.
+    connection_bytes: u64,
+}
+
+/// The sum of all clients' buffers. It is maintained only while there is a memory limit.
+#[derive(Debug, Default)]
+pub struct BufferTotal {
+    is_enabled: bool,
+    owned_bytes: u64,
+    /// Large values that only unsent replies keep alive, as of the last [`BufferTotal::measure_orphans`].
+    orphan_bytes: u64,
+    /// A reply has referred to a large value since the last measurement.
+    may_have_orphans: bool,
+}
+
+impl BufferTotal {
+    /// Bytes that do not count towards `maxmemory`.
+    #[inline]
+    pub fn bytes(&self) -> u64 {
+        self.owned_bytes + self.orphan_bytes
+    }
+
+    /// Start or stop counting, and recount `clients` if that is a change.
+    pub(super) fn enable<'a>(&mut self, is_enabled: bool, clients: impl Iterator<Item = &'a mut Client>) {
+        if std::mem::replace(&mut self.is_enabled, is_enabled) == is_enabled {
+            return;
+        }
+        for client in clients {
+            self.discount(&mut client.session);
+            self.count(client);
+        }
+    }
+
+    /// Update the total with all of a client's buffers.
+    #[inline]
+    pub fn count(&mut self, client: &mut Client) {
+        if self.is_enabled {
+            let bytes = size_of::<Client>()
+                + if client.is_sending_data { 0 } else { client.input.capacity() }
+                + client.backlog.memory_bytes()
+                + client.parser.index_bytes()
+                + client.transport.memory_bytes();
+            self.replace(&mut client.session.buffers.connection_bytes, bytes);
+            self.count_request(&mut client.session, &client.reply, 0);
+        }
+    }
+
+    /// Update the total with the buffers that commands fill. `extra_bytes` are held for the running command.
+    #[inline]
+    pub fn count_request(&mut self, session: &mut Session, reply: &Reply, extra_bytes: usize) {
+        if !self.is_enabled {
+            return;
+        }
+        // The output to a replica is accounted for by the snapshot and the replication log that it comes from.
+        let reply_bytes = if session.flags.contains(SessionFlags::REPLICA) {
+            0
+        } else {
+            self.may_have_orphans |= reply.queue.chunk_count() > 0;
+            reply.queue.owned_bytes()
+        };
+        let queued_bytes = session
+            .transaction
+            .as_deref()
+            .filter(|transaction| !transaction.flags().intersects(Flags::WRITE | Flags::DENYOOM))
+            .map_or(0, |transaction| transaction.memory_bytes());
+        self.replace(&mut session.buffers.request_bytes, reply_bytes + queued_bytes + extra_bytes);
+    }
+
+    /// Remove a client from the total.
+    pub fn discount(&mut self, session: &mut Session) {
+        let BufferCount { request_bytes, connection_bytes } = std::mem::take(&mut session.buffers);
+        self.owned_bytes -= request_bytes + connection_bytes;
+    }
+
+    /// Whether [`BufferTotal::measure_orphans`] could change the total.
+    pub fn may_have_orphans(&self) -> bool {
+        self.may_have_orphans
+    }
+
+    /// Find the large values that `replies` refer to and that have left the keyspace since.
+    pub(super) fn measure_orphans<'a>(&mut self, replies: impl Iterator<Item = &'a Reply>) {
+        let mut references: HashMap<*const Vec<u8>, usize> = HashMap::new();
+        self.orphan_bytes = 0;
+        for value in replies.flat_map(|reply| reply.queue.shared_values()) {
+            let count = references.entry(Arc::as_ptr(value)).or_default();
+            *count += 1;
+            if *count == Arc::strong_count(value) {
+                self.orphan_bytes += value.capacity() as u64;
+            }
+        }
+        self.may_have_orphans = !references.is_empty();
+    }
+
+    #[inline]
+    fn replace(&mut self, counted_bytes: &mut u64, bytes: usize) {
+        self.owned_bytes = self.owned_bytes - *counted_bytes + bytes as u64;
+        *counted_bytes = bytes as u64;
+    }
+}

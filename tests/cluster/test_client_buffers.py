@@ -1,0 +1,165 @@
+"""Client buffers do not count towards `maxmemory`: reading from a full cache evicts nothing."""
+
+import socket
+from collections.abc import Iterator
+from contextlib import ExitStack
+
+import pytest
+import redis
+from differential.wire import Wire, encode
+from packages.memcached_server import MemcachedCluster
+from support.waiting import wait_until
+
+MIB = 1 << 20
+LIMIT_BYTES = 32 * MIB
+FIELDS = 2_000
+LARGE_BYTES = 6 * MIB
+KEY = b"session:%032d"
+
+
+class Cache:
+    """The primary of a memcached port, which has a replica, with clients of both protocols."""
+
+    def __init__(self, cluster):
+        self.memcached_port = cluster.port
+        self.redis = cluster.wait_for_replica()
+        self.port = self.redis.get_connection_kwargs()["port"]
+
+    def evicted(self):
+        return self.redis.info("stats")["evicted_keys"]
+
+    def memory(self, field):
+        return self.redis.info("memory")[field]
+
+    def connect(self, port):
+        """A socket with a small receive buffer, so that unread replies stay in the node."""
+        connection = socket.socket()
+        connection.settimeout(60)
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 64 << 10)
+        connection.connect(("127.0.0.1", port))
+        return connection
+
+    def settle(self):
+        """Wait until the node has finished evicting for the last write."""
+
+        def is_kept():
+            memory = self.redis.info("memory")
+            return memory["used_memory"] - memory["mem_not_counted_for_evict"] <= memory["maxmemory"] + 65_536
+
+        wait_until(is_kept, "the memory limit")
+        # Every command evicts first, so nothing is left for later after this one.
+        return self.evicted()
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[MemcachedCluster]:
+    with MemcachedCluster() as started:
+        yield started
+
+
+@pytest.fixture
+def cache(cluster):
+    """A full cache of small keys, with a large hash and a large string that are protected from eviction."""
+    cache = Cache(cluster)
+    client = cache.redis
+    client.flushall()
+    client.config_set(
+        *("maxmemory", LIMIT_BYTES, "maxmemory-policy", "allkeys-lru"),
+        *("eviction-protect", "big:*", "client-stall-timeout", 30),
+    )
+    client.hset("big:hash", mapping={f"field:{index}": b"h" * 3_000 for index in range(FIELDS)})
+    client.set("big:string", b"s" * LARGE_BYTES)
+    before, count = cache.evicted(), 0
+    while cache.evicted() == before:
+        client.mset({KEY % index: b"v" * 100 for index in range(count, count + 2_000)})
+        count += 2_000
+    yield cache
+    client.close()
+
+
+LONG_READS = {
+    "a large collection": [(b"HGETALL", b"big:hash")] * 3,
+    "a large string": [(b"GET", b"big:string"), (b"GETRANGE", b"big:string", b"1", b"-1")] * 3,
+    "all keys": [(b"KEYS", b"*")],
+    "a serialised value": [(b"DUMP", b"big:hash")],
+    "a long request": [(b"MGET", *(KEY % index for index in range(50_000)))],
+    "a long pipeline": [(b"GET", KEY % index) for index in range(20_000)],
+    "a transaction": [(b"MULTI",), *((b"GET", KEY % index) for index in range(20_000)), (b"EXEC",)],
+    "a script": [(b"EVAL_RO", b"return redis.call('HGETALL', KEYS[1])", b"1", b"big:hash")],
+    "a script's garbage": [(b"EVAL_RO", b"local t = {} for i = 1, 150000 do t[i] = 'x' .. i end", b"0")],
+}
+
+
+def test_no_read_evicts_anything(cache):
+    before = cache.settle(), cache.redis.dbsize()
+    for name, commands in LONG_READS.items():
+        with Wire(cache.port) as wire:
+            replies = wire.exchange(commands)
+        assert not any(reply.is_error for reply in replies), name
+        assert (cache.evicted(), cache.redis.dbsize()) == before, name
+
+
+def test_connections_evict_nothing(cache):
+    before = cache.settle()
+    with ExitStack() as stack:
+        for _ in range(300):
+            assert stack.enter_context(Wire(cache.port)).call(b"PING").text == b"PONG"
+        assert cache.evicted() == before
+
+
+def test_writes_do_not_evict_for_unread_replies(cache):
+    with cache.connect(cache.port) as hashes, cache.connect(cache.port) as strings:
+        hashes.sendall(b"MULTI\r\n" + b"HGETALL big:hash\r\n" * 4 + b"EXEC\r\n")
+        strings.sendall(b"MGET big:string big:string big:string\r\n")
+        wait_until(lambda: cache.memory("mem_clients_normal") > LIMIT_BYTES, "the unread replies")
+        before = cache.settle()
+        cache.redis.mset({b"new:%d" % index: b"v" * 100 for index in range(100)})
+        assert cache.settle() - before < 3_000
+        # Only the unread reply keeps the old value alive after this.
+        cache.redis.delete("big:string")
+        before = cache.settle()
+        cache.redis.set("big:string", b"t" * (LARGE_BYTES - MIB))
+        assert cache.settle() == before
+
+
+def test_stalled_clients_are_disconnected_when_they_hold_too_much(cache):
+    before = cache.settle(), cache.redis.info("stats")["evicted_clients"]
+    with cache.connect(cache.port) as large, cache.connect(cache.port) as small:
+        large.sendall(b"MULTI\r\n" + b"HGETALL big:hash\r\n" * 4 + b"EXEC\r\n")
+        request = encode((b"ECHO", b"patient"))
+        small.sendall(request[:-5])
+        cache.redis.config_set("client-stall-timeout", 1)
+        wait_until(lambda: cache.redis.info("stats")["evicted_clients"] > before[1], "the disconnection")
+        small.sendall(request[-5:])
+        assert small.recv(100) == b"$7\r\npatient\r\n"
+    assert (cache.evicted(), cache.redis.info("stats")["evicted_clients"]) == (before[0], before[1] + 1)
+
+
+@pytest.mark.parametrize(("listing", "end"), [(b"metadump", b"END\r\n"), (b"mgdump", b"EN\r\n")])
+def test_a_key_listing_is_complete_and_produced_as_it_is_read(cache, listing, end):
+    before, strings = cache.settle(), cache.redis.dbsize() - 1
+    cache.redis.config_resetstat()
+    with cache.connect(cache.memcached_port) as connection, connection.makefile("rb") as lines:
+        connection.sendall(b"lru_crawler %s all\r\nmn\r\n" % listing)
+        connection.shutdown(socket.SHUT_WR)
+        keys = []
+        for line in iter(lines.readline, end):
+            assert line, "the connection was closed"
+            keys.append(line.split()[listing == b"mgdump"])
+            if len(keys) % 10_000 == 1:
+                assert cache.memory("mem_clients_normal") < 3 * MIB
+        assert lines.read() == b"MN\r\n"
+    assert before > 0
+    assert (len(keys), len(set(keys)), cache.evicted()) == (strings, strings, 0)
+
+
+def test_the_backlog_leaves_room_for_data_in_a_small_limit(cache):
+    cache.redis.flushall()
+    with cache.connect(cache.memcached_port) as connection, connection.makefile("rb") as lines:
+        connection.sendall(b"cache_memlimit 8\r\n")
+        assert lines.readline() == b"OK\r\n"
+        for index in range(2_000):
+            connection.sendall(b"set key:%d 0 0 10000\r\n%s\r\n" % (index, b"v" * 10_000))
+            assert lines.readline() == b"STORED\r\n"
+    assert cache.redis.info("replication")["repl_backlog_size"] == 2 * MIB
+    assert cache.redis.dbsize() > 300
