@@ -4,6 +4,7 @@ import json
 import shutil
 import sys
 from collections import deque
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -16,8 +17,6 @@ from pycluster.supervisor.directory.opening import open_cluster
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-
-    from rich.live import Live
 
     from pycluster.supervisor.figures.node_figures import NodeFigures
     from pycluster.supervisor.figures.overview import Overview
@@ -47,28 +46,29 @@ EVENTS_KEPT = 20
 def top(*, path: Path, once: bool, as_json: bool, interval_s: float) -> None:
     """Show what all nodes do: operations, hits, memory, latencies, lag, and what happens.
 
-    The nodes of other hosts are shown too. It goes on until Ctrl-C.
+    The nodes of other hosts are shown too. Press q or Ctrl-C to quit.
     """
     import trio
 
     directory, _config = open_cluster(path)
     if sys.stdout.isatty() and not once and not as_json:
-        from rich.live import Live
+        from pycluster.supervisor.commands.top_screen import TopScreen
 
-        from pycluster.supervisor.terminal import Terminal
-
-        with Live(console=Terminal(), screen=True, auto_refresh=False) as live:
-            trio.run(_run, directory, interval_s, False, lambda *seen: _draw(live, *seen))
+        screen = TopScreen()
+        trio.run(screen.run, partial(_refresh, directory, interval_s, screen.show, once=False))
         return
-    trio.run(_run, directory, interval_s, once, _print_json if as_json else _print_text)
+
+    from pycluster.supervisor.commands.until_signal import until_signal
+
+    show = _print_json if as_json else _print_text
+    trio.run(until_signal, partial(_refresh, directory, interval_s, show, once=once))
 
 
-async def _run(directory: ClusterDirectory, interval_s: float, once: bool, show: "Show") -> None:
-    """Look again and again, until a signal comes."""
+async def _refresh(directory: ClusterDirectory, interval_s: float, show: "Show", *, once: bool) -> None:
+    """Query the cluster and call `show` at every interval, until cancelled."""
     import trio
 
     # Loaded here, as other commands have no use for it.
-    from pycluster.supervisor.commands.until_signal import until_signal
     from pycluster.supervisor.figures.gathering import Gatherer
     from pycluster.supervisor.figures.node_figures import FiguresQuestion
     from pycluster.supervisor.figures.overview import overview
@@ -77,41 +77,21 @@ async def _run(directory: ClusterDirectory, interval_s: float, once: bool, show:
     gatherer = Gatherer(directory, FiguresQuestion.brief, timeout_s=NODE_TIMEOUT_S, asks_others=True)
     news = News(directory)
     events: deque[Happening] = deque(maxlen=EVENTS_KEPT)
-    last: Overview | None = None
-
-    async def look() -> None:
-        nonlocal last
-        before: dict[str, NodeFigures] = {}
-        looked_ms, wait_s, is_first = clock.monotonic_ms(), FIRST_INTERVAL_S, True
-        while True:
-            now = await gatherer.look()
-            now_ms = clock.monotonic_ms()
-            events.extend(await news.look())
-            # Where nobody answers, a second look has no more to say.
-            if not is_first or not any(answer.figures for answer in now.answers):
-                last = overview(before, now, (now_ms - looked_ms) / 1_000)
-                show(last, tuple(events))
-                wait_s = interval_s
-                if once:
-                    return
-            before = {each.plan.node_id: each.figures for each in now.answers if each.figures}
-            looked_ms, is_first = now_ms, False
-            await trio.sleep(wait_s)
-
-    def draw_again() -> None:
-        if last is not None and sys.stdout.isatty():
-            show(last, tuple(events))
-
-    await until_signal(look, on_resize=draw_again)
-
-
-def _draw(live: "Live", seen: "Overview", events: "tuple[Happening, ...]") -> None:
-    """Fill the screen."""
-    from rich.text import Text
-
-    size = live.console.size
-    lines = seen.lines([f"{each.time}  {each}" for each in events], width=size.width, height=size.height)
-    live.update(Text("\n".join(lines), no_wrap=True), refresh=True)
+    before: dict[str, NodeFigures] = {}
+    looked_ms, wait_s, is_first = clock.monotonic_ms(), FIRST_INTERVAL_S, True
+    while True:
+        now = await gatherer.look()
+        now_ms = clock.monotonic_ms()
+        events.extend(await news.look())
+        # Where nobody answers, a second look has no more to say.
+        if not is_first or not any(answer.figures for answer in now.answers):
+            show(overview(before, now, (now_ms - looked_ms) / 1_000), tuple(events))
+            wait_s = interval_s
+            if once:
+                return
+        before = {each.plan.node_id: each.figures for each in now.answers if each.figures}
+        looked_ms, is_first = now_ms, False
+        await trio.sleep(wait_s)
 
 
 def _print_text(seen: "Overview", events: "tuple[Happening, ...]") -> None:

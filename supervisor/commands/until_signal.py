@@ -1,7 +1,7 @@
 """Commands that go on until Ctrl-C, which is their usual end."""
 
 import signal
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 
 import trio
 
@@ -9,9 +9,15 @@ from pycluster.supervisor.errors import SupervisorError
 
 
 async def until_signal(
-    work: Callable[[], Awaitable[None]], *, on_resize: Callable[[], None] = lambda: None
+    work: Callable[[], Awaitable[None]],
+    *,
+    on_resize: Callable[[], None] = lambda: None,
+    on_suspend: Callable[[], None] | None = None,
+    more_signals: Collection[signal.Signals] = (),
 ) -> None:
-    """Do this until it is done, or until SIGINT or SIGTERM comes.
+    """Do this until it is done, or until SIGINT, SIGTERM or one of `more_signals` arrives.
+
+    `on_suspend` replaces the default action of SIGTSTP (Ctrl-Z).
 
     Raises:
         OSError: as ``work`` does, and not as one of several tasks' errors.
@@ -26,13 +32,13 @@ async def until_signal(
             failures.append(exc)
         tasks.cancel_scope.cancel()
 
-    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGWINCH) as signals:
+    handlers = {signal.SIGWINCH.value: on_resize}
+    if on_suspend is not None:
+        handlers[signal.SIGTSTP] = on_suspend
+    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, *more_signals, *handlers) as signals:
         async with trio.open_nursery() as tasks:
             tasks.start_soon(do_work)
             async for signum in signals:
-                if signum == signal.SIGWINCH:
-                    on_resize()
-                else:
-                    tasks.cancel_scope.cancel()
+                handlers.get(signum, tasks.cancel_scope.cancel)()
     if failures:
         raise failures[0]

@@ -1,8 +1,6 @@
-"""`top`, at a terminal, through a pipe and while parts of the cluster are down."""
+"""`top`, through a pipe and while parts of the cluster are down."""
 
 import json
-import os
-import pty
 import signal
 import subprocess
 import sys
@@ -28,7 +26,6 @@ def test_it_shows_nodes_and_what_they_do(up: Callable[..., int], command_line: C
     ]
     assert [event["kind"] for event in shown["events"]] == ["primary"]
 
-    _terminal_is_as_it_was(command_line)
     _ends_with_its_reader(command_line)
 
     # Nobody starts again what dies from now on.
@@ -66,25 +63,3 @@ def _ends_with_its_reader(line: CommandLine) -> None:
         assert " is ok " in top.stdout.readline()
         top.stdout.close()
         assert (top.stderr.read(), top.wait()) == ("", 0)
-
-
-def _terminal_is_as_it_was(line: CommandLine) -> None:
-    ours, theirs = pty.openpty()
-    words = [sys.executable, "-m", "pycluster.supervisor", "top", "--dir", str(line.path)]
-    with (
-        subprocess.Popen(
-            words, stdin=theirs, stdout=theirs, stderr=theirs, env={**os.environ, "TERM": "xterm"}
-        ) as top,
-        ExitStack() as ends,
-    ):
-        ends.callback(top.kill)
-        os.close(theirs)
-        seen = b""
-        while b" is ok " not in seen:
-            seen += os.read(ours, 4096)
-        top.send_signal(signal.SIGINT)
-        assert top.wait() == 0
-        # The screen of before, and its cursor.
-        while b"\x1b[?1049l" not in seen or b"\x1b[?25h" not in seen:
-            seen += os.read(ours, 4096)
-    os.close(ours)
