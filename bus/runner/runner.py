@@ -8,6 +8,7 @@ from functools import partial
 
 import trio
 
+from pycluster.bus.runner.hang_log import HangLog
 from pycluster.bus.runner.shared_lease import SharedLease
 from pycluster.bus.runner.watched import ProcessEnd, WatchedProcess
 from pycluster.cluster.care.charter_view import Records, view_of
@@ -73,6 +74,7 @@ class HostRunner:
         self._node_timeout_ms = node_timeout_ms
         self._give_errand = give_errand
         self._history = history
+        self._hangs = HangLog(history.path.parent)
         self._processes: dict[Run, WatchedProcess] = {}
         self._ends: dict[NodeId, ProcessEnd] = {}
         self._unsaved: Memory | None = None
@@ -257,8 +259,12 @@ class HostRunner:
             log.warning("%s shows no sign of life, and its process is not known here", name)
             return
         log.warning("%s shows no sign of life: ending its process %d", name, watched.process.pid)
-        watched.is_hung = True
+        # Read before the kill, so that the hang is listed before the supervisor's restart.
+        unix_ms = clock.unix_ms()
+        was_killed, watched.is_hung = watched.is_hung, True
         watched.process.send_signal(signal.SIGKILL)
+        if not was_killed:
+            self._hangs.record_kill(run.node_id, self.host.charter, unix_ms=unix_ms)
 
     def _name(self, run: Run) -> str:
         """The name of a run's node for people, even if the node has left."""
@@ -312,6 +318,7 @@ class HostRunner:
                 waits = host.waits
                 self._waits = {shard_id: text for shard_id, text in waits.items() if shard_id in waited}
                 waited = waits.keys()
+            self._hangs.record_spared(self.host.nodes.lives.values(), self.host.charter)
 
     def _view(self, version: int) -> ClusterView:
         return view_of(

@@ -16,7 +16,10 @@ POINTS_MAX = 3_600 // STEP_S
 
 @attrs.frozen(kw_only=True)
 class Point:
-    """What all primaries did together in the time before; None where nobody has said it."""
+    """What all primaries did together in the time before; None where nobody has said it.
+
+    `maxmemory_bytes` is also None if any primary has no limit.
+    """
 
     unix_s: int
     ops_per_s: float | None = None
@@ -24,6 +27,9 @@ class Point:
     memory_bytes: float | None = None
     p50_us: float | None = None
     p99_us: float | None = None
+    maxmemory_bytes: float | None = None
+    keys: float | None = None
+    evictions_per_s: float | None = None
 
 
 def point_between(
@@ -46,6 +52,7 @@ def point_between(
         same = earlier is not None and earlier.info.get("run_id") == later.info.get("run_id")
         calls.update(calls_by_time(earlier.histograms if earlier and same else {}, later.histograms))
     ascending = dict(sorted(calls.items()))
+    limits = [later.number("maxmemory") for _, later in looks]
     return Point(
         unix_s=unix_s,
         ops_per_s=sum(each.ops_per_s for each in rates),
@@ -53,6 +60,9 @@ def point_between(
         memory_bytes=sum(later.number("used_memory") for _, later in looks),
         p50_us=percentile(ascending, 0.5),
         p99_us=percentile(ascending, 0.99),
+        maxmemory_bytes=sum(limits) if all(limits) else None,
+        keys=sum(later.keys_count for _, later in looks),
+        evictions_per_s=sum(each.evictions_per_s for each in rates),
     )
 
 

@@ -20,6 +20,7 @@ def troubles(seen: Overview, *, has_supervisor: bool) -> Iterator[str]:
     has_slots = any(not row.plain_port for row in seen.rows)
     if seen.bus_answers and has_slots and owned < SLOT_COUNT:
         yield f"{SLOT_COUNT - owned} slots have no owner"
+    yield from seen.replication_stalls
     yield from (_of_node(row) for row in sorted(seen.rows, key=_is_replica) if row.state != OK)
     if not seen.bus_answers:
         yield "the bus of this host does not answer: who leads what is not known, and nobody takes over"

@@ -13,6 +13,7 @@ from pycluster.cluster.view import Role
 from pycluster.runtime import clock
 from pycluster.runtime.info import UNREADABLE
 from pycluster.runtime.limited_log import LimitedLog
+from pycluster.supervisor.console.keyspaces import keyspaces
 from pycluster.supervisor.console.lists import ListsQuestion, big_keys, hot_keys, slow_calls
 from pycluster.supervisor.console.timeline import STEP_S, Timeline, point_between
 from pycluster.supervisor.console.trouble import troubles
@@ -119,6 +120,9 @@ class Watch:
             **seen.to_plain(),
             "state": "degraded" if problems and seen.state == "ok" else seen.state,
             "troubles": problems,
+            "keyspaces": [
+                attrs.asdict(each) for each in keyspaces(seen.rows, now.config.caches_of_memcached)
+            ],
             "slots_of": _slots_of(now),
             "events": [event_fields(each) for each in reversed(self._events)],
         }

@@ -1,5 +1,6 @@
 """What one node counts and measures, as it says it; no I/O."""
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import Self
 
@@ -20,6 +21,8 @@ LIMITS = (
 """The settings that are limits of what is measured."""
 LOGS = ("slow", "large-request", "large-reply")
 """What COMMANDLOG keeps."""
+_DATABASE = re.compile(r"db[0-9]+")
+_KEYS = re.compile(r"keys=([0-9]{1,20})(?:,|$)")
 
 
 @attrs.frozen
@@ -63,6 +66,12 @@ class NodeFigures:
         except ValueError:
             return 0.0
         return value if 0 <= value < 2**64 else 0.0
+
+    @property
+    def keys_count(self) -> int:
+        """The number of keys in all databases; a malformed field counts as 0."""
+        databases = (value for name, value in self.info.items() if _DATABASE.fullmatch(name))
+        return sum(int(found[1]) for value in databases if (found := _KEYS.match(value)))
 
 
 @attrs.frozen

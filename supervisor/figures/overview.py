@@ -26,7 +26,10 @@ DISPENSABLE = ("role", "hits", "p50", "memory", "lag", "p99", "slots")
 
 @attrs.frozen(kw_only=True)
 class NodeRow:
-    """One node. Figures are None where they are not known, and ``lag_bytes`` in a primary."""
+    """One node. Figures are None where they are not known, and ``lag_bytes`` in a primary.
+
+    `maxmemory_bytes` is 0 without a limit. `evicted_keys` counts from the start of the node's process.
+    """
 
     name: str
     role: str
@@ -39,6 +42,10 @@ class NodeRow:
     memory_bytes: int | None = None
     clients: int | None = None
     lag_bytes: int | None = None
+    maxmemory_bytes: int | None = None
+    maxmemory_policy: str = ""
+    keys: int | None = None
+    evicted_keys: int | None = None
 
     @property
     def cells(self) -> tuple[str, ...]:
@@ -198,6 +205,10 @@ def _row(
         memory_bytes=int(figures.number("used_memory")),
         clients=int(figures.number("connected_clients")),
         lag_bytes=lag_bytes,
+        maxmemory_bytes=int(figures.number("maxmemory")),
+        maxmemory_policy=figures.info.get("maxmemory_policy", ""),
+        keys=figures.keys_count,
+        evicted_keys=int(figures.number("evicted_keys")),
     )
 
 

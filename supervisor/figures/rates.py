@@ -25,6 +25,7 @@ class Rates:
         hit_share: The share of reads that found their key, 0 to 1; None if there were none.
         p50_us: Half of the commands took no longer, in microseconds; None if there were none.
         p99_us: 99 of 100 commands took no longer.
+        evictions_per_s: Keys evicted per second.
     """
 
     ops_per_s: float
@@ -32,6 +33,7 @@ class Rates:
     hit_share: float | None
     p50_us: float | None
     p99_us: float | None
+    evictions_per_s: float = 0.0
 
     @classmethod
     def between(cls, before: NodeFigures | None, after: NodeFigures, seconds: float) -> Self:
@@ -56,6 +58,7 @@ class Rates:
             hit_share=hits / (hits + misses) if hits + misses else None,
             p50_us=percentile(calls, 0.5),
             p99_us=percentile(calls, 0.99),
+            evictions_per_s=grown("evicted_keys") / max(seconds, 0.1),
         )
 
 

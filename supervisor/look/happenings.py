@@ -8,7 +8,7 @@ import attrs
 from pycluster.cluster.charter.charter import Charter, HostId
 from pycluster.cluster.slots import bits_of, ranges_of
 from pycluster.files.history import Passage
-from pycluster.files.restarts import Restart
+from pycluster.files.restarts import KILLED, RESUMED, SPARED, Hang, Restart
 
 
 @attrs.frozen(kw_only=True)
@@ -17,7 +17,7 @@ class Happening:
 
     Attributes:
         unix_ms: When, or when it was noticed.
-        kind: ``primary``, ``move``, ``member``, ``host``, ``vote``, ``restart`` or ``backup``.
+        kind: ``primary``, ``move``, ``member``, ``host``, ``vote``, ``restart``, ``hang`` or ``backup``.
         text: What, for people.
         reason: Why; empty if that is all that is known.
         passage: What else is known of a change of primary.
@@ -47,6 +47,17 @@ def of_restart(restart: Restart, host: str = "") -> Happening:
         text=f"{place}{restart.process} ended and starts again",
         reason=restart.reason,
     )
+
+
+def of_hang(hang: Hang, host: str = "") -> Happening:
+    """A node that hung or resumed; `host` is its address if it is on another host."""
+    text = {
+        KILLED: "hung and was killed",
+        SPARED: "hangs, and is not killed yet because it may hold the only copy of data",
+        RESUMED: "responds again",
+    }.get(hang.outcome, "hung")
+    place = f"{host}:" if host else ""
+    return Happening(unix_ms=hang.unix_ms, kind="hang", text=f"{place}{hang.process} {text}")
 
 
 def of_passage(passage: Passage) -> Happening:

@@ -8,7 +8,7 @@ from pycluster.cluster.charter.charter import Charter, HostRecord
 from pycluster.cluster.messages.questions import HistoryAnswer
 from pycluster.files.first_state import STATE_NAME
 from pycluster.files.history import HISTORY_NAME, last_lines, passages_of
-from pycluster.files.restarts import RESTARTS_NAME, restarts_of
+from pycluster.files.restarts import RESTARTS_NAME, hangs_of, restarts_of
 from pycluster.runtime import clock
 from pycluster.supervisor.backups.schedule import Failure, Schedule
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -18,6 +18,7 @@ from pycluster.supervisor.look.happenings import (
     Happening,
     changes_between,
     new_owners,
+    of_hang,
     of_passage,
     of_restart,
 )
@@ -83,11 +84,12 @@ class News:
         source = "" if host is None else host.host_id
         told, self._told[source] = self._told.get(source, frozenset()), frozenset(lines)
         new = [line for line in lines if line not in told]
-        restarts = restarts_of(new)
+        hangs, restarts = hangs_of(new), restarts_of(new)
         passages = passages_of(line for line in new if '"process"' not in line)
         if host is None:
-            return [*map(of_restart, restarts), *map(of_passage, passages)]
+            return [*map(of_hang, hangs), *map(of_restart, restarts), *map(of_passage, passages)]
         return [
+            *(of_hang(each, host.bus_host) for each in hangs),
             *(of_restart(each, host.bus_host) for each in restarts),
             *(of_passage(with_address(each, host)) for each in passages),
         ]

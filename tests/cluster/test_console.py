@@ -4,6 +4,7 @@ import base64
 import contextlib
 import http.client
 import json
+import signal
 import socket
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -14,6 +15,10 @@ import redis
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
+from pycluster.files.history import last_lines
+from pycluster.files.restarts import RESTARTS_NAME, SPARED, hangs_of
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.state import load_charter
 from pycluster.supervisor.plan.ports import free_port_range
 
 ODD_KEY = "<img src=x onerror=alert(1)>"
@@ -166,6 +171,53 @@ def test_who_may_not_run_a_command_is_not_shown_what_it_tells(line: CommandLine)
     assert get(line, "/", Authorization=login("app")).status == 401
     seen = data(line, Authorization=login("looker"))
     assert (len(seen["rows"]), seen["slow"], seen["hot"], seen["big"]) == (2, None, None, None)
+
+
+def test_it_shows_limits_evictions_and_key_counts(line: CommandLine) -> None:
+    with redis.Redis(port=line.config.port) as client:
+        client.config_set("maxmemory", "32mb", "maxmemory-policy", "volatile-lru")
+        names = [f"{{filler}}{number}" for number in range(400)]
+        for name in names:
+            client.set(name, "x" * 100_000, ex=3_600)
+            # Unsent replication data counts against the limit.
+            client.wait(1, 0)
+        client.delete(*names)
+        evicted = client.info("stats")["evicted_keys"]
+        assert evicted
+        expected = {"keys": client.dbsize(), "evicted_keys": evicted, "maxmemory_bytes": 32 << 20}
+        wait_until(lambda: expected.items() <= data(line)["rows"][0].items(), "the primary's row")
+        assert expected.items() <= data(line)["keyspaces"][0].items()
+        client.config_set("maxmemory", "0", "maxmemory-policy", "noeviction")
+
+
+def test_hung_nodes_are_in_the_event_list(line: CommandLine) -> None:
+    def is_listed(text: str) -> bool:
+        response = get(line)
+        events = json.loads(response.read())["events"] if response.status == 200 else []
+        return any(each["text"].startswith(text) for each in events)
+
+    wait_until(lambda: bool(load_charter(line.directory).shards[0].sync_set), "an in-sync replica")
+    primary, replica = line.config.nodes
+    processes = {
+        name: node.identity for name, node in adoption.living_nodes(line.directory, line.config).items()
+    }
+    try:
+        for plan in (primary, replica):
+            processes[plan.node_id].send_signal(signal.SIGSTOP)
+        # The console cannot check logins while no node answers.
+        restarts = line.path / RESTARTS_NAME
+        spared = {(plan.name, SPARED) for plan in (primary, replica)}
+        wait_until(
+            lambda: (
+                spared <= {(each.process, each.outcome) for each in hangs_of(last_lines(restarts, 65_536))}
+            ),
+            "both nodes are spared",
+        )
+    finally:
+        processes[primary.node_id].send_signal(signal.SIGCONT)
+    wait_until(lambda: is_listed(f"{primary.name} hangs"), "the primary's hang")
+    wait_until(lambda: is_listed(f"{primary.name} responds again"), "the primary's recovery")
+    wait_until(lambda: is_listed(f"{replica.name} hung and was killed"), "the replica's hang")
 
 
 def test_a_cluster_that_is_up_stops_serving_it(line: CommandLine) -> None:

@@ -3,9 +3,11 @@
 import re
 from importlib import resources
 
+import attrs
 import pytest
 from unit.cluster.plans import CLUSTER_ID
 
+from pycluster.supervisor.console.keyspaces import Keyspace, keyspaces
 from pycluster.supervisor.console.lists import Lists, ListsQuestion, big_keys, hot_keys, slow_calls
 from pycluster.supervisor.console.site import is_own_host, policy_of
 from pycluster.supervisor.console.timeline import POINTS_MAX, Point, Timeline, point_between
@@ -16,6 +18,7 @@ from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.figures.gathering import Gathered, NodeAnswer
 from pycluster.supervisor.figures.node_figures import Histogram, NodeFigures
 from pycluster.supervisor.figures.overview import NodeRow, Overview
+from pycluster.supervisor.figures.rates import Rates
 from pycluster.supervisor.look.happenings import Happening
 from pycluster.supervisor.plan.ports import read_console_port
 
@@ -26,7 +29,8 @@ ODD = "<img src=x onerror=alert(1)>\n\udcff"
 
 def figures(role: str = "master", *, run: str = "a", calls: int = 0, hits: int = 0) -> NodeFigures:
     info = {"role": role, "run_id": run, "keyspace_hits": str(hits), "keyspace_misses": "0"}
-    info |= {"used_memory": "1000", "uptime_in_seconds": "10"}
+    info |= {"used_memory": "1000", "uptime_in_seconds": "10", "maxmemory": "4000"}
+    info |= {"evicted_keys": str(hits), "db0": "keys=3,expires=1", "db12": "keys=4,expires=0"}
     return NodeFigures(info=info, cluster={}, histograms={"get": Histogram(calls, ((2, calls),))})
 
 
@@ -44,7 +48,15 @@ def test_a_point_sums_up_what_primaries_did_since_the_last_one() -> None:
     now = gathered(figures(calls=300, hits=150), figures("slave", calls=300))
     point = point_between(before, now, 10, unix_s=5)
     assert point == Point(
-        unix_s=5, ops_per_s=20, hit_share=1, memory_bytes=1000, p50_us=point.p50_us, p99_us=point.p99_us
+        unix_s=5,
+        ops_per_s=20,
+        hit_share=1,
+        memory_bytes=1000,
+        p50_us=point.p50_us,
+        p99_us=point.p99_us,
+        maxmemory_bytes=4000,
+        keys=7,
+        evictions_per_s=10,
     )
     assert 1 <= (point.p50_us or 0) < (point.p99_us or 0) <= 2
 
@@ -71,14 +83,31 @@ def test_what_clients_notice_is_said_first() -> None:
         ),
         waits=("slots 0-383 cannot be written to: waiting for 7001",),
         bus_answers=True,
+        replication_stalls=("port 6379: blocked",),
     )
     assert list(troubles(seen, has_supervisor=False)) == [
         "slots 0-383 cannot be written to: waiting for 7001",
         "384 slots have no owner",
+        "port 6379: blocked",
         "7000 is full",
         "7003 is down (refused)",
         "there is no supervisor: what ends here is not started again until the next `pycluster up`",
     ]
+
+
+def test_keyspaces_sum_up_their_primaries() -> None:
+    rates = Rates(ops_per_s=0, reads_per_s=0, hit_share=None, p50_us=None, p99_us=None, evictions_per_s=2)
+    row = NodeRow(name="", role="primary", shard="", rates=rates, keys=5, memory_bytes=10, evicted_keys=3)
+    row = attrs.evolve(row, maxmemory_bytes=20, maxmemory_policy="allkeys-lru")
+    rows = [
+        attrs.evolve(row, plain_port=11211, maxmemory_bytes=0),
+        *(row, row, attrs.evolve(row, role="replica")),
+        NodeRow(name="", role="primary", shard="", plain_port=6379, state="down"),
+    ]
+    cluster, plain, memcached = keyspaces(rows, [11211])
+    assert attrs.astuple(cluster) == ("cluster", 10, 20, 40, "allkeys-lru", 6, 4)
+    assert plain == Keyspace(name="port 6379")
+    assert (memcached.name, memcached.keys, memcached.maxmemory_bytes) == ("memcached port 11211", 5, 0)
 
 
 def test_lists_have_what_keys_and_commands_are_called_as_text() -> None:
