@@ -25,6 +25,7 @@ from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.links.bus_watch import NoStatusError, ask
 from pycluster.supervisor.look.examination import examine
 from pycluster.supervisor.look.findings import Finding, lasting
+from pycluster.supervisor.look.remedies import Remedy, Words
 from pycluster.supervisor.plan.exposure import notes_on_exposure
 
 LOOK_AGAIN_S = 2.0
@@ -43,7 +44,7 @@ CHANGE_S = 10.0
 def doctor(*, fix: bool, path: Path, as_json: bool) -> None:
     """Compare what all hosts, nodes and files know of the cluster.
 
-    Names what differs or is missing, and the command that mends it. Changes nothing without --fix. Of a
+    Reports each problem with its remedy. Changes nothing without --fix. Of a
     cluster that is down, only the files are examined.
     A node that was given a setting of its own by CONFIG SET is mentioned, and no problem.
     Exit status: 0 if all is well, 1 if not.
@@ -55,10 +56,11 @@ def doctor(*, fix: bool, path: Path, as_json: bool) -> None:
         findings = _look(directory, config)
     notes = [each for each in findings if each.is_note]
     findings = [each for each in findings if not each.is_note]
-    exposure = notes_on_exposure(directory, config)
+    exposure = [
+        _exposure(each, partial(_words, directory.path)) for each in notes_on_exposure(directory, config)
+    ]
     if as_json:
-        notes += [Finding(kind="exposure", where="network", problem=each, is_note=True) for each in exposure]
-        lists = {"findings": _plain(findings), "fixed": done, "notes": _plain(notes)}
+        lists = {"findings": _plain(findings), "fixed": done, "notes": _plain([*notes, *exposure])}
         click.echo(json.dumps(lists, indent=2))
     else:
         is_up = adoption.is_up(directory, config) or adoption.out_of_sight(directory, config)
@@ -67,13 +69,31 @@ def doctor(*, fix: bool, path: Path, as_json: bool) -> None:
         for line in [*problems, *map(str, notes)]:
             click.echo(escape_line(line))
         for note in exposure:
-            click.echo(escape_line(note), err=True)
+            # Most of these warnings name a command already.
+            click.echo(escape_line(note.problem if "`" in note.problem else str(note)), err=True)
     sys.exit(1 if findings else 0)
+
+
+def _exposure(warning: str, words: Words) -> Finding:
+    """Convert a warning of `notes_on_exposure` to a finding."""
+    if "run this version" in warning:
+        command = words("restart --rolling --all-hosts")
+        remedy = Remedy(f"install this release on all hosts, then run `{command}`")
+    else:
+        command = words("acl set USER resetpass '>PASSWORD'")
+        remedy = Remedy(f"give every user a password, with `{command}` or in the ACL file if there is one")
+    return Finding(kind="exposure", where="network", problem=warning, remedy=remedy, is_note=True)
 
 
 def _plain(findings: Sequence[Finding]) -> list[dict[str, str]]:
     return [
-        {"kind": each.kind, "where": each.where, "problem": each.problem, "command": each.command}
+        {
+            "kind": each.kind,
+            "where": each.where,
+            "problem": each.problem,
+            "remedy": str(each.remedy),
+            "command": each.command,
+        }
         for each in findings
     ]
 

@@ -1,11 +1,13 @@
 """Gathers what `doctor` compares: the files in a cluster's directory, and answers of its bus and nodes."""
 
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 import attrs
 import trio
 
+from pycluster.bus.spec import rules_of
 from pycluster.cluster.care.charter_view import view_of
 from pycluster.cluster.messages.local import BusStatus
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange
@@ -19,18 +21,17 @@ from pycluster.runtime.client_sockets import socket_folder, socket_path
 from pycluster.runtime.redis_conf import ConfigFileError
 from pycluster.runtime.text import lines_of
 from pycluster.runtime.user_lines import COMMON_USER
+from pycluster.supervisor.advice import program
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.member_names import name_of_member
 from pycluster.supervisor.directory.node_settings import settings_of
 from pycluster.supervisor.directory.state import load_charter, problem_of_state
-from pycluster.supervisor.errors import NotRunningError, SupervisorError
-from pycluster.supervisor.links import control
 from pycluster.supervisor.links.bus_watch import NoStatusError, ask_bus
 from pycluster.supervisor.links.probe import ASKED_AT_ONCE_MAX, Target, ask_all, execute, fields_of
 from pycluster.supervisor.look.common_settings import look_at_settings
-from pycluster.supervisor.look.findings import Files, Finding, Words, in_files
+from pycluster.supervisor.look.findings import Files, Finding, in_files
 from pycluster.supervisor.look.host_notes import hosts_away
 from pycluster.supervisor.look.live_findings import (
     Answer,
@@ -42,13 +43,24 @@ from pycluster.supervisor.look.live_findings import (
     in_shards,
     in_users,
 )
+from pycluster.supervisor.look.process_findings import SUPERVISOR, in_processes, revivals
 from pycluster.supervisor.look.refusing_hosts import refusing_hosts
+from pycluster.supervisor.look.remedies import (
+    Remedy,
+    Words,
+    redis_cli,
+    restart_cluster,
+    restart_node,
+    start_cluster,
+)
+from pycluster.supervisor.look.replication_findings import in_replication
+from pycluster.supervisor.look.resource_findings import in_resources
 from pycluster.supervisor.look.setting_findings import in_settings
 from pycluster.supervisor.look.shards import ANSWER_TIMEOUT_S
 from pycluster.supervisor.look.versions import left_behind
 from pycluster.supervisor.processes.stopping import disk_problem
 from pycluster.supervisor.report.node_replies import NodeReply
-from pycluster.supervisor.settings.tls_settings import notes_on_certificate
+from pycluster.supervisor.settings.tls_settings import FILES, notes_on_certificate
 from pycluster.supervisor.wording import few
 
 
@@ -57,35 +69,84 @@ def examine(directory: ClusterDirectory, config: ClusterConfig, words: Words) ->
     if old := left_behind(directory, config):
         # The bus's answer about itself would be taken for another finding.
         problem = f"of a version that this one cannot take over from; `{words('down')}` saves all data"
-        return [Finding(kind="version", where=few(old), problem=problem, command=words("up"))]
+        return [Finding(kind="version", where=few(old), problem=problem, remedy=restart_cluster(words))]
     files = read_files(directory, config)
-    findings = list(in_files(files, words))
-    if problem := disk_problem(directory.path):
-        findings.append(Finding(kind="disk", where="disk", problem=problem))
-    for problem in notes_on_certificate(config.settings, has_hosts=bool(config.bus_port)):
-        findings.append(Finding(kind="certificate", where="TLS", problem=problem))
+    findings = [*in_files(files, words), *_in_host(directory, config, words)]
     if files.newest is None:
         return findings
+    processes = in_processes(directory, config, words) if files.is_up else []
+    supervisor = _supervisor_remedy(files, [*findings, *processes], words)
     cluster = Cluster(
         view=files.newest,
         names={plan.node_id: plan.name for plan in config.nodes},
         wants_replicas=config.replicas > 0,
+        ack_replicas=rules_of(config.settings)["ack_replicas"],
+        cli=redis_cli(config.settings),
     )
-    findings += in_shards(cluster, words)
+    findings += [*in_shards(cluster, words), *processes]
     if files.is_up:
-        findings += _in_processes(directory, config, words)
-        for host in hosts_away(directory):
-            findings.append(
-                Finding(kind="host-away", where=f"host {host}", problem="the others do not hear it")
+        findings += _in_running(directory, config, cluster, words, supervisor)
+    return [
+        attrs.evolve(each, remedy=each.remedy.after(supervisor))
+        if supervisor is not None and each.remedy.needs_supervisor
+        else each
+        for each in findings
+    ]
+
+
+def _supervisor_remedy(files: Files, findings: Sequence[Finding], words: Words) -> Remedy | None:
+    """The remedy after which a supervisor is running; None if one is running already."""
+    by_kind = {each.kind: each.remedy for each in findings}
+    if files.is_up and SUPERVISOR not in by_kind:
+        return None
+    if not files.config.nodes:
+        return Remedy(f"start the witness with `{words('witness')}`")
+    # `up` refuses to start without a valid state.
+    return by_kind.get("state") or by_kind.get(SUPERVISOR) or start_cluster(words)
+
+
+def _in_host(directory: ClusterDirectory, config: ClusterConfig, words: Words) -> Iterator[Finding]:
+    """Check the disk and the TLS certificate."""
+    if problem := disk_problem(directory.path):
+        remedy = Remedy(f"free space on the file system of {directory.path}, and check that it is mounted")
+        yield Finding(kind="disk", where="disk", problem=problem, remedy=remedy)
+    for problem in notes_on_certificate(config.settings, has_hosts=bool(config.bus_port)):
+        if config.makes_certificates:
+            remedy = Remedy(f"check the clock and that {directory.certificates} is writable")
+            remedy = restart_cluster(words).after(remedy)
+        else:
+            files = few([config.settings[name] for name in FILES if config.settings.get(name)])
+            remedy = Remedy(
+                f"put a valid certificate and its key in place ({files}); running nodes reload them"
             )
-        answers = ask_everybody(directory, config, files.newest)
-        findings += in_answers(cluster, answers, words)
-        at_start, has_file = partial(_users_at_start, directory, config), bool(config.settings.get("aclfile"))
-        findings += in_users(cluster, answers, words, at_start, has_file=has_file)
-        findings += in_open_slots(cluster, answers)
-        findings += _in_settings(directory, config, words)
-        findings += _deleted_sockets(directory, config, answers, words)
-    return findings
+        yield Finding(kind="certificate", where="TLS", problem=problem, remedy=remedy)
+
+
+def _in_running(
+    directory: ClusterDirectory,
+    config: ClusterConfig,
+    cluster: Cluster,
+    words: Words,
+    supervisor: Remedy | None,
+) -> Iterator[Finding]:
+    """Query the bus and the nodes, and check their answers."""
+    for host in hosts_away(directory):
+        remedy = Remedy(
+            f"start that host with `{program()} up --detach` or `{program()} witness`, or repair the "
+            f"network; if it is gone for good, run `{words(f'recover --lost {host.split()[0]}')}`"
+        )
+        problem = "the others do not hear it"
+        yield Finding(kind="host-away", where=f"host {host}", problem=problem, remedy=remedy)
+    answers = ask_everybody(directory, config, cluster.view)
+    cluster = attrs.evolve(cluster, revivals=revivals(directory, config, answers, words, supervisor))
+    yield from in_resources(config, answers, words)
+    yield from in_replication(cluster, answers, words)
+    yield from in_answers(cluster, answers, words)
+    at_start, has_file = partial(_users_at_start, directory, config), bool(config.settings.get("aclfile"))
+    yield from in_users(cluster, answers, words, at_start, has_file=has_file)
+    yield from in_open_slots(cluster, answers, words)
+    yield from _in_settings(directory, config, words)
+    yield from _deleted_sockets(directory, config, answers, words)
 
 
 def _deleted_sockets(
@@ -95,17 +156,17 @@ def _deleted_sockets(
     if not socket_folder(directory.path).is_dir():
         return []
     serving = [plan for plan in config.staying_nodes if answers.nodes.get(plan.node_id)]
-    commands = {plan.port: words(f"restart {plan.name}") for plan in serving}
-    commands |= {plan.plain_port: f"{words('down')} && {words('up')}" for plan in serving if plan.plain_port}
+    remedies = {plan.port: restart_node(plan.name, words) for plan in serving}
+    remedies |= {plan.plain_port: restart_cluster(words) for plan in serving if plan.plain_port}
     return [
         Finding(
             kind="socket",
             where=f"port {port}",
             problem=f"{path} is gone, so clients come by TCP alone",
-            command=command,
+            remedy=remedy,
             is_note=True,
         )
-        for port, command in commands.items()
+        for port, remedy in remedies.items()
         if not (path := socket_path(directory.path, port)).exists()
     ]
 
@@ -147,26 +208,6 @@ def _users_at_start(directory: ClusterDirectory, config: ClusterConfig, name: st
     return frozenset(lines_of(users))
 
 
-def _in_processes(directory: ClusterDirectory, config: ClusterConfig, words: Words) -> list[Finding]:
-    """Problems that the supervisor sees: nodes that keep ending, or lack space or memory; or that it is
-    missing."""
-    try:
-        report = control.request_report(directory.control_socket)
-    except NotRunningError:
-        if not config.nodes:
-            return []
-        problem = "there is none, so what dies is not started again"
-        return [Finding(kind="supervisor", where="supervisor", problem=problem, command=words("up"))]
-    except SupervisorError as exc:
-        return [Finding(kind="supervisor", where="supervisor", problem=str(exc))]
-    seen = [
-        (node.name, problem)
-        for node in report.nodes
-        for problem in (node.trouble, node.disk_problem, node.memory_problem)
-    ]
-    return [Finding(kind="trouble", where=name, problem=problem) for name, problem in seen if problem]
-
-
 def read_files(directory: ClusterDirectory, config: ClusterConfig) -> Files:
     """Read the files of a directory, as far as possible."""
     folders = {plan.name: directory.node_directory(plan) for plan in config.staying_nodes}
@@ -182,7 +223,7 @@ def read_files(directory: ClusterDirectory, config: ClusterConfig) -> Files:
             return attrs.evolve(files, state_problem=problem)
         return _with_state(files)
     except OSError as exc:
-        return attrs.evolve(files, state_problem=f"cannot be used: {exc.strerror}")
+        return attrs.evolve(files, state_problem=f"cannot be used: {exc.strerror}", is_state_accessible=False)
 
 
 def _with_state(files: Files) -> Files:
@@ -211,6 +252,7 @@ def ask_everybody(directory: ClusterDirectory, config: ClusterConfig, view: Clus
     return Answers(
         bus_version=None if status is None else status.current_epoch,
         waits=() if status is None else status.waits,
+        stalls=() if status is None else status.stalls,
         nodes={node.node_id: answer for node, answer in zip(view.nodes, answers, strict=True)},
     )
 
@@ -232,6 +274,7 @@ def _answer(node: NodeRecord, target: Target, node_reply: NodeReply | None) -> A
         },
         stray=stray,
         users=frozenset(map(str, users)) if isinstance(users, list) else None,
+        reply=node_reply,
     )
 
 

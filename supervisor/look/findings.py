@@ -1,17 +1,23 @@
 """Finds problems in the files of a cluster's directory, for `doctor`. No I/O."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 import attrs
 
 from pycluster.cluster.charter.slot_changes import CloseSlots
 from pycluster.cluster.view import ClusterView, NodeRecord
+from pycluster.supervisor.advice import program
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.look.remedies import (
+    Remedy,
+    Words,
+    cli_of_node,
+    restart_cluster,
+    restart_node,
+    start_cluster,
+)
 from pycluster.supervisor.wording import few
-
-Words = Callable[[str], str]
-"""Turns a command into what the user has to type."""
 
 
 @attrs.frozen(kw_only=True)
@@ -22,7 +28,7 @@ class Finding:
         kind: Its category, for machines.
         where: The node, file or slots that it is about.
         problem: What is wrong there.
-        command: The command that solves it; empty if there is none.
+        remedy: What the user has to do about it.
         closes: The change that solves it without harm, if there is one.
         is_note: Somebody may want it so, and it harms nobody.
     """
@@ -30,13 +36,17 @@ class Finding:
     kind: str
     where: str
     problem: str
-    command: str = ""
+    remedy: Remedy = attrs.field(validator=attrs.validators.instance_of(Remedy))
     closes: CloseSlots | None = None
     is_note: bool = False
 
+    @property
+    def command(self) -> str:
+        """The command of the remedy; empty for a manual action."""
+        return self.remedy.command
+
     def __str__(self) -> str:
-        effect = "ends that" if self.is_note else "mends it"
-        return f"{self.where}: {self.problem}" + (f"; `{self.command}` {effect}" if self.command else "")
+        return f"{self.where}: {self.problem}; remedy: {self.remedy}"
 
 
 def lasting(before: Sequence[Finding], after: Sequence[Finding]) -> list[Finding]:
@@ -54,6 +64,7 @@ class Files:
         state_path: The path of ``bus.state``.
         is_up: Whether a supervisor or a bus is alive.
         state_problem: What is wrong with ``bus.state``, such as ``is lost``; empty if it is intact.
+        is_state_accessible: False if the operating system refuses to open it.
         agreed: The view in it; None if it cannot be read.
         local_ids: The nodes of this host according to it.
         kept: For each node, by name, the view that it has saved; None if the file is damaged. Nodes without a
@@ -64,6 +75,7 @@ class Files:
     state_path: Path
     is_up: bool
     state_problem: str = ""
+    is_state_accessible: bool = True
     agreed: ClusterView | None = None
     local_ids: frozenset[str] = frozenset()
     kept: Mapping[str, ClusterView | None] = attrs.field(factory=dict)
@@ -79,13 +91,8 @@ class Files:
 def in_files(files: Files, words: Words) -> Iterator[Finding]:
     """Find problems in the files, or between them."""
     if files.state_problem:
-        problem, command = files.state_problem, _rebuild(files, words)
-        if not command:
-            problem += (
-                "; if other hosts go on without this one, delete its directory and let it join again, "
-                f"as `{words('up')} --rebuild-state` is for a host that is alone"
-            )
-        yield Finding(kind="state", where="bus.state", problem=problem, command=command)
+        remedy = _rebuild(files, words)
+        yield Finding(kind="state", where="bus.state", problem=files.state_problem, remedy=remedy)
     elif files.agreed is not None:
         yield from _different_nodes(files, files.agreed, words)
     for name, view in files.kept.items():
@@ -94,7 +101,7 @@ def in_files(files: Files, words: Words) -> Iterator[Finding]:
                 kind="kept-view",
                 where=name,
                 problem="its file cluster.view is damaged, from which a lost bus.state would be made again",
-                command=words(f"restart {name}") if files.is_up else words("up"),
+                remedy=restart_node(name, words) if files.is_up else start_cluster(words),
             )
 
 
@@ -109,7 +116,7 @@ def _different_nodes(files: Files, agreed: ClusterView, words: Words) -> Iterato
             kind="nodes",
             where="bus.state",
             problem=f"lacks {few(unknown)}, which cluster.json names",
-            command=f"{words('down')} && {words('up')}" if files.is_up else words("up"),
+            remedy=restart_cluster(words) if files.is_up else start_cluster(words),
         )
     surplus = [node for node in agreed.nodes if node.node_id in files.local_ids - planned.keys()]
     if surplus:
@@ -117,21 +124,31 @@ def _different_nodes(files: Files, agreed: ClusterView, words: Words) -> Iterato
             kind="nodes",
             where="cluster.json",
             problem=f"lacks {few([node.name for node in surplus])}, which bus.state has on this host",
-            command=_forget(files, agreed, surplus[0]),
+            remedy=_forget(files, agreed, surplus[0]),
         )
 
 
-def _forget(files: Files, agreed: ClusterView, node: NodeRecord) -> str:
-    """The command that removes a node which does not run any more; empty while the cluster is down."""
+def _forget(files: Files, agreed: ClusterView, node: NodeRecord) -> Remedy:
+    """Remove a node that no longer runs from the cluster map."""
     plan = next((plan for plan in files.config.sharded_nodes if agreed.get(plan.node_id)), None)
-    if plan is None or not files.is_up:
-        return ""
-    return f"redis-cli -h {agreed.node(plan.node_id).host} -p {plan.port} cluster forget {node.node_id}"
+    if plan is None:
+        return Remedy(f"restore a copy of cluster.json that lists {node.name}")
+    command = f"{cli_of_node(files.config, plan)} cluster forget {node.node_id}"
+    return Remedy(f"remove {node.name} from the cluster", command, needs_supervisor=True)
 
 
-def _rebuild(files: Files, words: Words) -> str:
-    """The command that restores the state; empty if that could split the cluster in two."""
+def _rebuild(files: Files, words: Words) -> Remedy:
+    """Restore the state. With several hosts, rebuilding it could cause a split brain."""
     if files.config.bus_port:
-        return ""
+        return Remedy(
+            f"if other hosts continue without this one, run `{words('down')}`, delete its directory and let "
+            f"it join again with `{program()} up --join HOST`; only if it is the sole host, run "
+            f"`{words('down')}` and `{words('up --detach --rebuild-state')}`"
+        )
     stop = [words("down")] if files.is_up else []
-    return " && ".join([*stop, f"{words('up')} --rebuild-state"])
+    action = "rebuild it from the nodes' files"
+    if not files.is_state_accessible:
+        action = (
+            f"make {files.state_path} a file that this user can read and write; or remove it and {action}"
+        )
+    return Remedy(action, " && ".join([*stop, words("up --detach --rebuild-state")]))

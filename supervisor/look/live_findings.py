@@ -8,15 +8,26 @@ from typing import TypeAlias
 import attrs
 
 from pycluster.cluster.charter.slot_changes import CloseSlots
-from pycluster.cluster.messages.local import ShardWait
+from pycluster.cluster.messages.local import ReplicationStall, ShardWait
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange, bits_of, compress, ranges_of
-from pycluster.cluster.view import ClusterView, NodeId, NodeRecord, OpenSlot, Role
-from pycluster.supervisor.look.findings import Finding, Words
+from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeId, NodeRecord, OpenSlot, Role
+from pycluster.supervisor.advice import program, shown_host
+from pycluster.supervisor.look.findings import Finding
+from pycluster.supervisor.look.remedies import (
+    Remedy,
+    Words,
+    on_other_host,
+    restart_cluster,
+    restart_node,
+    start_cluster,
+)
 from pycluster.supervisor.look.slot_ranges import slot_text
+from pycluster.supervisor.report.node_replies import NodeReply
 from pycluster.supervisor.wording import few
 
 Users: TypeAlias = frozenset[str]
 """The lines of ACL LIST."""
+BUS = "bus"
 
 
 @attrs.frozen(kw_only=True)
@@ -24,12 +35,14 @@ class Answer:
     """A node's answer: its version of the charter (0 if it does not say), and the slots of each primary.
 
     ``stray`` are slots that it does not own and has keys of, ``users`` its users; None if it does not say.
+    `reply` has the problems that the node reports in INFO.
     """
 
     version: int
     slots: Mapping[NodeId, tuple[SlotRange, ...]]
     stray: frozenset[int] = frozenset()
     users: Users | None = None
+    reply: NodeReply | None = None
 
 
 @attrs.frozen(kw_only=True)
@@ -39,11 +52,13 @@ class Answers:
     Attributes:
         bus_version: The bus's version of the charter; None if it does not answer.
         waits: What cannot be written to, and what it waits for, according to the bus.
+        stalls: Writable shards whose replication has stalled, according to the bus.
         nodes: By id; None for a node that does not answer.
     """
 
     bus_version: int | None
     waits: Sequence[ShardWait] = ()
+    stalls: Sequence[ReplicationStall] = ()
     nodes: Mapping[NodeId, Answer | None]
 
 
@@ -52,11 +67,16 @@ class Cluster:
     """The cluster according to the newest view.
 
     ``names`` are those of this host's nodes. ``wants_replicas`` says that it was made with some.
+    `revivals` has the remedy for each process of this host in case it does not answer, by node id or `BUS`.
+    `ack_replicas` is 0 in eventual mode. `cli` is `redis-cli` with the options that it needs here.
     """
 
     view: ClusterView
     names: Mapping[NodeId, str]
     wants_replicas: bool
+    revivals: Mapping[str, Remedy] = attrs.field(factory=dict)
+    ack_replicas: int = 0
+    cli: str = "redis-cli"
 
     def name(self, node: NodeRecord) -> str:
         """A node's name for people; nodes of other hosts are called by their address."""
@@ -68,10 +88,39 @@ class Cluster:
         return f"node {node_id:.8}, which has left" if node is None else self.name(node)
 
     @property
-    def fix(self) -> str:
+    def fix(self) -> Remedy:
         """Redis's own command for slots that are half moved, or without an owner."""
         node = next(node for node in self.view.nodes if not node.plain_port)
-        return f"redis-cli --cluster fix {node.host or '127.0.0.1'}:{node.port}"
+        command = f"{self.cli} --cluster fix {shlex.quote(address_of(node))}"
+        return Remedy("repair the slots", command, needs_supervisor=True)
+
+    def restart(self, node: NodeRecord, words: Words) -> Remedy:
+        """The remedy that restarts a node of any host."""
+        if node.node_id in self.names:
+            return restart_node(self.name(node), words)
+        return on_other_host(node.bus_host, f"restart {node.port}")
+
+    def revive(self, node: NodeRecord, words: Words) -> Remedy:
+        """The remedy for a node of any host that does not answer."""
+        if node.node_id in self.names:
+            return self.revivals.get(node.node_id) or self.restart(node, words)
+        return Remedy(
+            f"run `{program()} up --detach` on {node.bus_host}; if the node is running there, allow "
+            f"connections to {address_of(node)} in firewalls and routes"
+        )
+
+    def add_replica(self, primary: NodeRecord, words: Words) -> Remedy:
+        """The remedy that adds a replica of a primary of any host."""
+        command = f"add-node --replica-of {self.names.get(primary.node_id) or address_of(primary)}"
+        if not self.names:
+            return on_other_host("a host with nodes", command)
+        return Remedy("add a replica", words(command), needs_supervisor=True)
+
+
+def address_of(node: NodeRecord) -> str:
+    """The ``HOST:PORT`` at which a node accepts connections."""
+    host = node.bus_host if node.host in WILDCARD_HOSTS and node.bus_port else node.host
+    return f"{shown_host(host or '127.0.0.1')}:{node.port}"
 
 
 def in_shards(cluster: Cluster, words: Words) -> Iterator[Finding]:
@@ -79,17 +128,21 @@ def in_shards(cluster: Cluster, words: Words) -> Iterator[Finding]:
     view = cluster.view
     owned = bits_of(slots for node in view.nodes for slots in node.slots)
     if free := ranges_of(((1 << SLOT_COUNT) - 1) & ~owned) if view.sharded.nodes else ():
-        yield Finding(kind="no-owner", where=slot_text(free), problem="without an owner", command=cluster.fix)
+        yield Finding(kind="no-owner", where=slot_text(free), problem="without an owner", remedy=cluster.fix)
     holders = [node for node in view.nodes if node.role is Role.PRIMARY and (node.slots or node.plain_port)]
     wants_replicas = cluster.wants_replicas or any(node.role is Role.REPLICA for node in view.nodes)
     has_other_hosts = len({(node.bus_host, node.bus_port) for node in view.nodes if node.bus_port}) > 1
     for primary in holders:
         name, replicas = cluster.name(primary), view.replicas_of(primary)
-        command = words(f"add-node --replica-of {name}") if primary.node_id in cluster.names else ""
         if not replicas and wants_replicas:
-            yield Finding(kind="no-copy", where=name, problem="it has no replica", command=command)
+            remedy = cluster.add_replica(primary, words)
+            yield Finding(kind="no-copy", where=name, problem="it has no replica", remedy=remedy)
         elif replicas and has_other_hosts and all(_are_together(primary, each) for each in replicas):
-            yield Finding(kind="one-host", where=name, problem="all its replicas are on the same host as it")
+            problem = "all its replicas are on the same host as it"
+            remedy = on_other_host(
+                f"a host other than {primary.bus_host}", f"add-node --replica-of {address_of(primary)}"
+            )
+            yield Finding(kind="one-host", where=name, problem=problem, remedy=remedy)
 
 
 def in_answers(cluster: Cluster, answers: Answers, words: Words) -> Iterator[Finding]:
@@ -97,14 +150,14 @@ def in_answers(cluster: Cluster, answers: Answers, words: Words) -> Iterator[Fin
     versions = [answer.version for answer in answers.nodes.values() if answer is not None]
     newest = max([cluster.view.current_epoch, answers.bus_version or 0, *versions])
     if answers.bus_version is None:
-        yield Finding(kind="silent", where="bus", problem="it does not answer", command=words("up"))
+        remedy = cluster.revivals.get(BUS) or start_cluster(words)
+        yield Finding(kind="silent", where="bus", problem="it does not answer", remedy=remedy)
     elif answers.bus_version < newest:
-        yield Finding(kind="old-version", where="bus", problem=_behind(answers.bus_version, newest))
-    for wait in answers.waits:
-        where = f"port {wait.plain_port}" if wait.plain_port else slot_text(wait.slots)
-        yield Finding(
-            kind="waits", where=where, problem=f"cannot be written to: waiting for {wait.waits_for}"
-        )
+        remedy = restart_cluster(words)
+        if any(node.node_id not in cluster.names for node in cluster.view.nodes):
+            remedy = Remedy("allow connections between the bus ports of all hosts in firewalls and routes")
+        problem = _behind(answers.bus_version, newest)
+        yield Finding(kind="old-version", where="bus", problem=problem, remedy=remedy)
     for node in cluster.view.nodes:
         if node.node_id in answers.nodes:
             yield from _in_node(cluster, node, answers.nodes[node.node_id], newest, words)
@@ -142,17 +195,18 @@ def in_users(
     for node in cluster.view.nodes:
         if (users := said.get(node.node_id, usual)) != usual:
             names = sorted({line.split(" ", 2)[1] for line in users ^ usual})
-            name, command = cluster.name(node), ""
-            if node.node_id in cluster.names:
-                if users_at_start(name) == usual:
-                    command = words(f"restart {name}")
-                elif not has_file:
-                    command = words(_change_of_users(users, usual))
+            name = cluster.name(node)
+            if node.node_id not in cluster.names or users_at_start(name) == usual:
+                remedy = cluster.restart(node, words)
+            elif has_file:
+                remedy = Remedy(f"correct {few(names)} in the ACL file, then run `ACL LOAD` on every node")
+            else:
+                remedy = _change_of_users(users, usual, words)
             yield Finding(
                 kind="users",
                 where=name,
                 problem=f"it has another password, or other rules, for {few(names)} than most nodes",
-                command=command,
+                remedy=remedy,
             )
 
 
@@ -167,21 +221,22 @@ def _missing_users(running: Users, configured: Users, words: Words) -> Iterator[
             kind="users",
             where="all nodes",
             problem=f"configured users are missing: {few(missing)}",
-            command=words("restart --rolling"),
+            remedy=Remedy("restart all nodes", words("restart --rolling"), needs_supervisor=True),
         )
 
 
-def _change_of_users(users: Users, usual: Users) -> str:
-    """The command that gives all nodes the same users, if most of them have changed and the settings have
-    not."""
+def _change_of_users(users: Users, usual: Users, words: Words) -> Remedy:
+    """Give all nodes the same users, if most of them have changed and the settings have not."""
     own, others = ({line.split(" ", 2)[1] for line in lines} for lines in (users, usual))
     if alone := sorted(own - others):
-        return f"acl delete {shlex.join(alone)}"
+        command = words(f"acl delete {shlex.join(alone)}")
+        return Remedy(f"delete {few(alone)} on all nodes", command, needs_supervisor=True)
     differing = min(line.split(" ", 2)[1] for line in users ^ usual)
-    return f"acl set {shlex.quote(differing)} RULE..."
+    action = f"set {differing} on all nodes, with the intended rules in place of RULE..."
+    return Remedy(action, words(f"acl set {shlex.quote(differing)} RULE..."), needs_supervisor=True)
 
 
-def in_open_slots(cluster: Cluster, answers: Answers) -> Iterator[Finding]:
+def in_open_slots(cluster: Cluster, answers: Answers, words: Words) -> Iterator[Finding]:
     """Find open slots whose move makes no progress."""
     view = cluster.view
     for node in view.nodes:
@@ -196,26 +251,29 @@ def in_open_slots(cluster: Cluster, answers: Answers) -> Iterator[Finding]:
                     where=slot_text(each.slots),
                     problem=f"on their way to {cluster.name(node)}, and stand still: "
                     f"{few([cluster.name(one) for one in away])} does not answer",
+                    remedy=cluster.revive(away[0], words),
                 )
         groups: dict[tuple[NodeId, bool, bool], list[int]] = {}
         for opened in node.open_slots:
             is_safe = _can_close(view, node, opened, answers)
             groups.setdefault((opened.other, opened.is_import, is_safe), []).append(opened.slot)
         for (other, is_import, is_safe), slots in groups.items():
-            yield _open(cluster, node, other, compress(slots), is_import=is_import, is_safe=is_safe)
+            yield _open(cluster, node, other, compress(slots), words, is_import=is_import, is_safe=is_safe)
 
 
 def _in_node(
     cluster: Cluster, node: NodeRecord, answer: Answer | None, newest: int, words: Words
 ) -> Iterator[Finding]:
     name, view = cluster.name(node), cluster.view
-    restart = words(f"restart {name}") if node.node_id in cluster.names else ""
+    restart = cluster.restart(node, words)
     if answer is None:
-        yield Finding(kind="silent", where=name, problem="it does not answer", command=restart)
+        yield Finding(
+            kind="silent", where=name, problem="it does not answer", remedy=cluster.revive(node, words)
+        )
         return
     if 0 < answer.version < newest:
         problem = _behind(answer.version, newest)
-        yield Finding(kind="old-version", where=name, problem=problem, command=restart)
+        yield Finding(kind="old-version", where=name, problem=problem, remedy=restart)
     # Nodes of another version may well have other users.
     if answer.version == view.current_epoch:
         differing = [
@@ -225,12 +283,12 @@ def _in_node(
         ]
         if differing:
             problem = f"it has other slots for {few(differing)} than the charter of the same version"
-            yield Finding(kind="slots", where=name, problem=problem, command=restart)
+            yield Finding(kind="slots", where=name, problem=problem, remedy=restart)
     moving = {slot for each in node.imports for slots in each.slots for slot in slots}
     moving |= {each.slot for each in node.open_slots}
     if stray := answer.stray - moving:
         problem = f"it has keys in {slot_text(compress(stray))}, which it does not own"
-        yield Finding(kind="stray-keys", where=name, problem=problem, command=restart)
+        yield Finding(kind="stray-keys", where=name, problem=problem, remedy=restart)
 
 
 def _behind(version: int, newest: int) -> str:
@@ -260,16 +318,18 @@ def _open(
     node: NodeRecord,
     other: NodeId,
     slots: tuple[SlotRange, ...],
+    words: Words,
     *,
     is_import: bool,
     is_safe: bool,
 ) -> Finding:
     state = "IMPORTING from" if is_import else "MIGRATING to"
     alone = ", which knows nothing of it" if is_safe and cluster.view.get(other) is not None else ""
+    close = Remedy("close the slots", words("doctor --fix"), needs_supervisor=True)
     return Finding(
         kind="open-slots",
         where=f"{cluster.name(node)}, {slot_text(slots)}",
         problem=f"{state} {cluster.name_of(other)}{alone}",
-        command=cluster.fix,
+        remedy=close if is_safe else cluster.fix,
         closes=CloseSlots(shard_id=node.shard_id, slots=slots) if is_safe else None,
     )

@@ -3,8 +3,9 @@
 import shlex
 from collections.abc import Collection, Iterable, Iterator
 
-from pycluster.supervisor.look.common_settings import SeenSetting
-from pycluster.supervisor.look.findings import Finding, Words
+from pycluster.supervisor.look.common_settings import HIDDEN, SeenSetting
+from pycluster.supervisor.look.findings import Finding
+from pycluster.supervisor.look.remedies import Remedy, Words
 
 
 def in_settings(
@@ -19,10 +20,14 @@ def in_settings(
         for node, value in each.others.items() if each.is_common else ():
             if node not in passed_over:
                 wanted = each.value or "none"
+                command = words(f"config set {each.name} {shlex.quote(each.value)}")
+                action = "apply the cluster-wide value again"
+                if each.value == HIDDEN:
+                    command, action = words(f"config set {each.name} VALUE"), f"{action}, in place of VALUE"
                 yield Finding(
                     kind="settings",
                     where=node,
                     problem=f"its {each.name} is {value or 'none'}, and all hosts were given {wanted}",
-                    command=words(f"config set {each.name} {shlex.quote(each.value)}"),
+                    remedy=Remedy(action, command, needs_supervisor=True),
                     is_note=node not in refusing,
                 )

@@ -18,6 +18,8 @@ FAILED = "failed"
 """The state of a failed node on another host, about which no more is known."""
 CUT_OFF = "cut off"
 """The state of a witness that hears too few others."""
+NOT_RUN = "could not run"
+"""The start of the `trouble` of a replica that has skipped commands of its primary."""
 
 
 @attrs.frozen(kw_only=True)
@@ -342,7 +344,7 @@ def _not_run(node_reply: NodeReply | None) -> str:
     """The commands of its primary that a replica could not run."""
     if node_reply is None or not node_reply.not_run:
         return ""
-    return f"could not run {node_reply.not_run} commands of its primary; its log names them"
+    return f"{NOT_RUN} {node_reply.not_run} commands of its primary; its log names them"
 
 
 def _databases(

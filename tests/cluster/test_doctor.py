@@ -1,13 +1,25 @@
 """`doctor` on a real cluster: what it finds, what it mends, and what it leaves alone."""
 
 import json
+import shlex
+import signal
+import socket
+import subprocess
+import uuid
 from collections.abc import Callable
 from typing import Any
 
+import pytest
 import redis
 from support.command_line import CommandLine
+from support.waiting import wait_until
 
 from pycluster.files.first_state import STATE_NAME
+from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.look.examination import examine
+from pycluster.supervisor.look.findings import Finding
+from pycluster.supervisor.plan.ports import free_port_range
 
 
 def test_doctor_closes_a_slot_and_makes_a_lost_state_again(
@@ -29,7 +41,10 @@ def test_doctor_closes_a_slot_and_makes_a_lost_state_again(
     taker.execute_command("CLUSTER SETSLOT", 0, "IMPORTING", other)
     found = command_line.run("doctor", "--json")
     assert found.returncode == 1
-    assert [each["where"] for each in json.loads(found.stdout)["findings"]] == [f"{port + 1}, slot 0"]
+    [finding] = json.loads(found.stdout)["findings"]
+    assert finding["where"] == f"{port + 1}, slot 0"
+    assert finding["command"] == f"pycluster doctor --fix --dir {command_line.path}"
+    assert finding["remedy"] == f"close the slots: `{finding['command']}`"
     assert command_line.succeed("doctor", "--fix") == f"{port + 1}, slot 0: closed\n"
     command_line.succeed("down")
     (command_line.path / STATE_NAME).unlink()
@@ -41,3 +56,96 @@ def test_doctor_closes_a_slot_and_makes_a_lost_state_again(
 def test_a_directory_without_a_cluster_is_wrong_input(command_line: CommandLine) -> None:
     refused = command_line.run("doctor")
     assert (refused.returncode, refused.stdout, refused.stderr.count("\n")) == (2, "", 1)
+
+
+def findings(line: CommandLine) -> list[Finding]:
+    """One pass of the checks, without the two seconds that `doctor` waits before its second pass."""
+    return examine(line.directory, line.config, lambda command: command_words(command, line.path))
+
+
+def apply_remedy(line: CommandLine, problem: str) -> str:
+    """Wait for a finding that mentions `problem`, and run the command of its remedy; returns the command."""
+    found: list[Finding] = []
+
+    def is_reported() -> bool:
+        found[:] = [each for each in findings(line) if problem in str(each)]
+        return bool(found)
+
+    wait_until(is_reported, f"the finding {problem!r}")
+    for command in found[0].command.split(" && "):
+        program, *args = shlex.split(command)
+        if program == "pycluster":
+            line.succeed(*args)
+        elif program == "redis-cli":
+            _host_flag, host, _port_flag, port, *request = args
+            with redis.Redis(host, int(port)) as client:
+                client.execute_command(*request)
+        else:
+            subprocess.run(command, shell=True, check=True)
+    return found[0].command
+
+
+def wait_healthy(line: CommandLine) -> None:
+    wait_until(lambda: not findings(line), "no findings")
+
+
+def test_remedies_work_without_a_supervisor(up: Callable[..., int], command_line: CommandLine) -> None:
+    port = up(nodes=2, replicas=1)
+    command_line.kill_supervisor()
+    replica = adoption.living_node(command_line.directory, command_line.config.nodes[1])
+    assert replica is not None
+    replica.identity.send_signal(signal.SIGKILL)
+    wait_until(lambda: not replica.identity.is_alive(), "the replica has exited")
+    assert "restart" not in apply_remedy(command_line, f"{port + 1}: it does not answer")
+    wait_healthy(command_line)
+
+    command_line.supervisor.send_signal(signal.SIGSTOP)
+    wait_until(command_line.supervisor.is_suspended, "the supervisor is suspended")
+    apply_remedy(command_line, "supervisor: it is suspended")
+    wait_healthy(command_line)
+
+    command_line.kill_supervisor()
+    with redis.Redis(port=port + 1) as client:
+        client.config_set("requirepass", "secret")
+    assert f"&& pycluster restart {port + 1}" in apply_remedy(command_line, "another password")
+    wait_healthy(command_line)
+
+
+def test_remedy_aborts_an_endless_script(up: Callable[..., int], command_line: CommandLine) -> None:
+    port = up(nodes=1)
+    with redis.Redis(port=port) as client, socket.create_connection(("127.0.0.1", port)) as blocked:
+        client.config_set("busy-reply-threshold", 10)
+        blocked.sendall(b'EVAL "while true do end" 0\r\n')
+        apply_remedy(command_line, "abort its script")
+        wait_healthy(command_line)
+
+
+def fill(client: redis.Redis) -> None:
+    """Write 200 MB."""
+    for _ in range(20_000):
+        client.set(uuid.uuid4().hex, "x" * 10_000)
+
+
+def test_remedies_make_full_nodes_accept_writes(command_line: CommandLine) -> None:
+    port = free_port_range(4)
+    plain_port = port + 3
+    command_line.succeed(
+        *("up", "--detach", "--nodes", "1", "--replicas", "0", "--port", str(port), "--save", ""),
+        *("--maxmemory", "16mb", "--maxmemory-policy", "noeviction", "--plain-port", str(plain_port)),
+    )
+
+    def fill_and_remedy(full_port: int) -> str:
+        with redis.Redis(port=full_port) as client:
+            with pytest.raises(redis.OutOfMemoryError):
+                fill(client)
+            command = apply_remedy(command_line, "refuses writes")
+            wait_healthy(command_line)
+            assert client.set("key", "x" * 1_000_000)
+        return command
+
+    assert "up --maxmemory " in fill_and_remedy(port)
+    command_line.succeed("up", "--cache", "64mb", "--maxmemory-policy", "noeviction")
+    assert "up --cache " in fill_and_remedy(port)
+    assert f"up --plain-port {plain_port},maxmemory=" in fill_and_remedy(plain_port)
+    command_line.succeed("config", "set", "maxmemory", "60mb")
+    assert "config set maxmemory " in fill_and_remedy(port)

@@ -58,3 +58,15 @@ def test_blocked_replication_is_reported_everywhere_and_fails_over_when_that_hel
     for host in hosts:
         host.machine.kill_all()
     assert first.line.status()["state"] == "down"
+
+
+def test_doctor_reports_blocked_replication_in_eventual_mode(hosts: tuple[Host, ...]) -> None:
+    first, second = hosts[:2]
+    first.up("--nodes", "1", "--replicas", "0")
+    second.join(first)
+    wait_for_copies(first, 1)
+    with blocked_replication([second], first):
+        assert first.set("key", "unreplicated") == ""
+        wait_until(lambda: bool(second.line.status()["replication_stalls"]), "the stall")
+        allow = f"remedy: allow connections from {second.machine.address} to {first.machine.address}:{PORT}"
+        wait_until(lambda: allow in first.line.run("doctor").stdout, "the finding")

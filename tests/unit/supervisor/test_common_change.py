@@ -66,11 +66,14 @@ def test_a_node_without_what_all_hosts_were_given_is_found() -> None:
         SeenSetting(name="timeout", value="0", is_common=False, others=own),
     ]
     [finding] = in_settings(seen, ["7002"], ["7001"], str)
-    assert str(finding) == "7001: its hz is 10, and all hosts were given 30; `config set hz 30` mends it"
+    assert str(finding) == (
+        "7001: its hz is 10, and all hosts were given 30; "
+        "remedy: apply the cluster-wide value again: `config set hz 30`"
+    )
     # Somebody may have given it another value on purpose.
     [note] = in_settings(seen, ["7002"], [], str)
     assert note.is_note
-    assert str(note).endswith("`config set hz 30` ends that")
+    assert note.command == "config set hz 30"
 
 
 def test_the_trial_finds_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

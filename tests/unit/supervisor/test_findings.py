@@ -1,6 +1,7 @@
 """What `doctor` finds in files, and that it leaves well ones alone."""
 
 from pathlib import Path
+from typing import Any
 
 import attrs
 import pytest
@@ -12,6 +13,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.state import write_first_state
 from pycluster.supervisor.look.examination import examine, read_files
 from pycluster.supervisor.look.findings import Files, Finding, in_files, lasting
+from pycluster.supervisor.look.remedies import Remedy, redis_cli
 from pycluster.supervisor.plan.up_options import UpOptions
 
 CONFIG = UpOptions(nodes=4, replicas=1, port=7000).new_config()
@@ -56,7 +58,7 @@ def test_a_lost_or_damaged_state_is_found_with_the_command_that_makes_it_again(
     if content is not None:
         path.write_bytes(content)
     [finding] = examine(directory, CONFIG, words)
-    assert (finding.kind, finding.command) == ("state", "pycluster up --rebuild-state")
+    assert (finding.kind, finding.command) == ("state", "pycluster up --detach --rebuild-state")
     assert finding.problem.startswith(problem)
 
 
@@ -67,7 +69,7 @@ def test_a_lost_state_is_not_made_again_where_other_hosts_may_go_on(
     directory.write(config)
     (directory.path / STATE_NAME).unlink()
     [finding] = examine(directory, config, words)
-    assert (finding.command, "let it join again" in finding.problem) == ("", True)
+    assert (finding.command, "let it join again" in finding.remedy.action) == ("", True)
     assert mend(directory, config, [finding]) == []
     assert "not made again" in capsys.readouterr().err
     assert not (directory.path / STATE_NAME).exists()
@@ -105,12 +107,39 @@ def test_a_damaged_view_of_a_node_is_found(directory: ClusterDirectory) -> None:
 
 
 def test_only_what_two_looks_have_found_lasts() -> None:
+    remedy = Remedy("wait")
     first = [
-        Finding(kind="old-version", where="7000", problem="version 5"),
-        Finding(kind="a", where="b", problem=""),
+        Finding(kind="old-version", where="7000", problem="version 5", remedy=remedy),
+        Finding(kind="a", where="b", problem="", remedy=remedy),
     ]
     second = [
-        Finding(kind="old-version", where="7000", problem="version 6"),
-        Finding(kind="a", where="c", problem=""),
+        Finding(kind="old-version", where="7000", problem="version 6", remedy=remedy),
+        Finding(kind="a", where="c", problem="", remedy=remedy),
     ]
     assert lasting(first, second) == second[:1]
+
+
+@pytest.mark.parametrize("remedy", [{}, {"remedy": None}, {"remedy": ""}])
+def test_finding_requires_a_remedy(remedy: dict[str, Any]) -> None:
+    with pytest.raises(TypeError, match="remedy"):
+        Finding(kind="a", where="b", problem="c", **remedy)
+
+
+def test_remedy_requires_an_action() -> None:
+    with pytest.raises(ValueError, match="action"):
+        Remedy("", "pycluster up")
+
+
+def test_remedy_starts_a_stopped_cluster_first(directory: ClusterDirectory) -> None:
+    [finding] = examine(directory, CONFIG.without_nodes([CONFIG.nodes[3].node_id]), words)
+    assert finding.command.startswith("pycluster up --detach && redis-cli ")
+
+
+def test_redis_cli_gets_the_login_and_tls_options() -> None:
+    settings = {
+        "requirepass": "secret",
+        "tls-cert-file": "/c",
+        "tls-key-file": "/k",
+        "tls-ca-cert-file": "/a b",
+    }
+    assert redis_cli(settings) == "redis-cli --askpass --tls --cacert '/a b' --cert /c --key /k"

@@ -6,7 +6,7 @@ import attrs
 import pytest
 
 from pycluster.cluster.care.charter_view import view_of
-from pycluster.cluster.messages.local import ShardWait
+from pycluster.cluster.messages.local import ReplicationStall, ShardWait
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ClusterView, OpenSlot, SlotImport
 from pycluster.cluster.votes.memory import first_charter
@@ -22,7 +22,9 @@ from pycluster.supervisor.look.live_findings import (
     in_shards,
     in_users,
 )
+from pycluster.supervisor.look.replication_findings import in_replication
 from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.report.node_replies import NodeReply
 
 CONFIG = UpOptions(nodes=4, replicas=1, port=7000).new_config()
 HOST = clock.new_node_id()
@@ -68,13 +70,15 @@ def test_a_cluster_that_is_well_has_no_findings() -> None:
     assert [
         *in_shards(cluster, words),
         *in_answers(cluster, answers, words),
-        *in_open_slots(cluster, answers),
+        *in_open_slots(cluster, answers, words),
     ] == []
 
 
 def test_slots_of_nobody_are_found() -> None:
     [finding] = in_shards(cluster_of(changed(0, slots=(SlotRange(10, 8191),))), words)
-    assert str(finding) == "slots 0-9: without an owner; `redis-cli --cluster fix 127.0.0.1:7000` mends it"
+    assert str(finding) == (
+        "slots 0-9: without an owner; remedy: repair the slots: `redis-cli --cluster fix 127.0.0.1:7000`"
+    )
 
 
 def test_a_primary_without_a_copy_is_found_where_there_are_to_be_some() -> None:
@@ -102,16 +106,58 @@ def test_copies_on_the_host_of_their_primary_are_found_where_there_are_others() 
         (answers_with(2, attrs.evolve(WELL, version=1, slots={})), ("old-version", "7002")),
         (answers_with(2, attrs.evolve(WELL, slots={})), ("slots", "7002")),
         (answers_with(1, attrs.evolve(WELL, stray=frozenset({SLOT}))), ("stray-keys", "7001")),
-        (
-            answers_with(waits=[ShardWait(slots=(SlotRange(0, 9),), waits_for="7002")]),
-            ("waits", "slots 0-9"),
-        ),
     ],
 )
 def test_who_is_silent_behind_or_of_another_opinion_is_found(
     answers: Answers, found: tuple[str, str]
 ) -> None:
     assert kinds(list(in_answers(cluster_of(), answers, words))) == [found]
+
+
+def test_wait_for_an_unknown_shard_is_reported() -> None:
+    answers = answers_with(waits=[ShardWait(slots=(SlotRange(0, 9),), waits_for="7002")])
+    assert kinds(list(in_replication(cluster_of(), answers, words))) == [("waits", "slots 0-9")]
+
+
+def test_remedy_of_a_wait_addresses_its_cause() -> None:
+    def command(cluster: Cluster, waits_for: str, silent: int | None = None) -> str:
+        answers = answers_with(silent, None, waits=[ShardWait(slots=FIRST.slots, waits_for=waits_for)])
+        [finding] = in_replication(cluster, answers, words)
+        return finding.command
+
+    noack = "replicas to acknowledge writes (NOACK)"
+    assert command(cluster_of(), noack, silent=2) == "pycluster restart 7002"
+    assert (
+        command(attrs.evolve(cluster_of(), ack_replicas=2), noack) == "pycluster add-node --replica-of 7000"
+    )
+    assert command(cluster_of(), "a replica to catch up") == ""
+
+
+STALL = ReplicationStall(slots=FIRST.slots, plain_port=0, problem="replication is blocked; check firewalls")
+DISCONNECTED = attrs.evolve(WELL, reply=NodeReply(state_ok=True, myself="", roles={}, link_problem="no link"))
+
+
+@pytest.mark.parametrize(
+    ("answers", "where"),
+    [
+        (answers_with(stalls=[STALL]), "slots 0-8191"),
+        (answers_with(2, DISCONNECTED), "7002"),
+        (answers_with(2, DISCONNECTED, stalls=[STALL]), "slots 0-8191"),
+    ],
+)
+def test_stalled_replica_is_reported_once(answers: Answers, where: str) -> None:
+    [finding] = in_replication(cluster_of(), answers, words)
+    assert (finding.kind, finding.where, finding.command) == ("replication", where, "pycluster restart 7002")
+
+
+def test_stall_between_hosts_names_the_connection_to_allow() -> None:
+    view = changed(2, host="10.0.0.2", bus_host="10.0.0.2", bus_port=17000)
+    cluster = Cluster(view=view, names={FIRST.node_id: "7000"}, wants_replicas=True)
+    [finding] = in_replication(cluster, answers_with(stalls=[STALL]), words)
+    assert str(finding) == (
+        "slots 0-8191: replication is blocked; remedy: allow connections from 10.0.0.2 to 127.0.0.1:7000 in "
+        "firewalls and routes; if they are allowed, run `pycluster restart 7002` on 10.0.0.2"
+    )
 
 
 def test_a_node_with_another_password_than_the_others_is_found() -> None:
@@ -162,8 +208,8 @@ def test_a_node_behind_a_plain_port_says_no_version_and_is_not_behind() -> None:
 def test_an_import_stands_still_when_one_side_does_not_answer() -> None:
     slots = (SlotRange(0, 9),)
     view = changed(1, imports=(SlotImport(number=1, since=1, source=FIRST.shard_id, slots=slots),))
-    assert list(in_open_slots(cluster_of(view), answers_with())) == []
-    [finding] = in_open_slots(cluster_of(view), answers_with(0, None))
+    assert list(in_open_slots(cluster_of(view), answers_with(), words)) == []
+    [finding] = in_open_slots(cluster_of(view), answers_with(0, None), words)
     assert (finding.kind, finding.where) == ("import", "slots 0-9")
     assert "to 7001, and stand still: 7000 does not answer" in finding.problem
     # What has arrived by then is where it should be.
@@ -174,7 +220,7 @@ def test_an_import_stands_still_when_one_side_does_not_answer() -> None:
 def test_a_slot_that_is_open_on_both_sides_is_left_to_the_tool_that_moves_it() -> None:
     view = changed(0, open_slots=(OpenSlot(slot=SLOT, other=SECOND.node_id, is_import=False),))
     importing = attrs.evolve(SECOND, open_slots=(OpenSlot(slot=SLOT, other=FIRST.node_id, is_import=True),))
-    findings = list(in_open_slots(cluster_of(view.with_node(importing)), answers_with()))
+    findings = list(in_open_slots(cluster_of(view.with_node(importing)), answers_with(), words))
     assert kinds(findings) == [("open-slots", "7000, slot 5"), ("open-slots", "7001, slot 5")]
     assert [finding.closes for finding in findings] == [None, None]
 
@@ -182,16 +228,16 @@ def test_a_slot_that_is_open_on_both_sides_is_left_to_the_tool_that_moves_it() -
 @pytest.mark.parametrize("other", [SECOND.node_id, "f" * 40], ids=["a node", "nobody"])
 def test_a_slot_that_is_migrating_to_where_nobody_takes_it_can_be_closed(other: str) -> None:
     view = changed(0, open_slots=(OpenSlot(slot=SLOT, other=other, is_import=False),))
-    [finding] = in_open_slots(cluster_of(view), answers_with())
+    [finding] = in_open_slots(cluster_of(view), answers_with(), words)
     assert finding.closes is not None
     assert (finding.closes.shard_id, finding.closes.slots) == (FIRST.shard_id, (SlotRange(SLOT, SLOT),))
 
 
 def test_a_slot_that_is_imported_from_nowhere_is_closed_only_without_keys() -> None:
     view = changed(1, open_slots=(OpenSlot(slot=SLOT, other=FIRST.node_id, is_import=True),))
-    [finding] = in_open_slots(cluster_of(view), answers_with())
+    [finding] = in_open_slots(cluster_of(view), answers_with(), words)
     assert finding.closes is not None
     with_keys = attrs.evolve(WELL, stray=frozenset({SLOT}))
     for answer in (None, with_keys):
-        [finding] = in_open_slots(cluster_of(view), answers_with(1, answer))
+        [finding] = in_open_slots(cluster_of(view), answers_with(1, answer), words)
         assert finding.closes is None
