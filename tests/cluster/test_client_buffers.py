@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 
 import pytest
-import redis
 from differential.wire import Wire, encode
 from packages.memcached_server import MemcachedCluster
 from support.waiting import wait_until
