@@ -2,10 +2,12 @@
 
 use bitflags::bitflags;
 
-/// Bits of a number that are below a millisecond. The upper half of them says which process has given it, the lower one counts.
-const MS_SHIFT: u32 = 20;
+/// A CAS token is a clock tick followed by this many bits. Their upper half identifies the process, and the lower half counts.
+const TICK_SHIFT: u32 = 20;
 const COUNT_MASK: u64 = (1 << 10) - 1;
-const OWN_MASK: u64 = ((1 << MS_SHIFT) - 1) & !COUNT_MASK;
+const OWN_MASK: u64 = ((1 << TICK_SHIFT) - 1) & !COUNT_MASK;
+/// Tokens below this limit are exact in a double, which is how some clients store them.
+const NARROW_END: u64 = 1 << 53;
 
 /// The auxiliary field of dumps that has it, and what begins the argument of the ECHO that replicates it: other servers pass over
 /// the one and do nothing with the other.
@@ -106,22 +108,29 @@ impl Item {
     }
 }
 
-/// Gives values numbers, none of them twice.
+/// Assigns CAS tokens, none of them twice.
 ///
-/// A number is a time in milliseconds and a place within it, of which each process has a part of its own. So a node that takes over
-/// gives none that the one before has given without anybody hearing of it, though it goes on from those that it knows of, or by a
-/// clock that is behind.
+/// Each process owns a random part of every clock tick. A new primary therefore does not repeat tokens that were never replicated
+/// to it, even if its clock is behind. A process that exhausts its part continues in the next tick.
+///
+/// Ticks are seconds, which keeps tokens below 2^53 (narrow). Earlier releases used milliseconds (wide); their tokens stay valid
+/// and cannot collide with narrow ones. Wide tokens are assigned only if all narrow ones are void or used up.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CasClock {
-    /// The highest that was given, as far as is known.
+    /// The highest known token.
     last: u64,
-    /// This process's part of each millisecond.
+    /// The highest known token below 2^53.
+    last_narrow: u64,
+    /// This process's part of each tick.
     own: u64,
     /// Up to here, numbers count no more.
     void_to: u64,
 }
 
 impl CasClock {
+    /// A token that the server gives to no value.
+    pub const NEVER_ASSIGNED: u64 = NARROW_END - 1;
+
     /// A clock; `seed` should be random.
     pub fn new(seed: u64) -> Self {
         Self { own: seed & OWN_MASK, ..Self::default() }
@@ -129,19 +138,36 @@ impl CasClock {
 
     /// The next number.
     pub fn next(&mut self, now_ms: i64) -> u64 {
-        let first_in = |ms: u64| ms << MS_SHIFT | self.own;
-        let next = self.last + 1;
+        let now_ms = now_ms.max(0) as u64;
+        let mut token = self.first_after(self.last_narrow, now_ms / 1_000);
+        if token >= Self::NEVER_ASSIGNED || token <= self.void_to {
+            token = self.first_after(self.last.max(NARROW_END), now_ms);
+        }
+        self.record(token);
+        token
+    }
+
+    /// This process's lowest token that is above `last` and not before `tick`.
+    fn first_after(&self, last: u64, tick: u64) -> u64 {
+        let first_in = |tick: u64| tick << TICK_SHIFT | self.own;
+        let next = last + 1;
         let is_own = next & OWN_MASK == self.own && next & COUNT_MASK != 0;
-        let ms = next >> MS_SHIFT;
-        let places = [first_in(now_ms.max(0) as u64), if is_own { next } else { first_in(ms) }];
-        self.last = places.into_iter().find(|place| *place >= next).unwrap_or_else(|| first_in(ms + 1));
-        self.last
+        let last_tick = next >> TICK_SHIFT;
+        let candidates = [first_in(tick), if is_own { next } else { first_in(last_tick) }];
+        candidates.into_iter().find(|token| *token >= next).unwrap_or_else(|| first_in(last_tick + 1))
+    }
+
+    fn record(&mut self, token: u64) {
+        self.last = self.last.max(token);
+        if token < NARROW_END {
+            self.last_narrow = self.last_narrow.max(token);
+        }
     }
 
     /// Take note of a number that another process has given.
     pub fn note(&mut self, item: Item) {
         if !item.state.contains(ItemState::CHOSEN) {
-            self.last = self.last.max(item.cas);
+            self.record(item.cas);
         }
     }
 
@@ -158,7 +184,7 @@ impl CasClock {
     /// Have numbers up to this one count no more, as another process has it.
     pub fn take_void(&mut self, number: u64) {
         self.void_to = self.void_to.max(number);
-        self.last = self.last.max(number);
+        self.record(number);
     }
 
     /// What is kept beside a value, without a number that counts no more.
@@ -186,6 +212,29 @@ mod tests {
         assert!(others.is_sorted_by(|one, next| one < next) && others[0] > given[1]);
         let unheard: Vec<u64> = (0..5_000).map(|_| first.next(now_ms)).collect();
         assert!(unheard.iter().all(|number| !others.contains(number)));
+    }
+
+    #[test]
+    fn tokens_stay_below_two_to_the_53_beside_those_of_earlier_releases() {
+        let now_ms = 4_000_000_000_000;
+        let mut clock = CasClock::new(u64::MAX);
+        let wide = Item::default().with_number((now_ms as u64) << TICK_SHIFT);
+        clock.note(wide);
+        let narrow = Item::default().with_number(clock.next(now_ms));
+        assert!((0..100_000).all(|_| clock.next(now_ms) < NARROW_END));
+        assert_eq!([wide, narrow].map(|item| clock.counting(item)), [wide, narrow]);
+        // Voiding a wide token voids every narrow one.
+        clock.void_all();
+        let after = Item::default().with_number(clock.next(now_ms));
+        assert_eq!([wide, narrow, after].map(|item| clock.counting(item).cas), [0, 0, after.cas]);
+    }
+
+    #[test]
+    fn tokens_stay_unique_when_the_narrow_range_is_exhausted() {
+        let mut clock = CasClock::new(u64::MAX);
+        clock.note(Item::default().with_number(NARROW_END - 10));
+        let tokens: Vec<u64> = (0..20).map(|_| clock.next(1_700_000_000_000)).collect();
+        assert!(tokens.is_sorted_by(|one, next| one < next) && !tokens.contains(&CasClock::NEVER_ASSIGNED));
     }
 
     #[test]
