@@ -164,6 +164,27 @@ def test_requests_in_the_form_of_dalli_are_answered_alike(new_wires: Wires) -> N
         assert ours == theirs, request
 
 
+def test_noreply_is_honoured_only_where_it_is_an_option(new_wires: Wires) -> None:
+    for request in (
+        *("nosuch", "stats", "mn", "get", "mg k", "ms k", "delete", "delete k", "delete k 0 0", "incr"),
+        *("incr k", "incr k 1 1", "touch k", "set k 0", "set k 0 0", "cas k 0 0", "verbosity", "verbosity 1"),
+        *("verbosity 1 1", "flush_all", "flush_all 0", "flush_all 0 0", "lru_crawler", "slabs", "shutdown"),
+    ):
+        ours, theirs = (wire.ask(f"{request} noreply\r\n".encode()) for wire in new_wires)
+        assert ours == theirs, request
+
+
+@pytest.mark.parametrize("group", ["items", "slabs"])
+def test_slab_statistics_have_the_fields_of_memcached(wires: Wires, group: str) -> None:
+    def names(wire: MemcachedWire) -> set[bytes]:
+        wire.ask(b"set k 0 0 1\r\nv\r\n")
+        answer = wire.ask(f"stats {group}\r\n".encode())
+        return set(re.findall(rb"STAT (?:items:)?(?:\d+:)?(\w+) \d+\r\n", answer))
+
+    ours, theirs = map(names, wires)
+    assert ours == theirs
+
+
 def test_a_dump_has_the_same_lines(new_wires: Wires) -> None:
     for wire in new_wires:
         wire.ask(b"set key:1 0 0 1\r\na\r\n")

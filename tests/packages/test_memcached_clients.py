@@ -81,8 +81,9 @@ def test_a_list_of_hosts_works_as_it_is_as_each_answers_for_every_key(port: int)
     assert len(other.get_many([f"key{number}" for number in range(50)])) == 50
 
 
-def test_pylibmc(host: str) -> None:
-    client = pylibmc.Client([host])
+@pytest.mark.parametrize("binary", [False, True])
+def test_pylibmc(host: str, binary: bool) -> None:
+    client = pylibmc.Client([host], binary=binary)
     assert client.set_multi(TOGETHER) == []
     assert client.get_multi([*TOGETHER, "none"]) == TOGETHER
     client.behaviors = {"cas": True}

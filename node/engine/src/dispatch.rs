@@ -4,6 +4,7 @@ mod counted;
 mod held_keys;
 mod imported;
 mod memcached;
+mod memcached_binary;
 mod memcached_login;
 mod prepared;
 mod queued;
@@ -14,6 +15,7 @@ mod room;
 
 pub use counted::{count_keys, count_memcached};
 pub use memcached::{prepare_memcached, run_memcached};
+pub use memcached_binary::{prepare_memcached_binary, run_memcached_binary};
 pub use prepared::{Prepared, prefetch_cells, prefetch_entry, prepare};
 pub use replay::replay;
 pub use room::make_room_for_input;
@@ -125,8 +127,8 @@ fn finish(
     if session.reveals > 0 {
         if outcome == Outcome::Done {
             let range = start.bytes..reply.queue.len();
-            core.server
-                .defer_reply(session, (start.is_silence_an_answer || !range.is_empty()).then_some(range));
+            let range = (start.is_silence_an_answer || !range.is_empty()).then_some(range);
+            core.server.defer_reply(session, range, reply.request);
         } else {
             core.server.postpone_reply(session);
         }

@@ -96,3 +96,44 @@ proptest! {
         });
     }
 }
+
+/// A request of memcached's binary protocol. Most have the extras, key and value that their opcode takes.
+fn binary_request() -> impl Strategy<Value = Vec<u8>> {
+    let extras = prop::collection::vec(prop::sample::select(&[0u8, 0, 0, 1, 0xff][..]), 20);
+    let key = prop::sample::select(&["k", "l", "items", "PLAIN"][..]);
+    let value = prop::sample::select(&["", "1", "text", "\0default\0x"][..]);
+    (0..0x26u8, extras, key, value, 0..2u64).prop_map(|(opcode, extras, key, value, cas)| {
+        let (extras_bytes, key, value) = match opcode {
+            0x01..=0x03 | 0x11..=0x13 => (8, key, value),
+            0x05 | 0x06 | 0x15 | 0x16 => (20, key, ""),
+            0x07 | 0x08 | 0x0a | 0x0b | 0x17 | 0x18 | 0x20 => (0, "", ""),
+            0x0e | 0x0f | 0x19 | 0x1a | 0x21 | 0x22 => (0, key, value),
+            0x1c..=0x1e | 0x23 | 0x24 => (4, key, ""),
+            _ => (0, key, ""),
+        };
+        let body = [&extras[..extras_bytes], key.as_bytes(), value.as_bytes()].concat();
+        let start = [0x80, opcode, 0, key.len() as u8, extras_bytes as u8, 0, 0, 0];
+        [&start[..], &(body.len() as u32).to_be_bytes(), &[0; 4], &cas.to_be_bytes(), &body].concat()
+    })
+}
+
+proptest! {
+    #[test]
+    fn any_binary_frames_get_complete_responses_and_leak_nothing(
+        requests in prop::collection::vec(binary_request(), 1..30),
+        corruptions in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 0..3),
+    ) {
+        thread_local! {
+            static NODE: RefCell<Option<Node>> = const { RefCell::new(None) };
+        }
+        let mut bytes = requests.concat();
+        for (index, byte) in corruptions {
+            *index.get_mut(&mut bytes[1..]) = byte;
+        }
+        NODE.with_borrow_mut(|place| {
+            let mut node = place.take().unwrap_or_else(|| Node::start(false));
+            node.check_memcached(&bytes);
+            *place = Some(node);
+        });
+    }
+}

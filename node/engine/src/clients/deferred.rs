@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use super::{ReachedOffsets, Until};
+use crate::resp::memcached_binary::RequestId;
 
 /// The deferred replies of one client.
 #[derive(Debug, Default)]
@@ -32,13 +33,15 @@ pub struct DeferredReply {
     pub is_write: bool,
     /// The range is exactly one complete reply, so an error can replace it without desynchronising the client.
     pub is_one_reply: bool,
+    /// The request that such an error answers, in memcached's binary protocol.
+    pub request: RequestId,
 }
 
 impl DeferredReply {
     /// A mark that delays the output from `start` on until `deadline_us` at the latest, and never replaces it.
     pub fn delay(start: u64, offset: u64, until: Until, deadline_us: u64) -> Self {
-        let deadline_us = Some(deadline_us);
-        Self { start, end: start, offset, until, deadline_us, is_write: false, is_one_reply: false }
+        let (deadline_us, request) = (Some(deadline_us), RequestId::default());
+        Self { start, end: start, offset, until, deadline_us, is_write: false, is_one_reply: false, request }
     }
 }
 

@@ -12,7 +12,7 @@ use crate::commands::Outcome;
 use crate::commands::call::Call;
 use crate::commands::memcached::{Kind, Verb, find};
 use crate::keyspace::ValueType;
-use crate::resp::{Args, Reply};
+use crate::resp::{Args, Reply, TOO_LARGE};
 use crate::server::Core;
 use crate::server::clients::Asked;
 
@@ -74,8 +74,7 @@ pub fn run_memcached(
         }
     };
     session.is_before_first_request &= outcome == Outcome::Postponed;
-    let may_be_silent = verb.is_none_or(|verb| matches!(verb.kind, Kind::Usual | Kind::Plain));
-    if may_be_silent && args.len() > 1 && args.get(args.len() - 1) == b"noreply" && outcome == Outcome::Done {
+    if is_noreply(verb, args) && outcome == Outcome::Done {
         reply.truncate(start.mark);
     }
     finish(core, session, reply, start, outcome, prepared);
@@ -96,15 +95,31 @@ fn continue_listing(session: &mut Session) -> Outcome {
     Outcome::Postponed
 }
 
+/// Whether a request has the option `noreply`. As in memcached, an unknown command or a wrong number of words is always answered.
+#[inline]
+fn is_noreply(verb: Option<&Verb>, args: Args<'_>) -> bool {
+    let ends_with_noreply = || args.get(args.len() - 1) == b"noreply";
+    match verb {
+        Some(verb) => args.len() > verb.noreply_from && ends_with_noreply() && verb.accepts(args.len()),
+        // The parser has replaced a malformed storage command by the reason.
+        None => args.get(0).contains(&b' ') && ends_with_noreply(),
+    }
+}
+
 /// What is asked of the dispatcher: `args` are those of the command that does the same.
 #[inline]
-fn asking<'a>(verb: &Verb, entry: Entry, args: Args<'a>, first_key: Option<FirstKey>) -> Asking<'a> {
+pub(super) fn asking<'a>(
+    verb: &Verb,
+    entry: Entry,
+    args: Args<'a>,
+    first_key: Option<FirstKey>,
+) -> Asking<'a> {
     Asking { args, entry, first_key, flags: entry.spec.flags | verb.flags }
 }
 
 /// Run a request that stands in the table.
 #[inline]
-fn run(
+pub(super) fn run(
     core: &mut Core,
     session: &mut Session,
     reply: &mut Reply,
@@ -207,7 +222,7 @@ fn refuse(core: &mut Core, reply: &mut Reply, name: &[u8]) -> Outcome {
 /// Answer a request whose value is too long to be kept. The old value goes, as it would have been replaced; memcached has it go for
 /// each `ms`. What is no string would not have been.
 #[cold]
-fn refuse_cut(
+pub(super) fn refuse_cut(
     core: &mut Core,
     session: &mut Session,
     reply: &mut Reply,
@@ -231,7 +246,7 @@ fn refuse_cut(
         reply.truncate(mark);
     }
     core.server.stats.memcached.too_large += 1;
-    let error = CommandError::text("SERVER_ERROR object too large for cache");
+    let error = CommandError::text(TOO_LARGE);
     core.server.stats.count_error(error.code());
     reply.error_bytes(error.as_bytes());
     Outcome::Done

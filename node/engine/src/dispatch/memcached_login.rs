@@ -35,10 +35,21 @@ pub(super) fn log_in(core: &mut Core, session: &mut Session, reply: &mut Reply, 
         reply.error_bytes(CommandError::NO_AUTH.as_bytes());
         return Outcome::Done;
     }
-    let Some((name, password)) = credentials(args) else {
+    let Some(credentials) = credentials(args) else {
         reply.error("CLIENT_ERROR bad authentication token format");
         return Outcome::Done;
     };
+    authenticate(core, session, reply, credentials, |reply| reply.raw(b"STORED\r\n"))
+}
+
+/// Run AUTH with a user name and a password; `confirm` writes the reply to a successful login.
+pub(super) fn authenticate(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    (name, password): (&[u8], &[u8]),
+    confirm: impl FnOnce(&mut Reply),
+) -> Outcome {
     let words: [Arg; 3] = [b"AUTH", name, password].map(|word| Arg::from(word.to_vec()));
     let Some(entry) = registry().find(b"auth") else { return Outcome::Done };
     let asking = Asking { args: Args::owned(&words), entry, first_key: None, flags: entry.spec.flags };
@@ -46,7 +57,7 @@ pub(super) fn log_in(core: &mut Core, session: &mut Session, reply: &mut Reply, 
         let mark = call.reply.mark();
         handler(entry.id)(call)?;
         call.reply.truncate(mark);
-        call.reply.raw(b"STORED\r\n");
+        confirm(call.reply);
         Ok(())
     })
 }

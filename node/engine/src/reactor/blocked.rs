@@ -197,7 +197,11 @@ fn answer_in_vain(core: &mut Core, client: &mut Client, release: Release) {
     client.session.flags.remove(SessionFlags::REPLY_SKIP_NEXT);
     // A timeout reveals that the keys were empty, possibly because of an unconfirmed pop.
     let range = start..client.reply.queue.len();
-    core.server.defer_reply(&mut client.session, (!failed && !range.is_empty()).then_some(range));
+    core.server.defer_reply(
+        &mut client.session,
+        (!failed && !range.is_empty()).then_some(range),
+        client.reply.request,
+    );
 }
 
 /// Forget the request that has been answered.

@@ -3,7 +3,9 @@
 use crate::clients::Session;
 use crate::commands::Outcome;
 use crate::dispatch::{self, Prepared};
-use crate::resp::{Args, Parser, Progress, ProtocolError, Reply, RequestLimits, advance_memcached};
+use crate::resp::{
+    Args, Parser, Progress, ProtocolError, Reply, RequestLimits, advance_memcached, memcached_binary,
+};
 use crate::server::Core;
 
 /// A protocol that clients may speak.
@@ -35,6 +37,9 @@ pub(super) struct Redis;
 
 /// Memcached's text and meta protocol.
 pub(super) struct Memcached;
+
+/// Memcached's binary protocol.
+pub(super) struct MemcachedBinary;
 
 impl Dialect for Redis {
     #[inline]
@@ -93,6 +98,38 @@ impl Dialect for Memcached {
         prepared: &Prepared,
     ) -> Outcome {
         dispatch::run_memcached(core, session, reply, args, prepared)
+    }
+
+    fn count_keys(core: &mut Core, session: &Session, args: Args<'_>, prepared: &Prepared, stands_for: f64) {
+        dispatch::count_memcached(core, session, args, prepared, stands_for);
+    }
+}
+
+impl Dialect for MemcachedBinary {
+    #[inline]
+    fn string_bytes_max(core: &Core) -> u64 {
+        core.server.config.item_size_max
+    }
+
+    #[inline]
+    fn advance(parser: &mut Parser, bytes: &[u8], limits: &RequestLimits) -> Result<Progress, ProtocolError> {
+        Ok(memcached_binary::advance(parser, bytes, limits))
+    }
+
+    #[inline]
+    fn prepare(core: &Core, session: &Session, args: Args<'_>) -> Prepared {
+        dispatch::prepare_memcached_binary(core, session, args)
+    }
+
+    #[inline]
+    fn run(
+        core: &mut Core,
+        session: &mut Session,
+        reply: &mut Reply,
+        args: Args<'_>,
+        prepared: &Prepared,
+    ) -> Outcome {
+        dispatch::run_memcached_binary(core, session, reply, args, prepared)
     }
 
     fn count_keys(core: &mut Core, session: &Session, args: Args<'_>, prepared: &Prepared, stands_for: f64) {

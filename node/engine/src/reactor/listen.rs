@@ -14,6 +14,7 @@ use super::poll::Source;
 use super::socket_file::{Access, SocketFile};
 use crate::clients::{Client, ClientKey, Session, SessionFlags};
 use crate::descriptors::make_room_for;
+use crate::resp::memcached_binary::{Header, REQUEST_MAGIC};
 use crate::resp::{Protocol, Reply};
 use crate::server::Core;
 use crate::tls::{Text, Transport};
@@ -203,14 +204,23 @@ fn set_tcp_options(socket: &OwnedFd, keepalive_s: i64) {
 fn refuse(core: &mut Core, socket: &OwnedFd, reason: &str, protocol: Option<Protocol>) {
     core.server.stats.connections_received += 1;
     core.server.stats.connections_rejected += 1;
+    // What the client has already sent is read, or closing would reset the connection under our words.
+    let mut sent = [0u8; 1024];
+    let sent_bytes = net::recv(socket, &mut sent, RecvFlags::DONTWAIT).map_or(0, |(count, _)| count);
     if let Some(protocol) = protocol {
-        let mut reply = Reply::new(protocol);
+        // A binary client can be recognised only if its first request has arrived.
+        let mut reply = match Header::read(&sent[..sent_bytes]) {
+            Some(header) if protocol.is_memcached() && sent[0] == REQUEST_MAGIC => {
+                Reply::to_request(Protocol::MemcachedBinary, header.id)
+            }
+            _ => Reply::new(protocol),
+        };
         reply.error(reason);
         // Nothing to do about a refusal that can't be delivered.
         let _ = net::send(socket, &reply.take_all(), SendFlags::NOSIGNAL);
     }
-    // What the client has already sent is read, or closing would reset the connection under our words.
-    let _ = net::recv(socket, &mut [0u8; 1024], RecvFlags::DONTWAIT);
+    // A request may have arrived in the meantime.
+    let _ = net::recv(socket, &mut sent, RecvFlags::DONTWAIT);
 }
 
 fn bind(address: SocketAddr, backlog: i32) -> io::Result<(OwnedFd, SocketAddr)> {

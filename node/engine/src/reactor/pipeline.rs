@@ -2,11 +2,12 @@
 
 use super::Reactor;
 use super::connection::Closed;
-use super::dialect::{Dialect, Memcached, Redis};
+use super::dialect::{Dialect, Memcached, MemcachedBinary, Redis};
 use super::lookahead::{Lookahead, Rest};
 use crate::clients::{Client, Session, SessionFlags, Waiting};
 use crate::clock::{ticks, ticks_to_us};
 use crate::commands::Outcome;
+use crate::resp::memcached_binary::REQUEST_MAGIC;
 use crate::resp::{Protocol, ProtocolError};
 use crate::server::Core;
 
@@ -70,7 +71,7 @@ impl Reactor {
             client.reply.queue.lend_buffer(spare);
         }
         let mut lookahead = std::mem::take(&mut self.lookahead);
-        let result = if client.reply.protocol == Protocol::Memcached {
+        let result = if client.reply.protocol.is_memcached() {
             self.run_memcached(core, client, bytes, &mut lookahead)
         } else {
             self.run_ahead::<Redis>(core, client, bytes, &mut lookahead)
@@ -89,7 +90,16 @@ impl Reactor {
         bytes: &[u8],
         lookahead: &mut Lookahead,
     ) -> Result<std::ops::Range<usize>, Closed> {
-        self.run_ahead::<Memcached>(core, client, bytes, lookahead)
+        // The first byte of a connection selects the protocol.
+        if client.session.is_before_first_request && bytes.first() == Some(&REQUEST_MAGIC) {
+            client.session.is_before_first_request = false;
+            client.reply.protocol = Protocol::MemcachedBinary;
+        }
+        if client.reply.protocol == Protocol::MemcachedBinary {
+            self.run_ahead::<MemcachedBinary>(core, client, bytes, lookahead)
+        } else {
+            self.run_ahead::<Memcached>(core, client, bytes, lookahead)
+        }
     }
 
     #[inline]

@@ -109,6 +109,13 @@ impl<'a> Args<'a> {
         [0, index].map(|index| self.args.get(index).cloned().unwrap_or_default())
     }
 
+    /// The first three arguments, with `name` instead of the first.
+    #[inline]
+    pub fn with_name(&self, name: &Arg) -> [Arg; 3] {
+        let arg = |index: usize| self.args.get(index).cloned().unwrap_or_default();
+        [name.clone(), arg(1), arg(2)]
+    }
+
     /// The first arguments, with another key in the place of the first one behind the name.
     pub fn with_key(&self, key: Vec<u8>, count: usize) -> Vec<Arg> {
         let mut args = self.first(count).args.to_vec();

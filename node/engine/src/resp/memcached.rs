@@ -1,7 +1,14 @@
 //! Memcached's requests: a line of words, and behind some a block of data as long as the line says.
 
+use super::memcached_binary::REQUEST_MAGIC;
 use super::parser::{Parser, Progress, RequestLimits, UNAUTHENTICATED_BULK_BYTES_MAX};
 use super::protocol_error::ProtocolError;
+
+/// The longest key.
+pub const KEY_BYTES_MAX: usize = 250;
+/// Errors that have a status of their own in the binary protocol.
+pub const TOO_LARGE: &str = "SERVER_ERROR object too large for cache";
+pub const NOT_A_NUMBER: &str = "CLIENT_ERROR cannot increment or decrement non-numeric value";
 
 /// The longest line, but for those that name keys to be got: there may be many.
 const LINE_BYTES_MAX: usize = 2 << 10;
@@ -19,7 +26,7 @@ const BAD_FORMAT: &[u8] = b"bad command line format";
 #[inline]
 pub fn advance(parser: &mut Parser, bytes: &[u8], limits: &RequestLimits) -> Result<Progress, ProtocolError> {
     if !parser.is_in_block() {
-        if matches!(bytes.first(), Some(0x80 | b'*')) {
+        if matches!(bytes.first(), Some(&REQUEST_MAGIC | b'*')) {
             return Err(other_protocol(bytes));
         }
         let Some(line) = parser.take_line(bytes) else {
@@ -36,7 +43,7 @@ pub fn advance(parser: &mut Parser, bytes: &[u8], limits: &RequestLimits) -> Res
             }
             Block::Of(length) => parser.expect_block(length, limits),
             Block::Wrong(reason) => {
-                parser.refuse(reason);
+                parser.refuse(bytes, reason);
                 return Ok(Progress::Complete { consumed: parser.line_bytes() });
             }
             Block::None if line.first().is_some_and(u8::is_ascii_uppercase) && is_http(parser, bytes) => {
@@ -57,7 +64,7 @@ const HTTP: ProtocolError =
 fn other_protocol(bytes: &[u8]) -> ProtocolError {
     ProtocolError::text(match bytes.first() {
         Some(b'*') => "CLIENT_ERROR this port speaks memcached's protocol, not Redis's",
-        _ => "CLIENT_ERROR memcached's binary protocol is not supported: use the text or the meta protocol",
+        _ => "CLIENT_ERROR binary request on a connection that began with the text protocol",
     })
 }
 

@@ -337,6 +337,7 @@ impl Parser {
     }
 }
 
+mod frames;
 mod lines;
 
 /// Read `$<length>\r\n` at a place: the length, and the place behind it.

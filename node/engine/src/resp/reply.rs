@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::double::push_double;
 use super::memcached::in_memcached_words;
+use super::memcached_binary::{RequestId, Response};
 use super::number::push_i64;
 use super::send_queue::{Mark, SendQueue};
 
@@ -18,6 +19,16 @@ pub enum Protocol {
     Resp3,
     /// Lines of text. Commands write their replies as they are to be sent.
     Memcached,
+    /// Memcached's binary protocol.
+    MemcachedBinary,
+}
+
+impl Protocol {
+    /// Whether this is one of memcached's protocols.
+    #[inline]
+    pub fn is_memcached(self) -> bool {
+        matches!(self, Self::Memcached | Self::MemcachedBinary)
+    }
 }
 
 /// An aggregate whose length is written when it is known.
@@ -30,12 +41,19 @@ pub struct Deferred(Mark);
 pub struct Reply {
     pub queue: SendQueue,
     pub protocol: Protocol,
+    /// The request that is being answered, in memcached's binary protocol.
+    pub request: RequestId,
 }
 
 impl Reply {
     /// A writer for a protocol version.
     pub fn new(protocol: Protocol) -> Self {
-        Self { queue: SendQueue::default(), protocol }
+        Self { protocol, ..Self::default() }
+    }
+
+    /// A writer for the reply to `request`.
+    pub fn to_request(protocol: Protocol, request: RequestId) -> Self {
+        Self { request, ..Self::new(protocol) }
     }
 
     #[inline]
@@ -87,8 +105,10 @@ impl Reply {
 
     /// As [`Reply::error`], for texts that quote a client's bytes.
     pub fn error_bytes(&mut self, text: &[u8]) {
-        if self.protocol != Protocol::Memcached {
-            return self.line(b'-', text);
+        match self.protocol {
+            Protocol::Resp2 | Protocol::Resp3 => return self.line(b'-', text),
+            Protocol::MemcachedBinary => return Response::of_error(text).write(self),
+            Protocol::Memcached => {}
         }
         let (blame, text) = in_memcached_words(text);
         self.raw(blame.as_bytes());

@@ -34,6 +34,13 @@ impl Surplus {
         Some((at, self.line.starts_with(LINE_BREAK)))
     }
 
+    /// Skip the received part of a value that has no terminator. Returns where it ends; `None` if more is to come.
+    pub fn pass_value(&mut self, bytes: &[u8]) -> Option<usize> {
+        let skipped = self.bytes.min(bytes.len() as u64);
+        self.bytes -= skipped;
+        (self.bytes == 0).then_some(skipped as usize)
+    }
+
     /// Pass over what has come of all of them. Returns where the command ends, or `None` if that is still to come. `header`
     /// reads the line before a bulk string, if it is whole: the string's length comes first.
     pub fn pass(

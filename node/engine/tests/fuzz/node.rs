@@ -124,7 +124,7 @@ impl Node {
         self.clean_up();
     }
 
-    /// The same for a client of memcached's protocol, whose answers are whole lines.
+    /// The same for a client of memcached's protocol, whose answers are whole lines or binary frames.
     ///
     /// # Panics
     /// As [`Node::check_bytes`].
@@ -133,7 +133,11 @@ impl Node {
         let port = std::mem::replace(&mut self.port, self.memcached_port);
         let received = self.exchange(bytes);
         self.port = port;
-        let is_whole = received.bytes.is_empty() || received.bytes.ends_with(b"\r\n");
+        let is_whole = if bytes.first() == Some(&0x80) {
+            is_whole_frames(&received.bytes)
+        } else {
+            received.bytes.is_empty() || received.bytes.ends_with(b"\r\n")
+        };
         assert!(is_whole, "{}", shown(&received.bytes));
         self.client = None;
         self.clean_up();
@@ -248,6 +252,16 @@ impl Node {
         }
         received
     }
+}
+
+/// Whether `bytes` are complete responses of memcached's binary protocol.
+fn is_whole_frames(mut bytes: &[u8]) -> bool {
+    while let Some((header @ [0x81, ..], rest)) = bytes.split_first_chunk::<24>() {
+        let body_bytes = u32::from_be_bytes([header[8], header[9], header[10], header[11]]);
+        let Some(rest) = rest.get(body_bytes as usize..) else { return false };
+        bytes = rest;
+    }
+    bytes.is_empty()
 }
 
 /// What came back, and whether the last command was answered.

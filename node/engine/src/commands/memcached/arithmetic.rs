@@ -9,11 +9,10 @@ use crate::commands::text::string_value;
 use crate::config::EventClass;
 use crate::keyspace::{EntryRef, HashedKey, Item, ItemState, NewExpiry, NewValue, Value};
 use crate::observe::Outcomes;
-use crate::resp::{Args, parse_i64, parse_u64};
+use crate::resp::{Args, NOT_A_NUMBER, parse_i64, parse_u64};
 
 const NO_DELTA: CommandError = CommandError::text("CLIENT_ERROR invalid numeric delta argument");
-const NO_NUMBER: CommandError =
-    CommandError::text("CLIENT_ERROR cannot increment or decrement non-numeric value");
+const NO_NUMBER: CommandError = CommandError::text(NOT_A_NUMBER);
 
 /// incr key value [noreply]
 pub(super) fn incr(call: &mut Call<'_>, _words: Args<'_>) -> CommandResult {

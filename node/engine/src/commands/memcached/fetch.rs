@@ -8,7 +8,7 @@ use crate::commands::call::{Call, CommandResult};
 use crate::commands::expiry::remove_as_expired;
 use crate::commands::text::{length_of, string_value};
 use crate::config::EventClass;
-use crate::keyspace::{EntryRef, HashedKey, NewExpiry, Value, ValueType};
+use crate::keyspace::{EntryRef, HashedKey, Item, NewExpiry, Value, ValueType};
 use crate::resp::{Args, Reply};
 
 /// Keys whose cache misses are waited for together.
@@ -86,12 +86,18 @@ fn write_value(reply: &mut Reply, entry: &EntryRef<'_>, number: Option<u64>) {
 /// A value and a line end.
 #[inline]
 pub(super) fn write_bytes(reply: &mut Reply, value: Value<'_>) {
+    write_data(reply, value);
+    reply.raw(b"\r\n");
+}
+
+/// Write the bytes of a value.
+#[inline]
+pub(super) fn write_data(reply: &mut Reply, value: Value<'_>) {
     match value {
         Value::Bytes { bytes, .. } => reply.raw(bytes),
         Value::Int(value) => reply.raw(itoa::Buffer::new().format(value).as_bytes()),
         Value::Large(value) => reply.raw_shared(value),
     }
-    reply.raw(b"\r\n");
 }
 
 /// gat exptime key [key ...], each key by itself
@@ -120,16 +126,24 @@ fn get_and_touch<const NUMBERED: bool>(call: &mut Call<'_>, words: Args<'_>) -> 
 pub(super) fn touch(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     let key = checked_key(call, 1)?;
     let seconds = parse_seconds(words.get(0)).ok_or(BAD_EXPTIME)?;
-    let found = call.keys.read_for_write(&key);
-    found.as_ref().map(string_value).transpose()?;
-    let is_found = found.is_some();
-    call.server.stats.memcached.touches.count(is_found);
-    if !is_found {
+    if find_for_touch(call, &key)?.is_none() {
         return answer(call, b"NOT_FOUND");
     }
-    call.replicate_nothing();
     live_for(call, &key, seconds);
     answer(call, b"TOUCHED")
+}
+
+/// Look up the item whose expiry is about to change, and count the hit or miss.
+///
+/// # Errors
+/// The key holds another type.
+pub(super) fn find_for_touch(call: &mut Call<'_>, key: &HashedKey<'_>) -> Result<Option<Item>, CommandError> {
+    call.replicate_nothing();
+    let found = call.keys.read_for_write(key);
+    found.as_ref().map(string_value).transpose()?;
+    let item = found.map(|entry| entry.item());
+    call.server.stats.memcached.touches.count(item.is_some());
+    Ok(item)
 }
 
 /// Let a key live for so long from now on, if there is one.

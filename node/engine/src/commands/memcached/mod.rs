@@ -5,6 +5,7 @@
 
 mod admin;
 mod arithmetic;
+pub mod binary;
 mod connection;
 mod dump;
 mod fetch;
@@ -23,10 +24,8 @@ use super::call::{Call, CommandResult};
 use super::introspect::row_named;
 use super::registry;
 use crate::command_table::{CommandError, Entry, Flags};
-use crate::resp::Args;
+use crate::resp::{Args, KEY_BYTES_MAX};
 
-/// Keys are no longer than this.
-const KEY_BYTES_MAX: usize = 250;
 const BAD_FORMAT: CommandError = CommandError::text("CLIENT_ERROR bad command line format");
 
 /// Runs a request. The arguments are those that the command of Redis would have; the other words of the line follow apart.
@@ -46,6 +45,8 @@ pub struct Verb {
     /// How many words there may be, data included.
     words_min: usize,
     words_max: usize,
+    /// The lowest index at which a final `noreply` is an option; `ANY` if the command has no such option.
+    pub noreply_from: usize,
     pub flags: Flags,
     pub kind: Kind,
     run: Run,
@@ -54,7 +55,7 @@ pub struct Verb {
 /// How a line is taken apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// The first key is the first argument; `noreply` may be the last word.
+    /// The first key is the first argument.
     Usual,
     /// Each word is a key.
     Keys,
@@ -78,6 +79,7 @@ impl Verb {
             args_len: 2,
             words_min,
             words_max,
+            noreply_from: ANY,
             flags,
             kind,
             run,
@@ -94,6 +96,10 @@ impl Verb {
 
     fn args(self, args_len: usize) -> Self {
         Self { args_len, ..self }
+    }
+
+    fn noreply_from(self, noreply_from: usize) -> Self {
+        Self { noreply_from, ..self }
     }
 
     fn kind(self, kind: Kind) -> Self {
@@ -166,7 +172,7 @@ const ANY: usize = usize::MAX;
 static VERBS: LazyLock<Vec<Verb>> = LazyLock::new(|| {
     vec![
         Verb::new("get", "get", (2, ANY), fetch::get).args(ANY).kind(Kind::Keys),
-        Verb::new("set", "set", (6, 7), store::set).args(3),
+        Verb::new("set", "set", (6, 7), store::set).args(3).noreply_from(2),
         Verb::new("gets", "get", (2, ANY), fetch::gets).args(ANY).kind(Kind::Keys).numbers(),
         Verb::new("mg", "get", (2, ANY), meta::get)
             .kind(Kind::Meta)
@@ -174,30 +180,39 @@ static VERBS: LazyLock<Vec<Verb>> = LazyLock::new(|| {
             .like_with(&[(b"N", "set"), (b"T", "getex")])
             .also_with(&[(b"N", "get"), (b"T", "getex")]),
         Verb::new("ms", "set", (4, ANY), meta::set).args(3).kind(Kind::Meta),
-        Verb::new("add", "set", (6, 7), store::add).args(3),
-        Verb::new("cas", "set", (7, 8), store::cas).args(3),
-        Verb::new("delete", "del", (2, 4), remove::delete),
-        Verb::new("incr", "incrby", (3, 4), arithmetic::incr).args(3),
-        Verb::new("decr", "decrby", (3, 4), arithmetic::decr).args(3),
-        Verb::new("touch", "expire", (3, 4), fetch::touch),
+        Verb::new("add", "set", (6, 7), store::add).args(3).noreply_from(2),
+        Verb::new("cas", "set", (7, 8), store::cas).args(3).noreply_from(2),
+        Verb::new("delete", "del", (2, 4), remove::delete).noreply_from(2),
+        Verb::new("incr", "incrby", (3, 4), arithmetic::incr).args(3).noreply_from(2),
+        Verb::new("decr", "decrby", (3, 4), arithmetic::decr).args(3).noreply_from(2),
+        Verb::new("touch", "expire", (3, 4), fetch::touch).noreply_from(2),
         Verb::new("gat", "getex", (3, ANY), fetch::gat).kind(Kind::TouchedKeys),
         Verb::new("gats", "getex", (3, ANY), fetch::gats).kind(Kind::TouchedKeys),
-        Verb::new("append", "append", (6, 7), store::append).args(3),
-        Verb::new("prepend", "set", (6, 7), store::prepend).args(3),
-        Verb::new("replace", "set", (6, 7), store::replace).args(3),
+        Verb::new("append", "append", (6, 7), store::append).args(3).noreply_from(2),
+        Verb::new("prepend", "set", (6, 7), store::prepend).args(3).noreply_from(2),
+        Verb::new("replace", "set", (6, 7), store::replace).args(3).noreply_from(2),
         Verb::new("md", "del", (2, ANY), meta::delete).kind(Kind::Meta).like_with(&[(b"Ix", "set")]),
         Verb::new("ma", "incrby", (2, ANY), meta::count).kind(Kind::Meta),
         Verb::new("me", "get", (2, ANY), meta::inspect).kind(Kind::Meta),
         Verb::new("mn", "hello", (1, ANY), meta::no_operation).args(1).kind(Kind::Plain),
         Verb::new("bget", "get", (2, ANY), fetch::get).args(ANY).kind(Kind::Keys),
-        Verb::new("flush_all", "flushdb", (1, 3), remove::flush_all).args(1).kind(Kind::Plain),
+        Verb::new("flush_all", "flushdb", (1, 3), remove::flush_all)
+            .args(1)
+            .kind(Kind::Plain)
+            .noreply_from(1),
         Verb::new("version", "hello", (1, ANY), connection::version).args(1).kind(Kind::Plain),
-        Verb::new("verbosity", "hello", (2, 3), connection::verbosity).args(1).kind(Kind::Plain),
+        Verb::new("verbosity", "hello", (2, 3), connection::verbosity)
+            .args(1)
+            .kind(Kind::Plain)
+            .noreply_from(1),
         Verb::new("stats", "info", (1, ANY), stats::stats).args(1).kind(Kind::Plain),
-        Verb::new("cache_memlimit", "config|set", (2, 3), admin::cache_memlimit).args(1).kind(Kind::Plain),
+        Verb::new("cache_memlimit", "config|set", (2, 3), admin::cache_memlimit)
+            .args(1)
+            .kind(Kind::Plain)
+            .noreply_from(1),
         Verb::new("lru_crawler", "keys", (1, ANY), admin::lru_crawler).args(1).kind(Kind::Plain),
-        Verb::new("slabs", "config|set", (1, ANY), admin::slabs).args(1).kind(Kind::Plain),
-        Verb::new("lru", "config|set", (2, ANY), admin::lru).args(1).kind(Kind::Plain),
+        Verb::new("slabs", "config|set", (1, ANY), admin::slabs).args(1).kind(Kind::Plain).noreply_from(3),
+        Verb::new("lru", "config|set", (2, ANY), admin::lru).args(1).kind(Kind::Plain).noreply_from(1),
         Verb::new("watch", "monitor", (1, ANY), admin::watch).args(1).kind(Kind::Plain),
         Verb::new("shutdown", "shutdown", (1, 2), admin::shutdown).args(1).kind(Kind::Plain),
         Verb::new("quit", "quit", (1, ANY), connection::quit).args(1).kind(Kind::Plain),

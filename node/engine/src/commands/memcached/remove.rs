@@ -41,16 +41,23 @@ pub(super) fn remove(call: &mut Call<'_>, key: &HashedKey<'_>) -> bool {
 /// flush_all [delay] [noreply]
 pub(super) fn flush_all(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     let delay = match words.get(0) {
-        b"" | b"noreply" => 0,
+        b"" => 0,
+        b"noreply" if words.len() == 1 => 0,
         word => parse_seconds(word).ok_or(CommandError::text("CLIENT_ERROR invalid exptime argument"))?,
     };
+    flush_after(call, delay)?;
+    answer(call, b"OK")
+}
+
+/// Empty the database now, or at the expiration time `delay`.
+pub(super) fn flush_after(call: &mut Call<'_>, delay: i64) -> CommandResult {
     call.server.stats.memcached.flushes += 1;
     if let NewExpiry::At(end_ms) = expiry(call, delay) {
         // Memcached's clock has seconds, and what was stored before the last of them goes: a delay of one second is none.
         let at_ms = end_ms - 1_000;
         if at_ms > call.now.unix_ms() {
             plan_flush(call, Some(at_ms));
-            return answer(call, b"OK");
+            return Ok(());
         }
     }
     let mark = call.reply.mark();
@@ -59,7 +66,7 @@ pub(super) fn flush_all(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     call.replicate(&[b"FLUSHDB"]);
     // What is stored from now on is to stay.
     plan_flush(call, None);
-    answer(call, b"OK")
+    Ok(())
 }
 
 /// Have the database emptied at a Unix time in milliseconds, or not at all, in the place of an earlier such wish.

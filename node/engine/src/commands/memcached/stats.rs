@@ -9,22 +9,21 @@ use crate::clients::{Session, SessionFlags};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::observe::process::{CpuOf, CpuTimes};
-use crate::resp::{Args, Reply};
+use crate::resp::memcached_binary::Response;
+use crate::resp::{Args, Protocol, Reply};
+use crate::server::Server;
 use crate::version::MEMCACHED_VERSION;
+
+/// The size of a page of memcached's slab allocator.
+const PAGE_BYTES: u64 = 1 << 20;
 
 /// stats [what]
 pub(super) fn stats(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     match words.get(0) {
-        b"" => general(call),
-        b"settings" => settings(call),
-        b"items" => items(call),
-        b"slabs" => slabs(call),
-        b"sizes" | b"sizes_enable" | b"sizes_disable" => add(call.reply, "sizes_status", "disabled"),
         b"conns" => connections(call),
         b"extstore" | b"proxy" => {}
         b"reset" => {
-            call.server.stats.reset();
-            call.keys.keyspace.stats.reset();
+            reset(call);
             return answer(call, b"RESET");
         }
         b"detail" => {
@@ -35,26 +34,73 @@ pub(super) fn stats(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
             };
         }
         b"cachedump" => return cachedump(call, words),
-        _ => return Err(CommandError::text("ERROR")),
+        group => {
+            if !write_group(call, group) {
+                return Err(CommandError::text("ERROR"));
+            }
+        }
     }
     answer(call, b"END")
 }
 
+/// Write a group of statistics that both protocols have; false if there is no such group.
+pub(super) fn write_group(call: &mut Call<'_>, group: &[u8]) -> bool {
+    match group {
+        b"" => general(call),
+        b"settings" => settings(call),
+        b"items" => items(call),
+        b"slabs" => slabs(call),
+        b"sizes" | b"sizes_enable" | b"sizes_disable" => add(call.reply, "sizes_status", "disabled"),
+        _ => return false,
+    }
+    true
+}
+
+/// Reset the counters.
+pub(super) fn reset(call: &mut Call<'_>) {
+    call.server.stats.reset();
+    call.keys.keyspace.stats.reset();
+}
+
 fn add(reply: &mut Reply, name: &str, value: impl Display) {
+    if reply.protocol == Protocol::MemcachedBinary {
+        return Response { key: name.as_bytes(), ..Response::with_value(value.to_string().as_bytes()) }
+            .write(reply);
+    }
     // Writing to a Vec can't fail.
     let _ = write!(reply.text(), "STAT {name} {value}\r\n");
 }
 
+/// Counters that are derived from those of the Redis protocol, and appear in several groups.
+struct Totals {
+    get_hits: u64,
+    sets: u64,
+    out_of_memory: u64,
+}
+
+impl Totals {
+    fn of(call: &Call<'_>) -> Self {
+        let (server, stats) = (&*call.server, &call.server.stats);
+        let sets = calls(server, "set") + calls(server, "append");
+        Self {
+            get_hits: call.keys.keyspace.stats.hits.saturating_sub(stats.memcached.got_touches.hits),
+            sets: sets.saturating_sub(stats.memcached.sets_without_value),
+            out_of_memory: stats.errors_by_code.get(CommandError::OUT_OF_MEMORY.code()).copied().unwrap_or(0),
+        }
+    }
+}
+
+/// How often a Redis command has run.
+fn calls(server: &Server, name: &str) -> u64 {
+    server.commands.find(name.as_bytes()).map_or(0, |entry| server.stats.commands[entry.id].calls)
+}
+
 fn general(call: &mut Call<'_>) {
+    let Totals { get_hits, sets, out_of_memory } = Totals::of(call);
     let Call { server, keys, reply, .. } = call;
     let (stats, counted, now) = (&server.stats, &server.stats.memcached, server.now);
-    let calls =
-        |name: &str| server.commands.find(name.as_bytes()).map_or(0, |entry| stats.commands[entry.id].calls);
     let keyspace = &keys.keyspace.stats;
-    let got_touches = counted.got_touches;
-    let get_hits = keyspace.hits.saturating_sub(got_touches.hits);
-    let get_misses = keyspace.misses.saturating_sub(got_touches.misses);
-    let sets = (calls("set") + calls("append")).saturating_sub(counted.sets_without_value);
+    let get_misses = keyspace.misses.saturating_sub(counted.got_touches.misses);
     let cpu = CpuTimes::read(CpuOf::Process);
     add(reply, "pid", std::process::id());
     add(reply, "uptime", (now.monotonic_us - server.started.monotonic_us) / 1_000_000);
@@ -90,11 +136,8 @@ fn general(call: &mut Call<'_>) {
         ("touch_hits", counted.touches.hits),
         ("touch_misses", counted.touches.misses),
         ("store_too_large", counted.too_large),
-        (
-            "store_no_memory",
-            stats.errors_by_code.get(CommandError::OUT_OF_MEMORY.code()).copied().unwrap_or(0),
-        ),
-        ("auth_cmds", calls("auth")),
+        ("store_no_memory", out_of_memory),
+        ("auth_cmds", calls(server, "auth")),
         ("auth_errors", server.access.denied.logins),
         ("bytes_read", stats.bytes_in),
         ("bytes_written", stats.bytes_out),
@@ -154,34 +197,83 @@ fn settings(call: &mut Call<'_>) {
     add(reply, "num_threads", 1);
     add(reply, "cas_enabled", "yes");
     add(reply, "tcp_backlog", config.tcp_backlog);
-    add(reply, "auth_enabled_sasl", "no");
+    add(reply, "binding_protocol", "auto-negotiate");
+    add(reply, "auth_enabled_sasl", if server.access.users.are_open() { "no" } else { "yes" });
     add(reply, "item_size_max", config.item_size_max);
     add(reply, "dump_enabled", "yes");
     add(reply, "flush_enabled", "yes");
 }
 
-/// All values are of one class.
+/// All items are in slab class 1, and in its cold segment. Ages and the work of memcached's LRU threads are reported as 0.
 fn items(call: &mut Call<'_>) {
+    let Totals { get_hits, out_of_memory, .. } = Totals::of(call);
     let Call { keys, reply, .. } = call;
     let (number, stats) = (keys.database().len(), &keys.keyspace.stats);
-    if number > 0 {
-        add(reply, "items:1:number", number);
-        add(reply, "items:1:mem_requested", keys.keyspace.used_bytes());
-        add(reply, "items:1:evicted", stats.evicted);
-        add(reply, "items:1:reclaimed", stats.expired);
-        add(reply, "items:1:outofmemory", 0);
+    if number == 0 {
+        return;
     }
+    let fields = [
+        ("number", number),
+        ("number_hot", 0),
+        ("number_warm", 0),
+        ("number_cold", number),
+        ("age_hot", 0),
+        ("age_warm", 0),
+        ("age", 0),
+        ("mem_requested", keys.keyspace.used_bytes()),
+        ("evicted", stats.evicted),
+        ("evicted_nonzero", 0),
+        ("evicted_time", 0),
+        ("outofmemory", out_of_memory),
+        ("tailrepairs", 0),
+        ("reclaimed", stats.expired),
+        ("expired_unfetched", 0),
+        ("evicted_unfetched", 0),
+        ("evicted_active", 0),
+        ("crawler_reclaimed", 0),
+        ("crawler_items_checked", 0),
+        ("lrutail_reflocked", 0),
+        ("moves_to_cold", 0),
+        ("moves_to_warm", 0),
+        ("moves_within_lru", 0),
+        ("direct_reclaims", 0),
+        ("hits_to_hot", 0),
+        ("hits_to_warm", 0),
+        ("hits_to_cold", get_hits),
+        ("hits_to_temp", 0),
+    ];
+    fields.iter().for_each(|(name, value)| add(reply, &format!("items:1:{name}"), value));
 }
 
+/// One slab class, whose chunk size is the memory in use divided by the number of items.
 fn slabs(call: &mut Call<'_>) {
-    let Call { keys, reply, .. } = call;
-    let number = keys.database().len();
+    let Totals { get_hits, sets, .. } = Totals::of(call);
+    let Call { server, keys, reply, .. } = call;
+    let (number, used_bytes) = (keys.database().len(), keys.keyspace.used_bytes());
     if number > 0 {
-        let stats = &keys.keyspace.stats;
-        add(reply, "1:used_chunks", number);
-        add(reply, "1:get_hits", stats.hits);
-        add(reply, "1:mem_requested", keys.keyspace.used_bytes());
+        let counted = &server.stats.memcached;
+        let chunk_bytes = used_bytes.div_ceil(number).clamp(1, PAGE_BYTES);
+        let chunks_per_page = PAGE_BYTES / chunk_bytes;
+        let pages = number.div_ceil(chunks_per_page).max(used_bytes / PAGE_BYTES);
+        let fields = [
+            ("chunk_size", chunk_bytes),
+            ("chunks_per_page", chunks_per_page),
+            ("total_pages", pages),
+            ("total_chunks", pages * chunks_per_page),
+            ("used_chunks", number),
+            ("free_chunks", pages * chunks_per_page - number),
+            ("free_chunks_end", 0),
+            ("get_hits", get_hits),
+            ("cmd_set", sets),
+            ("delete_hits", counted.deletes.hits),
+            ("incr_hits", counted.incrs.hits),
+            ("decr_hits", counted.decrs.hits),
+            ("cas_hits", counted.cas.hits),
+            ("cas_badval", counted.cas_changed),
+            ("touch_hits", counted.touches.hits),
+        ];
+        fields.iter().for_each(|(name, value)| add(reply, &format!("1:{name}"), value));
     }
     add(reply, "active_slabs", u8::from(number > 0));
-    add(reply, "total_malloced", keys.keyspace.used_bytes());
+    add(reply, "total_malloced", used_bytes);
 }

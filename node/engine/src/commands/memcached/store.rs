@@ -10,9 +10,9 @@ use crate::commands::expiry::remove_as_expired;
 use crate::commands::text::{bytes_of, length_of, new_value, string_value};
 use crate::config::EventClass;
 use crate::keyspace::{HashedKey, Item, NewExpiry, NewValue};
-use crate::resp::{Args, parse_i64, parse_u64};
+use crate::resp::{self, Args, parse_i64, parse_u64};
 
-pub(super) const TOO_LARGE: CommandError = CommandError::text("SERVER_ERROR object too large for cache");
+pub(super) const TOO_LARGE: CommandError = CommandError::text(resp::TOO_LARGE);
 
 /// When a value is stored, and as what.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

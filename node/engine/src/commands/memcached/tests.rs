@@ -38,6 +38,13 @@ fn values_are_stored_under_conditions_and_got_with_their_flags() {
 }
 
 #[test]
+fn meta_delete_that_keeps_the_key_assigns_the_chosen_token() {
+    let mut host = Host::alone();
+    let mut wire = host.connect_memcached(0);
+    expect(&mut host, &mut wire, &[("ms k 1\nv\nmd k x E9\nmg k s c", "HD\nHD\nHD s0 c9\n")]);
+}
+
+#[test]
 fn a_value_that_is_out_of_date_stays_so_under_another_key() {
     let mut host = Host::alone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());

@@ -62,7 +62,7 @@ impl Parser {
             let Some((behind, is_ended)) = surplus.pass_block(&bytes[self.cursor..]) else {
                 return Progress::Incomplete { keep: self.cursor };
             };
-            return self.end_block(self.cursor + behind, is_ended, Arg::default(), unended);
+            return self.end_block(bytes, self.cursor + behind, is_ended, Arg::default(), unended);
         } else if length >= LARGE_BULK_BYTES {
             if !self.take_large(bytes, length as usize) {
                 return Progress::Incomplete { keep: self.cursor };
@@ -82,26 +82,35 @@ impl Parser {
             Arg { start, length: length as u32, owned: None }
         };
         let is_ended = bytes[self.cursor..self.cursor + 2] == *b"\r\n";
-        self.end_block(self.cursor + 2, is_ended, block, unended)
+        self.end_block(bytes, self.cursor + 2, is_ended, block, unended)
     }
 
     /// Complete the request, whose block and line end have come.
     #[inline]
-    fn end_block(&mut self, end: usize, is_ended: bool, block: Arg, unended: &[u8]) -> Progress {
+    fn end_block(
+        &mut self,
+        bytes: &[u8],
+        end: usize,
+        is_ended: bool,
+        block: Arg,
+        unended: &[u8],
+    ) -> Progress {
         self.cursor = end;
         self.bulk_bytes = None;
         if is_ended {
             self.args.insert(self.args.len().min(2), block);
         } else {
-            self.refuse(unended);
+            self.refuse(bytes, unended);
         }
         Progress::Complete { consumed: self.cursor }
     }
 
-    /// Leave nothing of a request but its last word, behind one that says what is wrong.
+    /// Leave nothing of a request but its last word, behind one that says what is wrong. The last word may be `noreply`,
+    /// which is not an option of `ms`.
     #[cold]
-    pub(in crate::resp) fn refuse(&mut self, reason: &[u8]) {
-        let last = self.args.pop().unwrap_or_default();
+    pub(in crate::resp) fn refuse(&mut self, bytes: &[u8], reason: &[u8]) {
+        let is_meta = self.word(bytes, 0) == b"ms";
+        let last = self.args.pop().filter(|_| !is_meta).unwrap_or_default();
         self.args.clear();
         self.args.extend([Arg::from(reason.to_vec()), last]);
     }

@@ -12,6 +12,7 @@ use crate::command_table::{BeginSearch, CommandSpec, FirstKey, Flags, for_each_k
 use crate::config::Consistency;
 use crate::replication::{ChangeOffsets, NOT_APPENDED};
 use crate::resp::Args;
+use crate::resp::memcached_binary::RequestId;
 use crate::server::Server;
 use crate::slot::{SlotIndex, key_slot};
 
@@ -32,14 +33,19 @@ impl Server {
     /// Defer a reply until every change that it reveals is confirmed. `reply` is its range in the client's unsent output; it is
     /// empty where the absence of a reply is the answer.
     #[inline]
-    pub fn defer_reply(&mut self, session: &mut Session, reply: Option<std::ops::Range<usize>>) {
+    pub fn defer_reply(
+        &mut self,
+        session: &mut Session,
+        reply: Option<std::ops::Range<usize>>,
+        request: RequestId,
+    ) {
         let offset = std::mem::take(&mut session.reveals);
         let durability = self.durability_of(session);
         if offset == NOT_APPENDED && (durability.replicas == 0 || reply.is_none()) {
             session.unwaited_writes.add();
         }
         if let Some(reply) = reply.filter(|_| offset > 0 && !durability.is_none()) {
-            self.defer_until_confirmed(session, reply, offset, durability);
+            self.defer_until_confirmed(session, reply, request, offset, durability);
         }
     }
 
@@ -48,6 +54,7 @@ impl Server {
         &mut self,
         session: &mut Session,
         reply: std::ops::Range<usize>,
+        request: RequestId,
         offset: u64,
         durability: Durability,
     ) {
@@ -66,6 +73,7 @@ impl Server {
             deadline_us: (durability.replicas > 0).then_some(deadline_us),
             is_write,
             is_one_reply: session.partial_reply.is_none() && session.listing.is_none(),
+            request,
         };
         self.push_deferred(session, mark);
         self.replication.acknowledgement_wanted |= durability.replicas > 0;

@@ -90,7 +90,7 @@ impl Client {
                 Until::Saved => None,
             };
             if let Some(cause) = cause {
-                let mut error = Reply::new(self.reply.protocol);
+                let mut error = Reply::to_request(self.reply.protocol, mark.request);
                 error.error(&if mark.is_write {
                     self.session.unwaited_writes.add();
                     format!("NOACK the write {cause}; it may still happen")

@@ -6,7 +6,7 @@ use crate::commands::call::{Call, CommandResult};
 use crate::commands::memcached::checked_key;
 use crate::commands::memcached::fetch::live_for;
 use crate::commands::memcached::lifetime::expiry;
-use crate::commands::memcached::number::{item_of, set_item};
+use crate::commands::memcached::number::{item_of, renumber, set_item};
 use crate::commands::memcached::remove::remove;
 use crate::commands::memcached::store::put_text;
 use crate::commands::text::string_value;
@@ -50,7 +50,11 @@ pub(in crate::commands::memcached) fn delete(call: &mut Call<'_>, words: Args<'_
         };
         set_item(call, &key, item);
         call.altered(&key);
-    } else if !options.without_value {
+    } else if options.without_value {
+        if let Some(number) = options.new_number {
+            renumber(call, &key, number);
+        }
+    } else {
         let is_removed = remove(call, &key);
         call.server.stats.memcached.deletes.count(is_removed);
     }

@@ -3,6 +3,7 @@
 use crate::clients::WritePause;
 use crate::rdb::write::ReplicationInfo;
 use crate::replication::Handshake;
+use crate::resp::memcached_binary::tests::{request, responses};
 use crate::server::Core;
 use crate::testing::{Host, Scratch, Wire};
 
@@ -241,6 +242,34 @@ fn memcached_replies_and_quiet_successes_wait_for_confirmation() {
         primary.demote();
         assert_eq!(client.received(), format!("SERVER_ERROR {}MN\r\n", &error[1..]), "{request}");
     }
+}
+
+#[test]
+fn unconfirmed_binary_request_fails_with_its_own_opcode() {
+    const NOOP: u8 = 0x0a;
+    let (set, quiet_get) = (request(0x01, &[0; 8], b"k", b"v"), request(0x0d, b"", b"gone", b""));
+    for (sent, error) in [(set, WRITE_LOST), (quiet_get, READ_LOST)] {
+        let mut primary = Primary::new();
+        primary.send("SET gone v", "");
+        primary.confirm();
+        primary.send("DEL gone", "");
+        let mut client = primary.host.connect_memcached(0);
+        client.send_bytes(&[sent.clone(), request(NOOP, b"", b"", b"")].concat());
+        primary.host.turn();
+        assert_eq!(client.received(), "");
+        primary.demote();
+        let expected = [(sent[1], 0x86, error[1..].trim_end().to_owned()), (NOOP, 0, String::new())];
+        assert_eq!(responses(&client.received_bytes()), expected);
+    }
+}
+
+#[test]
+fn quiet_binary_write_does_not_wait_for_confirmation() {
+    let mut primary = Primary::new();
+    let mut client = primary.host.connect_memcached(0);
+    client.send_bytes(&[request(0x11, &[0; 8], b"k", b"v"), request(0x0a, b"", b"", b"")].concat());
+    primary.host.turn();
+    assert_eq!(responses(&client.received_bytes()), [(0x0a, 0, String::new())]);
 }
 
 #[test]

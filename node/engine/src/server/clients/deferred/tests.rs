@@ -5,7 +5,16 @@ use crate::testing::Host;
 const ONE: Until = Until::Durable(Durability { replicas: 1, on_disk: false });
 
 fn mark(start: u64, end: u64, offset: u64, deadline_us: Option<u64>) -> DeferredReply {
-    DeferredReply { start, end, offset, until: ONE, deadline_us, is_write: true, is_one_reply: true }
+    DeferredReply {
+        start,
+        end,
+        offset,
+        until: ONE,
+        deadline_us,
+        is_write: true,
+        is_one_reply: true,
+        request: Default::default(),
+    }
 }
 
 #[test]

@@ -1,0 +1,181 @@
+//! Binary commands that read or change one item.
+
+use super::{Request, respond};
+use crate::commands::call::{Call, CommandResult};
+use crate::commands::memcached::arithmetic::{add, outcomes};
+use crate::commands::memcached::fetch::{find_for_touch, is_string, live_for, write_data};
+use crate::commands::memcached::lifetime::expiry;
+use crate::commands::memcached::number::{item_of, number};
+use crate::commands::memcached::remove::remove;
+use crate::commands::memcached::store::{Mode, Stored, count_cas, put_text, store};
+use crate::commands::text::length_of;
+use crate::keyspace::{CasClock, EntryRef, HashedKey, Item, NewExpiry};
+use crate::resp::memcached_binary::{Operation, Response, Status};
+use crate::resp::{Args, Reply};
+
+/// The expiration time with which an increment or decrement does not create a missing counter.
+const DO_NOT_CREATE: i64 = u32::MAX as i64;
+
+/// The CAS token for a response.
+///
+/// Every response has one, so a read must not fail where no token can be assigned: on a replica, without a lease or without
+/// memory. It gets a token that never matches. With 0, the client's next compare-and-swap would be unconditional.
+fn token(call: &mut Call<'_>, key: &HashedKey<'_>) -> u64 {
+    let assigned = if call.keys.glance(key).is_some() { number(call, key).ok() } else { None };
+    assigned.filter(|token| *token != 0).unwrap_or(CasClock::NEVER_ASSIGNED)
+}
+
+impl Request<'_> {
+    /// Whether the request is conditional and the key exists with another CAS token.
+    fn conflicts(&self, call: &Call<'_>, key: &HashedKey<'_>) -> bool {
+        self.header.cas != 0 && item_of(call, key).is_some_and(|item| item.cas != self.header.cas)
+    }
+
+    /// Report a successful write with the item's new CAS token, unless the request is quiet.
+    fn report_write(&self, call: &mut Call<'_>, key: &HashedKey<'_>, value: &[u8]) -> CommandResult {
+        if self.header.is_quiet {
+            return Ok(());
+        }
+        let cas = token(call, key);
+        respond(call, Response { cas, value, ..Response::default() })
+    }
+
+    /// The key as the response to a read includes it.
+    fn echoed<'k>(&self, key: &'k [u8]) -> &'k [u8] {
+        if matches!(self.header.operation, Some(Operation::GetKey | Operation::GetKeyAndTouch)) {
+            key
+        } else {
+            b""
+        }
+    }
+}
+
+/// GET, GETQ, GETK and GETKQ
+pub(super) fn get(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
+    let key = call.key(1);
+    fetch(call, &Request::of(words), &key);
+    Ok(())
+}
+
+/// GAT, GATQ, GATK and GATKQ
+pub(super) fn get_and_touch(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
+    let (request, key) = (Request::of(words), call.key(1));
+    call.replicate_nothing();
+    let is_found = fetch(call, &request, &key);
+    call.server.stats.memcached.count_got_touch(is_found);
+    if is_found {
+        live_for(call, &key, request.seconds(0));
+    }
+    Ok(())
+}
+
+/// Respond with an item or a miss; whether the item exists.
+#[inline]
+fn fetch(call: &mut Call<'_>, request: &Request<'_>, key: &HashedKey<'_>) -> bool {
+    let (clock, echoed) = (call.keys.keyspace.cas_clock, request.echoed(key.bytes));
+    let Some(entry) = call.keys.fetch(key).filter(is_string) else {
+        match (request.header.is_quiet, echoed) {
+            (true, _) => {}
+            (false, b"") => Response::of(Status::NotFound).write(call.reply),
+            (false, key) => {
+                Response { status: Status::NotFound, key, ..Response::default() }.write(call.reply)
+            }
+        }
+        return false;
+    };
+    let cas = clock.counting(entry.item()).cas;
+    if cas != 0 {
+        write_item(call.reply, &entry, echoed, cas);
+        return true;
+    }
+    // Assigning a token moves the entry.
+    let cas = token(call, key);
+    call.keys.glance(key).map(|entry| write_item(call.reply, &entry, echoed, cas)).is_some()
+}
+
+#[inline]
+fn write_item(reply: &mut Reply, entry: &EntryRef<'_>, key: &[u8], cas: u64) {
+    let (flags, value) = (entry.item().flags.to_be_bytes(), entry.value());
+    Response { cas, extras: &flags, key, ..Response::default() }.write_head(reply, length_of(value));
+    write_data(reply, value);
+}
+
+/// TOUCH
+pub(super) fn touch(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
+    let key = call.key(1);
+    let Some(item) = find_for_touch(call, &key)? else {
+        return respond(call, Response::of(Status::NotFound));
+    };
+    let cas = token(call, &key);
+    live_for(call, &key, Request::of(words).seconds(0));
+    respond(call, Response { cas, extras: &item.flags.to_be_bytes(), ..Response::default() })
+}
+
+/// SET, ADD, REPLACE and their quiet variants. With a CAS token, each of them is a compare-and-swap.
+pub(super) fn set(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
+    let (request, key) = (Request::of(words), call.key(1));
+    let mode = match (request.header.cas, request.header.operation) {
+        (0, Some(Operation::Add)) => Mode::Add,
+        (0, Some(Operation::Replace)) => Mode::Replace,
+        (0, _) => Mode::Set,
+        (cas, _) => Mode::Cas(cas),
+    };
+    // The token is stored with the value: adding it afterwards would allocate the entry twice.
+    let cas = if request.header.is_quiet { 0 } else { call.keys.keyspace.cas_clock.next(call.now.unix_ms()) };
+    let item = Item::with_flags(u32::from_be_bytes(request.field(0))).with_number(cas);
+    let expiry = expiry(call, request.seconds(4));
+    let stored = store(call, &key, mode, expiry, item)?;
+    count_cas(call, mode, stored);
+    match (stored, mode) {
+        (Stored::Yes, _) if request.header.is_quiet => Ok(()),
+        (Stored::Yes, _) => respond(call, Response { cas, ..Response::default() }),
+        (Stored::Changed, _) | (Stored::No, Mode::Add) => respond(call, Response::of(Status::Exists)),
+        (Stored::Missing | Stored::No, _) => respond(call, Response::of(Status::NotFound)),
+    }
+}
+
+/// APPEND, PREPEND and their quiet variants
+pub(super) fn concatenate(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
+    let (request, key) = (Request::of(words), call.key(1));
+    if request.conflicts(call, &key) {
+        return respond(call, Response::of(Status::Exists));
+    }
+    let mode = if request.header.operation == Some(Operation::Append) { Mode::Append } else { Mode::Prepend };
+    match store(call, &key, mode, NewExpiry::Keep, Item::default())? {
+        Stored::Yes => request.report_write(call, &key, b""),
+        _ => respond(call, Response::of(Status::NotStored)),
+    }
+}
+
+/// DELETE and DELETEQ
+pub(super) fn delete(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
+    let (request, key) = (Request::of(words), call.key(1));
+    if request.conflicts(call, &key) {
+        return respond(call, Response::of(Status::Exists));
+    }
+    let is_removed = remove(call, &key);
+    call.server.stats.memcached.deletes.count(is_removed);
+    if is_removed { request.succeed(call) } else { respond(call, Response::of(Status::NotFound)) }
+}
+
+/// INCREMENT, DECREMENT and their quiet variants. The extras are the delta, the initial value and its expiration time.
+pub(super) fn count(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
+    let (request, key) = (Request::of(words), call.key(1));
+    if request.conflicts(call, &key) {
+        return respond(call, Response::of(Status::Exists));
+    }
+    let up = request.header.operation == Some(Operation::Increment);
+    let value = match (add(call, &key, u64::from_be_bytes(request.field(0)), up)?, request.seconds(16)) {
+        (Some(value), _) => value,
+        (None, DO_NOT_CREATE) => {
+            outcomes(call, up).count(false);
+            return respond(call, Response::of(Status::NotFound));
+        }
+        (None, seconds) => {
+            let (initial, expiry) = (u64::from_be_bytes(request.field(8)), expiry(call, seconds));
+            put_text(call, &key, itoa::Buffer::new().format(initial).as_bytes(), expiry, Item::default());
+            initial
+        }
+    };
+    request.report_write(call, &key, &value.to_be_bytes())
+}

@@ -1,0 +1,140 @@
+//! The commands of the binary protocol. They decode a request's fields, call the code that the text protocol uses, and encode
+//! the outcome.
+
+mod items;
+
+use std::sync::LazyLock;
+
+use super::remove::flush_after;
+use super::{ANY, Kind, Run, Verb, connection, stats};
+use crate::commands::call::{Call, CommandResult};
+use crate::resp::memcached_binary::{HEADER_BYTES, Header, Operation, Response, Status};
+use crate::resp::{Arg, Args};
+use crate::version::MEMCACHED_VERSION;
+
+/// The implementation of an operation.
+pub struct Command {
+    pub verb: Verb,
+    /// The name of the equivalent text command, which MONITOR and the logs show.
+    pub name: Arg,
+}
+
+/// The command for an operation; `None` for logins, which the dispatcher runs as AUTH.
+#[inline]
+pub fn command(operation: Operation) -> Option<&'static Command> {
+    static COMMANDS: LazyLock<Vec<Option<Command>>> = LazyLock::new(|| {
+        let mut commands = Vec::new();
+        for (operation, verb) in verbs() {
+            commands.resize_with(commands.len().max(operation as usize + 1), || None);
+            commands[operation as usize] = Some(Command { name: verb.name.as_bytes().to_vec().into(), verb });
+        }
+        commands
+    });
+    COMMANDS.get(operation as usize)?.as_ref()
+}
+
+fn verbs() -> Vec<(Operation, Verb)> {
+    let keyed = |name, like, run: Run| Verb::new(name, like, (0, ANY), run);
+    let plain = |name, like, run: Run| keyed(name, like, run).args(1).kind(Kind::Plain);
+    vec![
+        (Operation::Get, keyed("get", "get", items::get).numbers()),
+        (Operation::GetKey, keyed("get", "get", items::get).numbers()),
+        (Operation::GetAndTouch, keyed("gat", "getex", items::get_and_touch)),
+        (Operation::GetKeyAndTouch, keyed("gat", "getex", items::get_and_touch)),
+        (Operation::Touch, keyed("touch", "expire", items::touch)),
+        (Operation::Set, keyed("set", "set", items::set).args(3)),
+        (Operation::Add, keyed("add", "set", items::set).args(3)),
+        (Operation::Replace, keyed("replace", "set", items::set).args(3)),
+        (Operation::Append, keyed("append", "append", items::concatenate).args(3)),
+        (Operation::Prepend, keyed("prepend", "set", items::concatenate).args(3)),
+        (Operation::Delete, keyed("delete", "del", items::delete)),
+        (Operation::Increment, keyed("incr", "incrby", items::count)),
+        (Operation::Decrement, keyed("decr", "decrby", items::count)),
+        (Operation::Flush, plain("flush_all", "flushdb", flush)),
+        (Operation::Stat, plain("stats", "info", stat)),
+        (Operation::Noop, plain("noop", "hello", noop)),
+        (Operation::Version, plain("version", "hello", version)),
+        (Operation::Quit, plain("quit", "quit", quit)),
+        (Operation::SaslListMechanisms, plain("sasl_list_mechs", "hello", list_mechanisms)),
+    ]
+}
+
+/// The header and the extras of a request.
+struct Request<'a> {
+    header: Header,
+    extras: &'a [u8],
+}
+
+impl<'a> Request<'a> {
+    /// Decode the arguments that the parser has produced.
+    #[inline]
+    fn of(words: Args<'a>) -> Self {
+        let head = words.get(0);
+        Self {
+            header: Header::read(head).unwrap_or_default(),
+            extras: head.get(HEADER_BYTES..).unwrap_or_default(),
+        }
+    }
+
+    /// The `N` bytes at `offset` of the extras; zeros if the request omits them.
+    #[inline]
+    fn field<const N: usize>(&self, offset: usize) -> [u8; N] {
+        self.extras.get(offset..).and_then(<[u8]>::first_chunk).copied().unwrap_or([0; N])
+    }
+
+    /// The expiration time at `offset` of the extras.
+    fn seconds(&self, offset: usize) -> i64 {
+        u32::from_be_bytes(self.field(offset)).into()
+    }
+
+    /// Report success, unless the request is quiet.
+    fn succeed(&self, call: &mut Call<'_>) -> CommandResult {
+        if self.header.is_quiet { Ok(()) } else { respond(call, Response::default()) }
+    }
+}
+
+#[inline]
+fn respond(call: &mut Call<'_>, response: Response<'_>) -> CommandResult {
+    response.write(call.reply);
+    Ok(())
+}
+
+fn flush(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
+    let request = Request::of(words);
+    flush_after(call, request.seconds(0))?;
+    request.succeed(call)
+}
+
+/// One response for each statistic of the group that the key names, and then an empty one.
+fn stat(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
+    match words.get(1) {
+        b"reset" => stats::reset(call),
+        b"detail on" | b"detail off" | b"detail dump" => {}
+        group => {
+            if !stats::write_group(call, group) {
+                return respond(call, Response::of(Status::NotFound));
+            }
+        }
+    }
+    respond(call, Response::default())
+}
+
+fn noop(call: &mut Call<'_>, _words: Args<'_>) -> CommandResult {
+    respond(call, Response::default())
+}
+
+fn version(call: &mut Call<'_>, _words: Args<'_>) -> CommandResult {
+    respond(call, Response::with_value(MEMCACHED_VERSION.as_bytes()))
+}
+
+fn quit(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
+    connection::quit(call, words)?;
+    Request::of(words).succeed(call)
+}
+
+fn list_mechanisms(call: &mut Call<'_>, _words: Args<'_>) -> CommandResult {
+    respond(call, Response::with_value(b"PLAIN"))
+}
+
+#[cfg(test)]
+mod tests;

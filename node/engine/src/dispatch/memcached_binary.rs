@@ -1,0 +1,132 @@
+//! Requests of memcached's binary protocol: they pass the same checks as their text equivalents.
+
+use super::memcached::{asking, refuse_cut, run};
+use super::memcached_login::authenticate;
+use super::prepared::Prepared;
+use super::{ReplyStart, finish};
+use crate::clients::{Session, SessionFlags};
+use crate::command_table::{CommandError, FirstKey};
+use crate::commands::Outcome;
+use crate::commands::memcached::Kind;
+use crate::commands::memcached::binary::command;
+use crate::resp::memcached_binary::{Fault, Header, Operation, Response, Status};
+use crate::resp::{Args, Reply};
+use crate::server::Core;
+
+/// Look up a request's command, hash its key, and prefetch the key's table.
+#[inline]
+pub fn prepare_memcached_binary(core: &Core, session: &Session, args: Args<'_>) -> Prepared {
+    let operation = Header::read(args.get(0)).and_then(|header| header.operation);
+    let verb = operation.filter(|_| has_body(args)).and_then(command).map(|command| &command.verb);
+    let first_key = verb.filter(|verb| verb.kind == Kind::Usual).map(|_| {
+        let key = core.keyspace.hash_key(args.get(1));
+        core.keyspace.database(session.db).prefetch_table(key.slot);
+        FirstKey { index: 1, slot: key.slot, hash: key.hash }
+    });
+    Prepared { entry: verb.map(|verb| verb.entry(args)), first_key, is_cut: false }
+}
+
+/// Whether the parser has accepted the header and read the body.
+#[inline]
+fn has_body(args: Args<'_>) -> bool {
+    args.len() > 1
+}
+
+/// Run one request.
+#[inline]
+pub fn run_memcached_binary(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    args: Args<'_>,
+    prepared: &Prepared,
+) -> Outcome {
+    let header = Header::read(args.get(0)).unwrap_or_default();
+    reply.request = header.id;
+    // Silence after a quiet read reports a miss. A quiet write does not wait for confirmation, like one with `noreply`.
+    let start = ReplyStart { is_silence_an_answer: is_read(&header), ..ReplyStart::of(reply) };
+    let needs_login = core.server.access.is_unauthenticated(session);
+    let outcome = if !has_body(args) || (needs_login && !is_allowed_before_login(&header)) {
+        disconnect(core, session, reply, &header, needs_login)
+    } else if let (Some(command), Some(entry)) = (header.operation.and_then(command), prepared.entry) {
+        let (verb, named) = (&command.verb, args.with_name(&command.name));
+        let named = args.replaced(&named);
+        if prepared.is_cut {
+            refuse_cut(core, session, reply, named, verb)
+        } else {
+            let asking = asking(verb, entry, named.first(verb.args_len), prepared.first_key);
+            run(core, session, reply, verb, asking, args)
+        }
+    } else if header.operation.is_some() {
+        log_in(core, session, reply, &header, args)
+    } else {
+        refuse(core, reply, Status::UnknownCommand)
+    };
+    finish(core, session, reply, start, outcome, prepared);
+    outcome
+}
+
+#[inline]
+fn is_read(header: &Header) -> bool {
+    use Operation::{Get, GetAndTouch, GetKey, GetKeyAndTouch};
+    matches!(header.operation, Some(Get | GetKey | GetAndTouch | GetKeyAndTouch))
+}
+
+fn is_allowed_before_login(header: &Header) -> bool {
+    use Operation::{SaslAuth, SaslListMechanisms, SaslStep, Version};
+    matches!(header.operation, Some(SaslListMechanisms | SaslAuth | SaslStep | Version))
+}
+
+/// Run a SASL PLAIN exchange (RFC 4616). The authorization identity is ignored: the client becomes the user whose password it has.
+#[cold]
+fn log_in(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    header: &Header,
+    args: Args<'_>,
+) -> Outcome {
+    let mut fields = args.get(2).splitn(3, |byte| *byte == 0).skip(1);
+    match (args.get(1), fields.next(), fields.next()) {
+        (b"PLAIN", Some(name), Some(password)) => {
+            authenticate(core, session, reply, (name, password), |reply| {
+                Response::with_value(b"Authenticated").write(reply);
+            })
+        }
+        (b"PLAIN", ..) if args.get(2).is_empty() && header.operation == Some(Operation::SaslAuth) => {
+            Response::of(Status::AuthContinue).write(reply);
+            Outcome::Done
+        }
+        _ => refuse(core, reply, Status::AuthFailure),
+    }
+}
+
+/// Reject a malformed or unauthenticated request and close the connection, as memcached does.
+#[cold]
+fn disconnect(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    header: &Header,
+    needs_login: bool,
+) -> Outcome {
+    session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+    match header.fault() {
+        Some(Fault::Magic) => Outcome::Done,
+        Some(Fault::Lengths) => refuse(core, reply, Status::UnknownCommand),
+        Some(Fault::Arguments) if !needs_login || is_allowed_before_login(header) => {
+            refuse(core, reply, Status::InvalidArguments)
+        }
+        Some(Fault::Arguments) | None => refuse(core, reply, Status::AuthFailure),
+    }
+}
+
+/// Count an error and respond with its status.
+#[cold]
+fn refuse(core: &mut Core, reply: &mut Reply, status: Status) -> Outcome {
+    let error =
+        if status == Status::AuthFailure { CommandError::NO_AUTH } else { CommandError::text("ERROR") };
+    core.server.stats.count_error(error.code());
+    Response::of(status).write(reply);
+    Outcome::Done
+}

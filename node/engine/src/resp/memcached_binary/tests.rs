@@ -1,0 +1,86 @@
+//! Tests of the parser, and frames for the tests of other modules.
+
+use proptest::prelude::*;
+
+use super::*;
+
+/// The opaque field of every test request.
+const OPAQUE: [u8; 4] = *b"opaq";
+
+/// Encode an unconditional request.
+pub fn request(opcode: u8, extras: &[u8], key: &[u8], value: &[u8]) -> Vec<u8> {
+    let body = [extras, key, value].concat();
+    let (key_bytes, body_bytes) = ((key.len() as u16).to_be_bytes(), (body.len() as u32).to_be_bytes());
+    let lengths = [&key_bytes[..], &[extras.len() as u8, 0, 0, 0], &body_bytes].concat();
+    [&[REQUEST_MAGIC, opcode][..], &lengths, &OPAQUE, &[0; 8], &body].concat()
+}
+
+/// Decode responses into their opcodes, statuses and bodies.
+///
+/// # Panics
+/// `bytes` are not complete responses to requests made by [`request`].
+pub fn responses(mut bytes: &[u8]) -> Vec<(u8, u16, String)> {
+    let mut found = Vec::new();
+    while !bytes.is_empty() {
+        let header = Header::read(bytes).expect("a complete header");
+        assert_eq!((bytes[0], header.id.opaque), (0x81, OPAQUE));
+        let (frame, rest) = bytes.split_at(HEADER_BYTES + header.body_bytes as usize);
+        let body = String::from_utf8_lossy(&frame[HEADER_BYTES..]).into_owned();
+        found.push((header.id.opcode, u16::from_be_bytes([frame[6], frame[7]]), body));
+        bytes = rest;
+    }
+    found
+}
+
+const VALUE_BYTES_MAX: usize = 100_000;
+
+/// Parse input that arrives in pieces, as the reactor does; the key and value of each request.
+fn parse(pieces: &[&[u8]]) -> Vec<Vec<Vec<u8>>> {
+    let limits = RequestLimits { bulk_bytes_max: VALUE_BYTES_MAX as u64, ..RequestLimits::default() };
+    let (mut parser, mut kept, mut found) = (Parser::default(), Vec::new(), Vec::new());
+    for piece in pieces {
+        kept.extend_from_slice(piece);
+        loop {
+            match advance(&mut parser, &kept, &limits) {
+                Progress::Complete { consumed } => {
+                    found.push(parser.args(&kept).skip(1).to_vec());
+                    parser.reset();
+                    kept.drain(..consumed);
+                }
+                Progress::Incomplete { keep } => break kept.truncate(keep),
+            }
+        }
+    }
+    found
+}
+
+#[test]
+fn oversized_value_is_skipped_in_bounded_memory() {
+    let (mut parser, limits) = (Parser::default(), RequestLimits::default());
+    let mut input = request(0x01, &[0; 8], b"k", b"");
+    input[8..12].copy_from_slice(&u32::MAX.to_be_bytes());
+    let head_bytes = input.len();
+    input.resize(1 << 20, 0);
+    for _ in 0..100 {
+        assert_eq!(advance(&mut parser, &input, &limits), Progress::Incomplete { keep: head_bytes });
+    }
+    assert!(parser.is_cut() && parser.memory_bytes() < 1_000);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+    #[test]
+    fn requests_do_not_depend_on_how_the_input_is_split(
+        lengths in prop::collection::vec(prop_oneof![0..40usize, Just(33_000usize), Just(110_000usize)], 1..8),
+        cuts in prop::collection::vec(any::<prop::sample::Index>(), 0..6),
+    ) {
+        let value = |length: usize| (0..length).map(|at| at as u8).collect::<Vec<u8>>();
+        let input: Vec<u8> = lengths.iter().flat_map(|length| request(0x01, &[0; 8], b"key", &value(*length))).collect();
+        let mut ends: Vec<usize> = cuts.iter().map(|cut| cut.index(input.len())).collect();
+        ends.extend([0, 1, HEADER_BYTES + 9, input.len()]);
+        ends.sort_unstable();
+        let pieces: Vec<&[u8]> = ends.windows(2).map(|pair| &input[pair[0]..pair[1]]).collect();
+        let kept = lengths.iter().map(|length| if *length > VALUE_BYTES_MAX { 0 } else { *length });
+        prop_assert_eq!(parse(&pieces), kept.map(|length| vec![b"key".to_vec(), value(length)]).collect::<Vec<_>>());
+    }
+}
