@@ -6,6 +6,7 @@ after which most clients try again by themselves.
 """
 
 import socket
+import struct
 from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
 
@@ -24,6 +25,9 @@ TALKS_MAX = 1_000
 RECEIVE_BYTES = 64 * 1024
 ANSWER = b"-LOADING Valkey is loading the dataset in memory\r\n"
 ANSWER_TO_MEMCACHED = b"SERVER_ERROR the data is being loaded\r\n"
+BINARY_HEADER = struct.Struct(">BB4xHI4s8x")
+"""Magic, opcode, status, body length and opaque field of a header in memcached's binary protocol."""
+BINARY_REQUEST, BINARY_RESPONSE, TEMPORARY_FAILURE = 0x80, 0x81, 0x86
 
 
 class PlainReception:
@@ -71,10 +75,9 @@ class PlainReception:
                 for each in self._sockets:
                     number = port_of(each)
                     if self._memcached.get(number, number) == port:
-                        answer = ANSWER_TO_MEMCACHED if number in self._memcached else ANSWER
-                        tasks.start_soon(self._accept, each, answer, tasks)
+                        tasks.start_soon(self._accept, each, number in self._memcached, tasks)
 
-    async def _accept(self, listening: socket.socket, answer: bytes, tasks: trio.Nursery) -> None:
+    async def _accept(self, listening: socket.socket, is_memcached: bool, tasks: trio.Nursery) -> None:
         # A duplicate, as trio closes the socket that it is given.
         with trio.socket.from_stdlib_socket(listening.dup()) as listener:
             while True:
@@ -86,14 +89,14 @@ class PlainReception:
                     # Either there are no more descriptors, or the client has gone again.
                     await trio.sleep(TALK_S)
                     continue
-                tasks.start_soon(self._answer, trio.SocketStream(connection), answer)
+                tasks.start_soon(self._answer, trio.SocketStream(connection), is_memcached)
 
-    async def _answer(self, stream: trio.SocketStream, answer: bytes) -> None:
+    async def _answer(self, stream: trio.SocketStream, is_memcached: bool) -> None:
         async with self._talks, stream:
             with trio.move_on_after(TALK_S):
                 try:
-                    if await stream.receive_some(RECEIVE_BYTES):
-                        await stream.send_all(answer)
+                    if request := await stream.receive_some(RECEIVE_BYTES):
+                        await stream.send_all(_memcached_answer(request) if is_memcached else ANSWER)
                         await stream.send_eof()
                         # Unread data would reset the connection before the client has read the answer.
                         while await stream.receive_some(RECEIVE_BYTES):
@@ -101,6 +104,15 @@ class PlainReception:
                 except trio.BrokenResourceError:
                     # The client has gone.
                     return
+
+
+def _memcached_answer(request: bytes | bytearray) -> bytes:
+    """The loading error in the memcached protocol that `request` uses."""
+    if request[0] != BINARY_REQUEST or len(request) < BINARY_HEADER.size:
+        return ANSWER_TO_MEMCACHED
+    _, opcode, _, _, opaque = BINARY_HEADER.unpack_from(request)
+    message = ANSWER_TO_MEMCACHED.removeprefix(b"SERVER_ERROR ").rstrip()
+    return BINARY_HEADER.pack(BINARY_RESPONSE, opcode, TEMPORARY_FAILURE, len(message), opaque) + message
 
 
 def vacant_ports(view: ClusterView) -> set[int]:

@@ -36,9 +36,21 @@ pub fn command(client: Option<SocketAddr>, token: &str, memcached_port: Option<u
     command.into_bytes()
 }
 
-/// An error of Redis's protocol in the words of memcached's.
-pub fn for_memcached(error: &[u8]) -> Vec<u8> {
-    [b"SERVER_ERROR ", error.strip_prefix(b"-").unwrap_or(error)].concat()
+/// Length of a header in memcached's binary protocol.
+pub const BINARY_HEADER_BYTES: usize = 24;
+const BINARY_REQUEST: u8 = 0x80;
+const BINARY_RESPONSE: u8 = 0x81;
+const TEMPORARY_FAILURE: u8 = 0x86;
+
+/// Translate a RESP error for a memcached client. `received` is the start of its input, which shows its protocol.
+pub fn for_memcached(error: &[u8], received: &[u8]) -> Vec<u8> {
+    let line = error.strip_prefix(b"-").unwrap_or(error);
+    if received.len() < BINARY_HEADER_BYTES || received[0] != BINARY_REQUEST {
+        return [b"SERVER_ERROR ", line].concat();
+    }
+    let (opcode, opaque, message) = (received[1], &received[12..16], line.trim_ascii_end());
+    let start = [BINARY_RESPONSE, opcode, 0, 0, 0, 0, 0, TEMPORARY_FAILURE];
+    [&start[..], &(message.len() as u32).to_be_bytes(), opaque, &[0; 8], message].concat()
 }
 
 /// Read the answer's beginning.
@@ -72,6 +84,14 @@ mod tests {
         for local in ["127.0.0.1:5", "[::1]:5", "[::ffff:127.0.0.1]:5", ""] {
             assert!(from(local).contains("$1\r\n-\r\n"), "{local}");
         }
+    }
+
+    #[test]
+    fn memcached_clients_get_errors_in_their_own_protocol() {
+        assert_eq!(for_memcached(b"-ERR max\r\n", b"get k\r\n"), b"SERVER_ERROR ERR max\r\n");
+        let noop = b"\x80\x0a\0\0\0\0\0\0\0\0\0\0opaq\0\0\0\0\0\0\0\0";
+        let response = b"\x81\x0a\0\0\0\0\0\x86\0\0\0\x07opaq\0\0\0\0\0\0\0\0ERR max";
+        assert_eq!(for_memcached(b"-ERR max\r\n", noop), response);
     }
 
     #[test]

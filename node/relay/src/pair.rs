@@ -247,11 +247,11 @@ impl Pair {
 
     /// Tell the client why it is not served.
     fn refuse(&self, error: &[u8]) -> Next {
-        let mut first = [0; 1];
-        let speaks_tls = recv(&self.client.socket, &mut first, RecvFlags::PEEK)
-            .is_ok_and(|(length, _)| length == 1 && first[0] == TLS_HANDSHAKE);
-        if !speaks_tls {
-            let error = if self.is_memcached { &greeting::for_memcached(error) } else { error };
+        let mut first = [0; greeting::BINARY_HEADER_BYTES];
+        let length = recv(&self.client.socket, &mut first, RecvFlags::PEEK).map_or(0, |(length, _)| length);
+        let received = &first[..length];
+        if received.first() != Some(&TLS_HANDSHAKE) {
+            let error = if self.is_memcached { &greeting::for_memcached(error, received) } else { error };
             // Who has gone needs no answer.
             let _ = send(&self.client.socket, error, SendFlags::NOSIGNAL);
             // What is left unread would reset the connection before the answer is heard.

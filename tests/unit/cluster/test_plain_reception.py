@@ -68,4 +68,7 @@ async def test_memcacheds_clients_are_told_in_their_own_words(monkeypatch, nurse
         nursery.start_soon(reception.run)
         with trio.fail_after(WAIT_TIMEOUT_S):
             assert await talk(port, b"get key\r\n") == ANSWER_TO_MEMCACHED
+            response = await talk(port, b"\x80\x0a" + bytes(10) + b"opaq" + bytes(8))
+            header = b"\x81\x0a\0\0\0\0\0\x86\0\0\0\x18opaq" + bytes(8)
+            assert response == header + b"the data is being loaded"
         nursery.cancel_scope.cancel()
