@@ -208,6 +208,22 @@ def test_the_page_names_all_that_is_missing_of_redis_8(subject: Server, redis_88
     assert missing - load_missing() == named
 
 
+def test_reported_version_is_the_newest_whose_core_commands_are_implemented(
+    subject: Server, redis_88: Server
+) -> None:
+    # The documented exceptions are administrative: modules, the Lua debugger and Redis's slot migration.
+    known = {*_table(subject), *load_missing(), *load_missing(table="missing in Redis 8")}
+    since = {
+        name: tuple(map(int, entry["since"].text.split(b".")))
+        for name, entry in _docs(redis_88).items()
+        if entry["group"].text != b"module"
+    }
+    first_incomplete = min(version for name, version in since.items() if name not in known)
+    newest = ".".join(map(str, max(version for version in since.values() if version < first_incomplete)))
+    with subject.connect() as wire:
+        assert f"\r\nredis_version:{newest}\r\n".encode() in wire.call(b"INFO", b"server").text
+
+
 def test_every_listed_command_has_a_generator(subject: Server) -> None:
     generated = {name.split(" ")[0] for group in GROUPS.values() for name in group}
     listed = {name.upper() for name in _table(subject) if "|" not in name}

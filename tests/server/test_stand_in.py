@@ -247,8 +247,8 @@ def test_what_the_first_client_waits_for_is_little() -> None:
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (["--version"], r"Redis server v=7\.2\.4 sha=\d+:0 malloc=\S+ bits=64 build=\S+\n"),
-        (["-v"], r"Redis server v=7.*\n"),
+        (["--version"], r"Redis server v=8\.6\.2 sha=\d+:0 malloc=\S+ bits=64 build=\S+\n"),
+        (["-v"], r"Redis server v=8.*\n"),
         (["--help"], r"Usage: pycluster-server (?s:.*)"),
     ],
 )
@@ -265,7 +265,7 @@ def test_questions_are_answered_without_a_server(words: list[str], said: str) ->
         (["--port", "0"], "# Configured to not listen anywhere, exiting."),
         (["/nonexistent.conf"], "can't open config file '/nonexistent.conf': No such file or directory"),
         (["--logfile", "/nonexistent/log"], "Can't open the log file: No such file or directory"),
-        (["--hz", "abc"], "*** FATAL CONFIG FILE ERROR (Redis 7.2.4) ***"),
+        (["--hz", "abc"], "*** FATAL CONFIG FILE ERROR (Redis 8.6.2) ***"),
     ],
 )
 def test_who_cannot_start_says_why(words: list[str], said: str) -> None:

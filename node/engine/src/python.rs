@@ -532,7 +532,7 @@ fn _engine(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(settings::settings, module)?)?;
     module.add_function(wrap_pyfunction!(settings::read_setting, module)?)?;
     module.add_function(wrap_pyfunction!(settings::command_names, module)?)?;
-    module.add("REDIS_VERSION", REDIS_VERSION)?;
+    module.add("REDIS_VERSION", REDIS_VERSION.to_string())?;
     module.add("COUNTS_WITHIN_MS", COUNTS_WITHIN_MS)?;
     module.add_function(wrap_pyfunction!(start_keeper, module)?)?;
     module.add_function(wrap_pyfunction!(ask_for_short_slices, module)?)?;

@@ -1,12 +1,42 @@
 //! Which servers this one can stand in for.
 
-/// The version of Redis whose commands and behaviour clients may count on: they choose features by it.
-pub const REDIS_VERSION: &str = "7.2.4";
+use std::fmt;
+
+/// The default of `redis-version`: the newest Redis whose core commands are implemented. Clients choose features by it.
+pub const REDIS_VERSION: Version = Version([8, 6, 2]);
+/// The `redis-ver` field of RDB files. As in Valkey, it is independent of the version reported to clients.
+pub const RDB_REDIS_VERSION: &str = "7.2.4";
 /// The version of Valkey that has the commands and settings that are here.
-pub const VALKEY_VERSION: &str = "9.1.0";
-/// What HELLO says to clients: redis-py caches what it reads only with a server of this name and version, or a later one.
-pub const HELLO_SERVER: [&str; 2] = ["redis", "7.4.0"];
+pub const VALKEY_VERSION: Version = Version([9, 1, 0]);
+/// The server name in HELLO. redis-py enables client-side caching only with this name and version 7.4 or later.
+pub const HELLO_SERVER: &str = "redis";
 /// The version of memcached whose protocol is here.
 pub const MEMCACHED_VERSION: &str = "1.6.41";
 /// What INFO calls this server.
 pub const SERVER_NAME: &str = "pycluster";
+
+/// A version number: major, minor and patch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Version([u8; 3]);
+
+impl Version {
+    /// Parse `MAJOR.MINOR.PATCH`, where each part is 0 to 255.
+    pub fn parse(text: &str) -> Option<Self> {
+        let mut parts = text.split('.').map(|part| part.parse().ok());
+        let version = Self([parts.next()??, parts.next()??, parts.next()??]);
+        parts.next().is_none().then_some(version)
+    }
+
+    /// The form that scripts compare: `7.2.4` is `0x070204`.
+    pub fn number(self) -> u32 {
+        let [major, minor, patch] = self.0;
+        u32::from_be_bytes([0, major, minor, patch])
+    }
+}
+
+impl fmt::Display for Version {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [major, minor, patch] = self.0;
+        write!(f, "{major}.{minor}.{patch}")
+    }
+}

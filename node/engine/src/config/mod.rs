@@ -34,6 +34,7 @@ pub use defragmentation::DefragmentationSettings;
 use crate::evict::{AccessClock, Policy, Protected};
 use crate::glob;
 use crate::tls::TlsSettings;
+use crate::version::{REDIS_VERSION, Version};
 
 /// The settings of a node. Rows in [`settings`] give them names, kinds and ranges.
 #[derive(Clone, Debug)]
@@ -160,6 +161,8 @@ pub struct Config {
     pub busy_reply_threshold: i64,
     /// What scripts may use at the same time, and what functions may; 0: no limit.
     pub script_memory_max: u64,
+    /// The Redis version that INFO, HELLO and scripts report.
+    pub redis_version: Version,
     /// How often settings have been changed: who keeps some elsewhere looks whether they are still the same.
     pub changes: u64,
     /// Settings that are accepted for compatibility and change nothing here, with their values.
@@ -267,6 +270,7 @@ impl Default for Config {
             log_level: "notice",
             busy_reply_threshold: 5_000,
             script_memory_max: 512 << 20,
+            redis_version: REDIS_VERSION,
             changes: 0,
             inert: Vec::new(),
         }

@@ -17,10 +17,12 @@ use super::interrupt::look;
 use super::memory::allocate;
 use super::registration::{Registration, push_loading_globals};
 use super::sandbox::{furnish, lock_table};
+use super::server_table::replace_redis_version;
 use super::stack::{GLOBALS, REGISTRY, Stack};
 use super::to_reply::write_value;
 use crate::clock::ticks;
 use crate::resp::{Protocol, Reply, Words};
+use crate::version::{REDIS_VERSION, Version};
 
 /// As much as a process has. Lua bounds how deep calls go by their number, and each may need a buffer of some kilobytes.
 /// Only what was used once takes memory.
@@ -44,6 +46,8 @@ pub struct Machine {
     run: Coroutine<(), Step, ()>,
     /// The globals of libraries, which are others while one is loaded.
     libraries: Option<LibraryGlobals>,
+    /// The current value of `redis.REDIS_VERSION`.
+    redis_version: Version,
 }
 
 /// Where the globals of libraries are kept.
@@ -119,7 +123,7 @@ impl Machine {
                 yielder.suspend(Step::Done);
             }
         });
-        let machine = Self { state, context, run, libraries: None };
+        let machine = Self { state, context, run, libraries: None, redis_version: REDIS_VERSION };
         // SAFETY: the hook expects a state of ours.
         unsafe { ffi::lua_sethook(state.as_ptr(), Some(look), ffi::LUA_MASKCOUNT, INSTRUCTIONS_PER_LOOK) };
         Ok(machine)
@@ -216,6 +220,21 @@ impl Machine {
         stack.set_field(-2, "__index");
         stack.set_readonly(-1, true);
         stack.pop(1);
+    }
+
+    /// Set `redis.REDIS_VERSION` for the scripts and libraries that run from now on.
+    pub fn set_redis_version(&mut self, version: Version) {
+        if std::mem::replace(&mut self.redis_version, version) == version {
+            return;
+        }
+        let libraries = self.libraries;
+        let mut stack = self.stack();
+        replace_redis_version(&mut stack, GLOBALS, version);
+        if let Some(LibraryGlobals { while_loading, .. }) = libraries {
+            stack.get_element(REGISTRY, while_loading);
+            replace_redis_version(&mut stack, -1, version);
+            stack.pop(1);
+        }
     }
 
     /// Run a library, which registers its functions.

@@ -8,7 +8,7 @@ use super::function::{Answer, Function};
 use super::stack::{GLOBALS, Kind, Stack};
 use crate::log_lines;
 use crate::resp::Protocol;
-use crate::version::{REDIS_VERSION, SERVER_NAME, VALKEY_VERSION};
+use crate::version::{REDIS_VERSION, SERVER_NAME, VALKEY_VERSION, Version};
 
 /// What scripts and functions have in common.
 const FUNCTIONS: &[(&str, Function)] = &[
@@ -68,20 +68,27 @@ pub fn push(stack: &mut Stack<'_>, functions: &[(&str, Function)]) {
         stack.push_number(*value);
         stack.set_field(-2, name);
     }
-    for (name, version) in [("REDIS_VERSION", REDIS_VERSION), ("VALKEY_VERSION", VALKEY_VERSION)] {
-        stack.push_bytes(version.as_bytes());
-        stack.set_field(-2, name);
-        stack.push_number(version_number(version));
-        stack.set_field(-2, &format!("{name}_NUM"));
-    }
+    set_version(stack, "REDIS_VERSION", REDIS_VERSION);
+    set_version(stack, "VALKEY_VERSION", VALKEY_VERSION);
     stack.push_bytes(SERVER_NAME.as_bytes());
     stack.set_field(-2, "SERVER_NAME");
 }
 
-/// `7.2.4` as `0x070204`.
-fn version_number(version: &str) -> f64 {
-    let parts = version.split('.').map(|part| part.parse().unwrap_or(0_u8));
-    f64::from(parts.fold(0_u32, |number, part| (number << 8) | u32::from(part)))
+/// Replace the Redis version in the read-only `server` table of the globals at stack index `globals`.
+pub fn replace_redis_version(stack: &mut Stack<'_>, globals: std::ffi::c_int, version: Version) {
+    stack.get_field(globals, "server");
+    stack.set_readonly(-1, false);
+    set_version(stack, "REDIS_VERSION", version);
+    stack.set_readonly(-1, true);
+    stack.pop(1);
+}
+
+/// Set the fields `name` and `name_NUM` of the table at the top of the stack.
+fn set_version(stack: &mut Stack<'_>, name: &str, version: Version) {
+    stack.push_bytes(version.to_string().as_bytes());
+    stack.set_field(-2, name);
+    stack.push_number(f64::from(version.number()));
+    stack.set_field(-2, &format!("{name}_NUM"));
 }
 
 /// `server.log(level, text, ...)`
@@ -210,7 +217,7 @@ mod tests {
 
     #[test]
     fn versions_are_numbers_that_can_be_compared() {
-        assert_eq!(version_number("7.2.4"), f64::from(0x0007_0204));
+        assert_eq!(Version::parse("7.2.4").map(Version::number), Some(0x0007_0204));
     }
 
     #[test]

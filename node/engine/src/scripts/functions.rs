@@ -6,6 +6,7 @@ use super::{Libraries, Library, ScriptFlags};
 use crate::command_table::CommandError;
 use crate::log_lines;
 use crate::lua::{Compiled, Machine};
+use crate::version::Version;
 
 /// What a library may use while it is loaded.
 const LOADING_BYTES_MAX: usize = 512 << 20;
@@ -34,6 +35,8 @@ pub struct Functions {
     loaded: BTreeMap<Vec<u8>, Loaded>,
     /// The state of the libraries that this one is of.
     seen: u64,
+    /// The setting `redis-version`, which libraries can read while they are loaded.
+    pub redis_version: Option<Version>,
 }
 
 impl Functions {
@@ -112,6 +115,9 @@ impl Functions {
             })?)),
         };
         machine.limit_memory(machine.used_bytes() + LOADING_BYTES_MAX);
+        if let Some(version) = self.redis_version {
+            machine.set_redis_version(version);
+        }
         // Lua knows no such first line, and counts it.
         let line_bytes = memchr::memchr(b'\n', &library.code).unwrap_or_default();
         let registrations = machine.load_library(&library.code[line_bytes..]).map_err(CommandError::new)?;

@@ -50,6 +50,7 @@ impl Server {
         self.changes.want_classes(if is_published { wanted - PLACES } else { EventClass::empty() });
         self.set_effects_recorded(keyspace);
         self.choose_what_is_noted();
+        self.functions.redis_version = Some(self.config.redis_version);
         self.access.follow_password(&mut self.clients, &self.config.requirepass);
         let limit_bytes = self.config.maxmemory_clients.of(self.config.maxmemory);
         self.client_memory.limit(&mut self.clients, limit_bytes);

@@ -177,9 +177,10 @@ fn introduce(call: &mut Call<'_>) {
     let role = if call.server.topology.is_replica() { "replica" } else { "master" };
     let mode = if identity.cluster { "cluster" } else { "standalone" };
     let zone = call.server.config.get("availability-zone").unwrap_or_default();
+    let version = call.server.config.redis_version.to_string();
     let reply = &mut *call.reply;
     reply.map(if zone.is_empty() { 7 } else { 8 });
-    for (field, value) in ["server", "version"].into_iter().zip(HELLO_SERVER) {
+    for (field, value) in [("server", HELLO_SERVER), ("version", &version)] {
         reply.bulk(field.as_bytes());
         reply.bulk(value.as_bytes());
     }

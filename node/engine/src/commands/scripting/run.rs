@@ -50,6 +50,7 @@ pub fn run(call: &mut Call<'_>, source: Source<'_>, keys_count: usize, reads_onl
     let keys = call.args.skip(3).first(keys_count);
     let arguments = call.args.skip(3 + keys_count);
     let (keys, arguments) = (keys.iter_from(0), arguments.iter_from(0));
+    let version = call.server.config.redis_version;
     let (mut machine, flags, function) = match source {
         Source::Script(sha) => {
             let scripts = &mut call.server.scripts;
@@ -58,6 +59,7 @@ pub fn run(call: &mut Call<'_>, source: Source<'_>, keys_count: usize, reads_onl
                 scripts.machine = Some(machine);
                 return Err(NO_SCRIPT);
             };
+            machine.set_redis_version(version);
             machine.prepare(&script.compiled, keys, arguments);
             (machine, script.flags, None)
         }
@@ -67,6 +69,7 @@ pub fn run(call: &mut Call<'_>, source: Source<'_>, keys_count: usize, reads_onl
             let (Some(mut machine), Some(function)) = (machine, functions.find(name)) else {
                 return Err(NO_SCRIPT);
             };
+            machine.set_redis_version(version);
             machine.prepare_function(&function.compiled, keys, arguments);
             (machine, function.flags, Some(function.name.clone()))
         }

@@ -83,4 +83,15 @@ pub(super) const TABLE: &[Setting] = &[
     inert("min-string-size-avoid-copy-reply-threaded", "65536", Allowed::Range(0, INT)).hidden(),
     inert("prefetch-batch-max-size", "16", Allowed::Range(0, 128)),
     inert("extended-redis-compatibility", "no", Allowed::Flag),
+    row(
+        "redis-version",
+        Kind::Other {
+            get: |config| config.redis_version.to_string(),
+            set: |config, value| {
+                config.redis_version = crate::version::Version::parse(value)
+                    .ok_or("argument must be three numbers from 0 to 255, such as 7.2.4")?;
+                Ok(())
+            },
+        },
+    ),
 ];

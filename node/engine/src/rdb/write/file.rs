@@ -4,7 +4,7 @@ use super::{Content, ValueWriter};
 use crate::evict::{AccessClock, Policy};
 use crate::keyspace::{Database, EntryRef, ITEM_FIELD, Item};
 use crate::rdb::{Encoder, Format, opcode as op};
-use crate::version::REDIS_VERSION;
+use crate::version::RDB_REDIS_VERSION;
 
 /// The auxiliary field with the place of the data, which other servers pass over.
 pub const PLACE_FIELD: &str = "pycluster-place";
@@ -77,7 +77,7 @@ pub fn write_header(info: &FileInfo, out: &mut Encoder) {
             out.raw(format!("{:03}", op::VALKEY_VERSION).as_bytes());
         }
     }
-    write_aux("redis-ver", REDIS_VERSION.as_bytes(), out);
+    write_aux("redis-ver", RDB_REDIS_VERSION.as_bytes(), out);
     write_aux_number("redis-bits", i64::from(usize::BITS), out);
     write_aux_number("ctime", info.created_s, out);
     write_aux_number("used-mem", info.used_memory_bytes as i64, out);

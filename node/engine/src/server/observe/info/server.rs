@@ -3,7 +3,7 @@
 use super::Subject;
 use super::fields::Fields;
 use crate::observe::process;
-use crate::version::{REDIS_VERSION, SERVER_NAME, VALKEY_VERSION};
+use crate::version::{SERVER_NAME, VALKEY_VERSION};
 
 const DAY_S: u64 = 86_400;
 /// Bits of the clock that times the use of keys.
@@ -14,7 +14,7 @@ pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
     let mode = if server.identity.cluster { "cluster" } else { "standalone" };
     let uptime_s = (server.now.monotonic_us - server.started.monotonic_us) / 1_000_000;
     let port = server.ports.first().copied().unwrap_or_default();
-    fields.add("redis_version", REDIS_VERSION);
+    fields.add("redis_version", server.config.redis_version);
     fields.add("server_name", SERVER_NAME);
     // Clients of Valkey choose features by its version, and do not start without.
     fields.add("valkey_version", VALKEY_VERSION);
