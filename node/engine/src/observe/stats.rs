@@ -177,8 +177,12 @@ impl EvictionStats {
 /// Microseconds between two samples of rates.
 const RATE_SAMPLE_US: u64 = 100_000;
 
-/// Codes of errors that are counted apart.
+/// Size of the error table from which on only [`SERVER_ERROR_CODES`] get a new row.
 const ERROR_CODES_MAX: usize = 128;
+/// The codes of the server's own errors, which are always counted separately.
+const SERVER_ERROR_CODES: &str = "ASK BUSY BUSYGROUP BUSYKEY CLIENT_ERROR CLUSTERDOWN CROSSSLOT DENIED ERR EXECABORT \
+    INVALIDOBJ IOERR LOADING MASTERDOWN MISCONF MOVED NOACK NOAUTH NOGROUP NOMASTERLINK NOPERM NOPROTO NOQUORUM \
+    NOREPLICAS NOSCRIPT NOTBUSY OOM READONLY REDIRECT SERVER_ERROR TRYAGAIN UNBLOCKED UNKILLABLE WRONGPASS WRONGTYPE";
 const OTHER_ERRORS: &[u8] = b"ERRORSTATS_OVERFLOW";
 
 /// Counters whose rates INFO shows: commands, bytes in and out, those of replication in and out, batches, their
@@ -237,14 +241,16 @@ impl Stats {
         &mut self.commands[id]
     }
 
-    /// Count an error reply. Scripts have codes of their own: when there are many, others are counted together.
+    /// Count an error reply. Once the table is full, new codes that scripts invent share one row.
     pub fn count_error(&mut self, code: &[u8]) {
         self.errors += 1;
         if let Some(count) = self.errors_by_code.get_mut(code) {
             *count += 1;
             return;
         }
-        let code = if self.errors_by_code.len() < ERROR_CODES_MAX { code } else { OTHER_ERRORS };
+        let has_row = self.errors_by_code.len() < ERROR_CODES_MAX
+            || SERVER_ERROR_CODES.split(' ').any(|known| known.as_bytes() == code);
+        let code = if has_row { code } else { OTHER_ERRORS };
         *self.errors_by_code.entry(code.to_vec()).or_default() += 1;
     }
 }
