@@ -45,11 +45,15 @@ class SentinelCommands:
         """The handlers by name."""
         return {
             "SENTINEL MASTERS": self.masters,
+            "SENTINEL PRIMARIES": self.masters,
             "SENTINEL MASTER": self.master,
+            "SENTINEL PRIMARY": self.master,
+            "SENTINEL MYID": self.my_id,
             "SENTINEL REPLICAS": self.replicas,
             "SENTINEL SLAVES": self.replicas,
             "SENTINEL SENTINELS": self.sentinels,
             "SENTINEL GET-MASTER-ADDR-BY-NAME": self.address,
+            "SENTINEL GET-PRIMARY-ADDR-BY-NAME": self.address,
             "SENTINEL CKQUORUM": self.check_quorum,
         }
 
@@ -60,6 +64,10 @@ class SentinelCommands:
     def master(self, call: Call) -> Answer:
         """``SENTINEL MASTER name``"""
         return self._primary(call.arguments[0], call)
+
+    def my_id(self, _call: Call) -> Answer:
+        """``SENTINEL MYID``: the ID of this node."""
+        return self._me.node_id
 
     def address(self, call: Call) -> Answer:
         """``SENTINEL GET-MASTER-ADDR-BY-NAME name``"""

@@ -3,6 +3,7 @@
 import os
 import signal
 from collections.abc import Iterator
+from functools import partial
 from urllib.parse import urlsplit
 
 import django
@@ -50,6 +51,23 @@ def test_nodes_with_slots_answer_as_servers_do_that_are_no_sentinels(cluster: Lo
         for words in ("MASTERS", "GET-MASTER-ADDR-BY-NAME main", "CKQUORUM main"):
             with pytest.raises(redis.ResponseError, match="unknown command 'SENTINEL'"):
                 client.execute_command("SENTINEL", *words.split())
+
+
+def test_documented_acl_rules_for_sentinel_clients_are_enforced(port: int) -> None:
+    rules = """-@all +auth +client|getname +client|id +client|setname +command +hello +ping +role
+        +sentinel|get-master-addr-by-name +sentinel|master +sentinel|myid +sentinel|replicas
+        +sentinel|sentinels +sentinel|get-primary-addr-by-name +sentinel|primary"""
+    with redis.Redis(port=port, decode_responses=True) as admin:
+        admin.execute_command("ACL", "SETUSER", "finder", "on", ">secret", *rules.split())
+        with redis.Redis(port=port, username="finder", password="secret", decode_responses=True) as client:
+            ask = partial(client.execute_command, "SENTINEL")
+            assert ask("MYID") == admin.info("server")["node_id"]
+            assert ask("GET-PRIMARY-ADDR-BY-NAME", "main") == ["127.0.0.1", str(port)]
+            for allowed in ("GET-MASTER-ADDR-BY-NAME", "MASTER", "PRIMARY", "REPLICAS", "SENTINELS"):
+                ask(allowed, "main")
+            for refused in ("MASTERS", "PRIMARIES", "CKQUORUM main"):
+                with pytest.raises(redis.exceptions.NoPermissionError):
+                    ask(*refused.split())
 
 
 def test_who_has_subscribed_again_hears_of_the_new_primary(port: int) -> None:

@@ -256,7 +256,8 @@ OWN_ROWS = {
     *(b"delex", b"digest", b"increx", b"xackdel", b"xcfgset", b"xdelex", b"xidmprecord", b"xnack"),
     *(b"sentinel", b"sentinel|ckquorum", b"sentinel|get-master-addr-by-name", b"sentinel|help"),
     *(b"sentinel|master", b"sentinel|masters", b"sentinel|replicas", b"sentinel|sentinels"),
-    b"sentinel|slaves",
+    *(b"sentinel|slaves", b"sentinel|myid", b"sentinel|primary", b"sentinel|primaries"),
+    b"sentinel|get-primary-addr-by-name",
 }
 """Commands of ours that Valkey does not have."""
 

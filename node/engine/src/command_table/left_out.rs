@@ -1,7 +1,7 @@
 //! Commands of other servers that are left out on purpose; docs/compatibility.md names the same.
 
 /// What is missing, and the commands about it; one with subcommands stands for them too.
-const COMMANDS: [(&str, &str); 5] = [
+const COMMANDS: [(&str, &str); 6] = [
     (
         "vector sets",
         "vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim",
@@ -14,6 +14,12 @@ const COMMANDS: [(&str, &str); 5] = [
     ("modules", "module|load module|loadex module|unload"),
     ("debugger of scripts", "script|debug"),
     ("moves of slots in Redis's way", "cluster|migration cluster|syncslots trimslots"),
+    (
+        "Sentinel administration",
+        "sentinel|config sentinel|debug sentinel|failover sentinel|flushconfig sentinel|info-cache \
+         sentinel|is-master-down-by-addr sentinel|is-primary-down-by-addr sentinel|monitor sentinel|pending-scripts \
+         sentinel|remove sentinel|reset sentinel|set sentinel|simulate-failure",
+    ),
 ];
 
 /// Categories of such commands: of arrays, and of the modules that come with Redis 8 and Valkey.

@@ -40,9 +40,17 @@ pub(super) const TABLE: &[Command] = &[Command::container(
         row("sentinel|get-master-addr-by-name", 3, ask_python)
             .usage("master-name")
             .about("2.8.4", "Return the address of the primary."),
+        row("sentinel|get-primary-addr-by-name", 3, ask_python)
+            .usage("primary-name")
+            .about("8.0.0", "Valkey's name of SENTINEL GET-MASTER-ADDR-BY-NAME."),
         help::row("sentinel|help", Group::Sentinel, "6.2.0"),
         row("sentinel|master", 3, ask_python).usage("master-name").about("2.8.4", "Describe the primary."),
         row("sentinel|masters", 2, ask_python).about("2.8.4", "Describe the primary by each of its names."),
+        row("sentinel|myid", 2, ask_python).about("6.2.0", "Return the ID of the node that answers."),
+        row("sentinel|primaries", 2, ask_python).about("8.0.0", "Valkey's name of SENTINEL MASTERS."),
+        row("sentinel|primary", 3, ask_python)
+            .usage("primary-name")
+            .about("8.0.0", "Valkey's name of SENTINEL MASTER."),
         row("sentinel|replicas", 3, ask_python).usage("master-name").about("5.0.0", "Describe the replicas."),
         row("sentinel|sentinels", 3, ask_python)
             .usage("master-name")
