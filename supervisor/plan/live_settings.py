@@ -14,6 +14,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import settings_of
 from pycluster.supervisor.errors import InputError, file_error
 from pycluster.supervisor.links.probe import Target, execute
+from pycluster.supervisor.settings.user_rules import changed_user
 from pycluster.supervisor.wording import by_reason
 
 # What a node answers for a setting that is only read at the start.
@@ -178,11 +179,14 @@ def _change_users(
     if lines is None or settings.get("aclfile"):
         # The users of an ACL file come with the restart that the file needs.
         return []
-    commands = [
-        command
-        for command in user_commands(lines, settings.get("requirepass", ""))
-        if not single or command[2] in single
-    ]
+    try:
+        commands = [
+            _with_stored_rules(command, settings)
+            for command in user_commands(lines, settings.get("requirepass", ""))
+            if not single or command[2] in single
+        ]
+    except InputError as exc:
+        return [str(exc)]
     [present] = execute(target, [("ACL", "USERS")])
     if not isinstance(present, list):
         return [str(present)]
@@ -190,6 +194,17 @@ def _change_users(
     others = [name for name in present if name not in wanted and (not single or name in single)]
     replies = execute(target, [*commands, *([("ACL", "DELUSER", *others)] if others else [])])
     return [str(reply) for reply in replies if isinstance(reply, hiredis.ReplyError)]
+
+
+def _with_stored_rules(command: tuple[str, ...], settings: Mapping[str, str]) -> tuple[str, ...]:
+    """Rewrite `ACL SETUSER name reset ...` with the rules that `acl set` would store; raises `InputError`.
+
+    This drops rules for commands that pycluster lacks, which a starting node skips but ACL SETUSER refuses.
+    """
+    name, *rules = command[2:]
+    if settings.get("acl-pubsub-default", "").lower() == "allchannels":
+        rules.insert(1, "allchannels")
+    return (*command[:4], *split_words(changed_user({}, name, rules))[1:])
 
 
 def _config_set(target: Target, changes: Mapping[str, str]) -> list[str]:

@@ -51,7 +51,9 @@ def test_a_cluster_works_though_its_default_user_is_off(command_line: CommandLin
 def test_users_among_the_settings_are_changed_by_a_later_up(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2)
     pids = command_line.pids()
-    said = command_line.run("up", "--user", "ada", "on", ">secret", "~a*", "+@all", "--user", "bob off")
+    said = command_line.run(
+        "up", "--user", "ada", "on", ">secret", "~a*", "+@all", "--user", "bob off +trimslots"
+    )
     assert (said.returncode, said.stderr) == (0, "user has changed\n")
     assert command_line.pids() == pids
     for node_port in (port, port + 1):

@@ -58,7 +58,8 @@ def test_of_single_users_the_others_stay_as_a_node_has_them(
     after = before.with_common_values(rules)
     assert after.settings[USERS] == "ada off"
     assert not change_running(ClusterDirectory(tmp_path), before, after, dropped=[*rules]).problems
-    assert told == [("ACL", "USERS"), ("ACL", "SETUSER", "ada", "reset", "off"), ("ACL", "DELUSER", "bob")]
+    set_ada = ("ACL", "SETUSER", "ada", "reset", "off", "resetchannels", "-@all")
+    assert told == [("ACL", "USERS"), set_ada, ("ACL", "DELUSER", "bob")]
 
 
 def test_a_setting_that_was_taken_back_gets_its_default_also_when_a_node_has_missed_that() -> None:
