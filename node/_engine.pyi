@@ -76,7 +76,7 @@ DataPlace: TypeAlias = tuple[int, str, int, str]
 PauseReason: TypeAlias = Literal["handover", "shutdown"]
 
 class LoadingProgress(TypedDict):
-    """What a job of loading has done; ``ignored`` are functions and modules' data, which are left out."""
+    """What a job of loading has done; ``ignored`` counts invalid function libraries."""
 
     total_bytes: int
     loaded_bytes: int
@@ -677,7 +677,17 @@ class RdbSplitter:
 
     @property
     def functions(self) -> int:
-        """Libraries of functions, which are left out."""
+        """The number of function libraries so far."""
+
+    @property
+    def warnings(self) -> list[str]:
+        """One message for each kind of module data that was skipped so far."""
+
+    def libraries(self) -> dict[str, bytes]:
+        """The code of the function libraries that the last `feed` has completed, by name.
+
+        Raises ValueError if a library has no valid header line.
+        """
 
     def take_rest(self) -> bytes:
         """What was fed behind the image's end."""

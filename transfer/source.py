@@ -63,7 +63,7 @@ class Source:
         keys, image_bytes, commands: What the cluster has received of the image, and of the stream.
         changes: Commands of the stream, without signs of life.
         resyncs: How often it has sent everything again: keys that were removed meanwhile may still be copied.
-        say: Called when the link is lost.
+        say: Reports a lost link, and module data that was skipped.
         progressed: Set, and replaced, whenever one of these changes.
     """
 
@@ -210,7 +210,11 @@ class Source:
         """Read until the link is lost; returns the reason."""
         while True:
             if data:
+                was_done = stream.image_done
                 items = stream.feed(data)
+                if stream.image_done and not was_done:
+                    for warning in stream.warnings:
+                        self.say(f"warning: {self._name}: {warning}")
                 # Even without items: PING moves the offset, and the end is recognised by that.
                 if stream.image_done or items:
                     done = stream.image_done

@@ -164,4 +164,4 @@ class Stopwatch:
             done["keys_expired"],
         )
         if done["ignored"]:
-            log.warning("left out %d functions and pieces of modules' data", done["ignored"])
+            log.warning("skipped %d invalid function libraries", done["ignored"])

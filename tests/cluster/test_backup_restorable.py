@@ -10,6 +10,7 @@ from differential.server import oracle_binary
 from support.command_line import COMMAND_TIMEOUT_S
 from support.every_type import assert_equal, fill
 from support.loaded_commands import run_command
+from support.module_dumps import REFUSED_VALUE, SKIPPED_INDEXES, dump_with_index, dump_with_json
 from support.programs import installed
 from support.real_server import server
 from support.redis88 import redis_88_program
@@ -134,9 +135,21 @@ def test_hash_field_expiry_survives_a_backup_of_valkey(
 def test_bare_dump_is_restored(cluster: LocalCluster, plain: Any, tmp_path: Path) -> None:
     with server(installed("redis-server"), tmp_path) as source:
         fill(source)
-        source.function_load("#!lua name=one\nredis.register_function('one', function() return 1 end)")
+        # The comment makes Redis compress the code.
+        source.function_load(
+            f"#!lua name=one\nredis.register_function('one', function() return 1 end) --{'x' * 200}"
+        )
         source.save()
         port = plain.connection_pool.connection_kwargs["port"]
-        done = run("restore", tmp_path / "dump.rdb", "--dir", cluster.directory, "--plain-port", port)
-        assert "warning: function libraries in an RDB file are not restored (1)" in done.stderr
+        run("restore", tmp_path / "dump.rdb", "--dir", cluster.directory, "--plain-port", port)
+        assert plain.fcall("one", 0) == 1
         assert_equal(source, plain)
+
+
+def test_restore_reports_module_data(cluster: LocalCluster, slots: Any, tmp_path: Path) -> None:
+    dump = tmp_path / "dump.rdb"
+    dump.write_bytes(dump_with_json())
+    assert REFUSED_VALUE in run("restore", dump, "--dir", cluster.directory, status=1).stderr
+    dump.write_bytes(dump_with_index())
+    assert run("restore", dump, "--dir", cluster.directory).stderr.count(f"warning: {SKIPPED_INDEXES}") == 1
+    assert slots.get("k") == b"v"

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 
 from pycluster.node._engine import RdbSplitter
-from pycluster.transfer.backup.manifest import BackupError
+from pycluster.transfer.backup.manifest import MANIFEST_BYTES_MAX, BackupError
 
 Record = tuple[int, bytes, int | None, bytes]
 """Database, key, Unix time of its expiry in milliseconds, and its value as RESTORE takes it."""
@@ -15,26 +15,33 @@ class DumpFile:
     Args:
         name: The file's name, for error messages.
         pieces: The file's bytes.
+        with_functions: Whether to collect `functions`.
 
     Attributes:
         trailing_bytes: The number of bytes after the end of the snapshot, set by iteration.
+        functions: The code of the function libraries by name, set by iteration.
     """
 
-    def __init__(self, name: str, pieces: Iterable[bytes]) -> None:
+    def __init__(self, name: str, pieces: Iterable[bytes], *, with_functions: bool = False) -> None:
         self._name = name
         self._pieces = pieces
         self._splitter = RdbSplitter()
+        self._with_functions = with_functions
+        self._code_bytes = 0
         self.trailing_bytes = 0
+        self.functions: dict[str, str] = {}
 
     @property
-    def functions(self) -> int:
-        """The number of function libraries that iteration has skipped."""
-        return self._splitter.functions
+    def warnings(self) -> list[str]:
+        """Messages about the module data that iteration has skipped."""
+        return self._splitter.warnings
 
     def __iter__(self) -> Iterator[Record]:
         for piece in self._pieces:
             try:
                 records = self._splitter.feed(piece)
+                if self._with_functions:
+                    self._collect_functions()
             except ValueError as exc:
                 raise BackupError(f"{self._name} cannot be read: {exc}") from exc
             yield from records
@@ -42,3 +49,10 @@ class DumpFile:
                 self.trailing_bytes += len(self._splitter.take_rest())
         if not self._splitter.done:
             raise BackupError(f"{self._name} ends too early")
+
+    def _collect_functions(self) -> None:
+        for name, code in self._splitter.libraries().items():
+            self._code_bytes += len(code)
+            if self._code_bytes > MANIFEST_BYTES_MAX:
+                raise BackupError(f"{self._name} has more than {MANIFEST_BYTES_MAX >> 20} MiB of functions")
+            self.functions[name] = code.decode("utf-8", "surrogateescape")

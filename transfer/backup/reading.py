@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import IO, BinaryIO, Protocol
 
 from pycluster.transfer.backup.archive import ARCHIVE_ERRORS, Archive
-from pycluster.transfer.backup.dump_file import DumpFile
+from pycluster.transfer.backup.dump_file import DumpFile, Record
 from pycluster.transfer.backup.manifest import (
     MANIFEST_BYTES_MAX,
     MANIFEST_NAME,
@@ -63,7 +63,7 @@ class Backup:
 
     Attributes:
         manifest: what it says of itself.
-        warnings: Messages about content that cannot be restored.
+        warnings: Messages about content that cannot be restored, possibly repeated.
     """
 
     def __init__(self, files: Files) -> None:
@@ -90,6 +90,12 @@ class Backup:
                 show(done_bytes)
             if digest.hexdigest() != sums[name]:
                 raise BackupError(f"{name} is not what was written: it was cut off or altered")
+
+    def records(self, part: Part) -> Iterator[Record]:
+        """Yield the keys of `part`, and add what was skipped to `warnings`; raises `BackupError`."""
+        dump = DumpFile(part.file, self.pieces(part.file))
+        yield from dump
+        self.warnings.extend(dump.warnings)
 
     def pieces(self, name: str) -> Iterator[bytes]:
         """A file's bytes; raises BackupError."""
@@ -125,7 +131,7 @@ class _BareDump(Backup):
     """An RDB file without a manifest. Opening it reads and validates the complete file."""
 
     def _load_manifest(self) -> Manifest:
-        dump = DumpFile(_DUMP_NAME, self.pieces(_DUMP_NAME))
+        dump = DumpFile(_DUMP_NAME, self.pieces(_DUMP_NAME), with_functions=True)
         keys, size_bytes, databases = 0, 0, set[int]()
         for database, key, _expiry_ms, value in dump:
             keys += 1
@@ -138,10 +144,7 @@ class _BareDump(Backup):
                 "it has data after the snapshot, as an append-only file does: load it into a server, "
                 "and `import` from that"
             )
-        if dump.functions:
-            self.warnings.append(
-                f"function libraries in an RDB file are not restored ({dump.functions}): use FUNCTION LOAD"
-            )
+        self.warnings += dump.warnings
         part = Part(
             file=_DUMP_NAME,
             keys=keys,
@@ -149,7 +152,8 @@ class _BareDump(Backup):
             memory_bytes=size_bytes,
             size_bytes=size_bytes,
         )
-        return Manifest(release="", unix_ms=0, source=_DUMP_NAME, data=(DataSet(parts=(part,)),))
+        data = DataSet(parts=(part,), functions=dump.functions)
+        return Manifest(release="", unix_ms=0, source=_DUMP_NAME, data=(data,))
 
     def check(self, show: Callable[[int], None] = lambda _done_bytes: None) -> None:
         """There are no digests to compare: opening the file has verified its own checksum."""
@@ -184,7 +188,7 @@ def share_alive(backup: Backup, data: DataSet, unix_ms: float) -> float:
     """Return the fraction of `data`, by size, that has not expired at `unix_ms`; raises `BackupError`."""
     alive_bytes = total_bytes = 0
     for part in data.parts:
-        for _database, key, expiry_ms, value in DumpFile(part.file, backup.pieces(part.file)):
+        for _database, key, expiry_ms, value in backup.records(part):
             total_bytes += len(key) + len(value)
             if expiry_ms is None or expiry_ms > unix_ms:
                 alive_bytes += len(key) + len(value)

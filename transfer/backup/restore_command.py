@@ -152,7 +152,7 @@ def _restore(backup: "Backup", plan: "RestorePlan") -> None:
             raise SupervisorError(f"{reason}; {done}") from exc
     for line in lines:
         click.echo(line)
-    for warning in (*backup.warnings, *run.warnings):
+    for warning in (*dict.fromkeys(backup.warnings), *run.warnings):
         click.echo(f"warning: {warning}", err=True)
     if run.refusal:
         raise SupervisorError(run.refusal)

@@ -15,7 +15,7 @@ from pycluster.client.protocol.request import Request
 from pycluster.client.slots import key_slot
 from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.runtime import clock
-from pycluster.transfer.backup.dump_file import DumpFile, Record
+from pycluster.transfer.backup.dump_file import Record
 from pycluster.transfer.backup.manifest import DataSet, Part
 from pycluster.transfer.backup.origins import ALL_SLOTS
 from pycluster.transfer.backup.reading import Backup
@@ -203,7 +203,7 @@ class _PartWorker:
         matches, now_ms = self._wish.matches, clock.unix_ms()
         slots = _slots_of(self._part, self._lost_slots)
         open_slots = self._part.slots_open
-        for record in DumpFile(self._part.file, self._backup.pieces(self._part.file)):
+        for record in self._backup.records(self._part):
             _database, key, expiry_ms, _value = record
             if matches is not None and not matches(key):
                 self.counts.others += 1

@@ -56,6 +56,11 @@ class SourceStream:
         """How many libraries of functions are in the image, which are left out."""
         return self._splitter.functions
 
+    @property
+    def warnings(self) -> list[str]:
+        """Messages about the module data in the snapshot, which is skipped."""
+        return self._splitter.warnings
+
     def go_on(self) -> None:
         """The link was lost after the image: a command that was incomplete will come again."""
         self.received_offset = self.offset

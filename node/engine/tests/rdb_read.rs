@@ -131,7 +131,7 @@ fn values_of_later_servers_are_read_as_far_as_there_are_such_types() {
         (23, "VALKEY081", "a path hash, a type of Valkey 9.2,"),
     ] {
         let error = error_of(&Image::new(header).op(number).text("key").end());
-        assert_eq!(error, format!("{what} can't be loaded at offset 10"));
+        assert_eq!(error, format!("key 'key' is {what} and can't be loaded at offset 14"));
     }
 }
 
@@ -263,8 +263,8 @@ fn errors_name_their_offset() {
             "there are 2 databases here (the setting databases), and keys of database 2 at offset 11",
         ),
         (
-            header().op(opcode::TYPE_MODULE).text("key").end(),
-            "a value of a module can't be loaded at offset 10",
+            header().op(opcode::TYPE_MODULE).text("key").length(0x45e2_5238_df91_2c03).end(),
+            "key 'key' is a value of a module (type ReJSON-RL) and can't be loaded at offset 23",
         ),
         (
             header().op(opcode::TYPE_STRING).length(1 << 40).0,

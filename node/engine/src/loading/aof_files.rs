@@ -179,6 +179,7 @@ impl AofLoad {
                 .map_err(|error| LoadError::Rdb { path: path.clone(), error })?;
             // What follows an image in its file are commands, which may begin with a piece of their own.
             if at > 0 && loader.is_finished() {
+                loader.log_skipped(path.display());
                 core.server.libraries = Libraries::of(loader.take_libraries()).0;
             }
             if at < count {

@@ -76,6 +76,7 @@ impl Job for RdbFile {
             return Ok(false);
         }
         self.loader.check_length(self.total_bytes).map_err(|error| self.damaged(error))?;
+        self.loader.log_skipped(self.path.display());
         (core.server.libraries, self.libraries_lost) = Libraries::of(self.loader.take_libraries());
         if let Some(place) = place_of(&self.loader) {
             core.resume(place, &[]);
@@ -92,7 +93,7 @@ impl Job for RdbFile {
             loaded_bytes: self.loader.offset(),
             keys_loaded: counts.keys,
             keys_expired: counts.expired,
-            ignored: self.libraries_lost + counts.module_data,
+            ignored: self.libraries_lost,
         }
     }
 }

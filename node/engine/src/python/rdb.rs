@@ -10,6 +10,7 @@ use crate::clock::Now;
 use crate::config::Config;
 use crate::rdb::read::{self, LoadOptions};
 use crate::rdb::split::Splitter;
+use crate::scripts::Library;
 
 /// Database, key, Unix time of its expiry in milliseconds, and payload.
 type RecordOut<'py> = (u64, Bound<'py, PyBytes>, Option<i64>, Bound<'py, PyBytes>);
@@ -49,6 +50,21 @@ impl RdbSplitter {
     #[getter]
     fn functions(&self) -> u64 {
         self.splitter.functions()
+    }
+
+    fn libraries<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
+        let libraries = PyDict::new(py);
+        for code in self.splitter.libraries() {
+            let library = Library::read(code)
+                .map_err(|error| PyValueError::new_err(format!("invalid function library: {}", error.0)))?;
+            libraries.set_item(String::from_utf8_lossy(&library.name), PyBytes::new(py, code))?;
+        }
+        Ok(libraries)
+    }
+
+    #[getter]
+    fn warnings(&self) -> Vec<String> {
+        self.splitter.warnings()
     }
 
     fn take_rest<'py>(&mut self, py: Python<'py>) -> Bound<'py, PyBytes> {

@@ -53,7 +53,7 @@ pub struct Progress {
     pub keys_expired: u64,
     /// Bytes of memory that the server used which wrote the file, if the file says so.
     pub writer_used_bytes: u64,
-    /// Pieces of modules' data, and what should be libraries of functions and is none: they are left out.
+    /// Function libraries that were skipped because they are invalid.
     pub ignored: u64,
 }
 

@@ -28,6 +28,8 @@ pub enum Reason {
     Type(u8),
     /// A value, or data beside values, that only a module or a later version understands; what it is.
     Unsupported(&'static str),
+    /// A key whose value has an unsupported type; the description names both.
+    UnsupportedKey(Box<str>),
     /// A number of a database that there is not.
     Database { index: u64, count: usize },
     /// A key that was there already.
@@ -55,6 +57,7 @@ impl fmt::Display for Reason {
             }
             Self::Type(number) => write!(f, "there is no type or opcode {number}"),
             Self::Unsupported(what) => write!(f, "{what} can't be loaded"),
+            Self::UnsupportedKey(what) => write!(f, "{what} and can't be loaded"),
             Self::Database { index, count } => {
                 write!(f, "{}, and keys of database {index}", describe_count(*count))
             }

@@ -12,6 +12,7 @@ use super::value::{ValueReader, string_value};
 use crate::collections::Object;
 use crate::keyspace::{ITEM_FIELD, Item, Keyspace, NewValue};
 use crate::rdb::crc64::Crc64;
+use crate::rdb::modules::{SkippedModuleData, describe_unsupported, is_module_value};
 use crate::rdb::stream_extras::{self, STREAM_FIELD};
 use crate::rdb::{opcode, versions};
 use packed::Envelope;
@@ -79,6 +80,7 @@ pub struct Loader {
     aux: Vec<(Vec<u8>, Vec<u8>)>,
     /// Libraries of functions, as their code.
     libraries: Vec<Vec<u8>>,
+    skipped: SkippedModuleData,
     envelope: Option<Box<Envelope>>,
 }
 
@@ -102,6 +104,7 @@ impl Loader {
             has_checksum: false,
             aux: Vec::new(),
             libraries: Vec::new(),
+            skipped: SkippedModuleData::default(),
             envelope: None,
         }
     }
@@ -297,14 +300,16 @@ impl Loader {
             }
             opcode::OP_MODULE_AUX => {
                 // The module's id, and when it wanted to be loaded.
-                for _ in 0..3 {
-                    cursor.length()?;
-                }
+                let id = cursor.length()?;
+                cursor.length()?;
+                cursor.length()?;
+                self.skipped.add_aux(id);
                 records.counts.module_data += 1;
                 self.state = State::ModuleData { left: 0 };
             }
             opcode::OP_REDIS_KEY_META if !self.valkey => {
                 self.state = State::KeyData { left: cursor.length()? };
+                self.skipped.add_key_metadata();
                 records.counts.module_data += 1;
             }
             opcode::OP_REDIS_HASH_TEMPLATE if !self.valkey => {
@@ -323,11 +328,19 @@ impl Loader {
                 self.state = if has_checksum { State::Checksum } else { State::Done };
             }
             number => {
-                self.reader.start(number, self.valkey)?;
+                let is_supported = match self.reader.start(number, self.valkey) {
+                    Err(Reason::Unsupported(_)) => false,
+                    started => started.map(|()| true)?,
+                };
                 let mut digits = itoa::Buffer::new();
                 let key = cursor.text(buffer)?;
                 self.key.clear();
                 self.key.extend_from_slice(key.bytes(&mut digits));
+                if !is_supported {
+                    let module_id = is_module_value(number).then(|| cursor.length()).transpose()?;
+                    let what = describe_unsupported(&self.key, number, self.valkey, module_id);
+                    return Err(Reason::UnsupportedKey(what.into()).into());
+                }
                 self.state = State::Value(number);
             }
         }
@@ -463,6 +476,13 @@ impl Loader {
     /// Take the code of the libraries of functions that have come.
     pub fn take_libraries(&mut self) -> Vec<Vec<u8>> {
         std::mem::take(&mut self.libraries)
+    }
+
+    /// Log the module data that was skipped. `source` names the file or the sender.
+    pub fn log_skipped(&self, source: impl std::fmt::Display) {
+        for warning in self.skipped.warnings() {
+            crate::log_lines::add(&format!("{source}: {warning}"));
+        }
     }
 
     /// Free what was built of a value that will not be completed. The loader is of no use afterwards.

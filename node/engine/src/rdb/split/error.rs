@@ -13,8 +13,8 @@ pub enum SplitError {
     Version(u16),
     /// A type of values that is not known.
     Type(u8),
-    /// A value of a type that a cluster does not have; what it is.
-    Unsupported { key: Vec<u8>, what: &'static str },
+    /// A value of a type that a cluster does not have; the description names the key and the type.
+    Unsupported(String),
     /// Bytes that make no sense here.
     Malformed(&'static str),
     /// A value that is too long for one command.
@@ -29,9 +29,7 @@ impl fmt::Display for SplitError {
             Self::NoImage => f.write_str("it is no RDB image"),
             Self::Version(version) => write!(f, "RDB version {version} is not known: {KNOWN_VERSIONS}"),
             Self::Type(number) => write!(f, "a value of type {number}, which is not known"),
-            Self::Unsupported { key, what } => {
-                write!(f, "key '{}' is {what} and can't be imported", key.escape_ascii())
-            }
+            Self::Unsupported(what) => write!(f, "{what} and can't be imported"),
             Self::Malformed(what) => write!(f, "malformed: {what}"),
             Self::ValueTooLong { key } => {
                 write!(f, "the value of key {:?} is too long for one command", String::from_utf8_lossy(key))

@@ -12,6 +12,7 @@ mod template;
 pub use error::SplitError;
 
 use super::crc64::Crc64;
+use super::modules::{SkippedModuleData, describe_unsupported, is_module_value};
 use super::{lzf, opcode, versions};
 use crate::keyspace::ITEM_FIELD;
 use extent::{Extent, length, text_head};
@@ -42,6 +43,8 @@ enum State {
     Aside,
     /// Names of fields that hashes share.
     Template,
+    /// The code of a function library.
+    Library,
     Key {
         number: u8,
     },
@@ -72,6 +75,8 @@ pub struct Splitter {
     item: Vec<u8>,
     templates: Templates,
     functions: u64,
+    libraries: Vec<Vec<u8>>,
+    skipped: SkippedModuleData,
 }
 
 /// The checksum, and how far in `pending` it goes.
@@ -104,6 +109,8 @@ impl Default for Splitter {
             item: Vec::new(),
             templates: Templates::default(),
             functions: 0,
+            libraries: Vec::new(),
+            skipped: SkippedModuleData::default(),
         }
     }
 }
@@ -115,6 +122,7 @@ impl Splitter {
     /// # Errors
     /// It can't be cut: nothing more can be fed.
     pub fn feed(&mut self, bytes: &[u8], records: &mut Vec<Record>) -> Result<bool, SplitError> {
+        self.libraries.clear();
         self.pending.extend_from_slice(bytes);
         while self.state != State::Done && self.step(records)? {}
         self.add_to_checksum();
@@ -128,9 +136,19 @@ impl Splitter {
         std::mem::take(&mut self.pending)
     }
 
-    /// Libraries of functions, which were left out.
+    /// The number of function libraries so far.
     pub fn functions(&self) -> u64 {
         self.functions
+    }
+
+    /// The code of the function libraries that the last call of [`feed`](Self::feed) has completed.
+    pub fn libraries(&self) -> &[Vec<u8>] {
+        &self.libraries
+    }
+
+    /// Warnings about the module data that was skipped so far.
+    pub fn warnings(&self) -> Vec<String> {
+        self.skipped.warnings()
     }
 
     /// Pass the next part; false when more bytes are needed.
@@ -147,6 +165,7 @@ impl Splitter {
                 Ok(done)
             }
             State::Template => self.template(),
+            State::Library => self.library(),
             State::Key { number } => self.key(number),
             State::TemplateNumber => self.template_number(),
             State::Value => self.value(records),
@@ -203,7 +222,10 @@ impl Splitter {
             opcode::OP_RESIZE_DB => shape::RESIZE_DB,
             opcode::OP_SLOT_INFO => shape::SLOT_INFO,
             opcode::OP_SLOT_IMPORT if self.valkey => shape::SLOT_IMPORT,
-            opcode::OP_REDIS_KEY_META if !self.valkey => shape::KEY_META,
+            opcode::OP_REDIS_KEY_META if !self.valkey => {
+                self.skipped.add_key_metadata();
+                shape::KEY_META
+            }
             opcode::OP_REDIS_NO_EVICTION if !self.valkey => shape::NOTHING,
             opcode::OP_REDIS_HASH_TEMPLATE if !self.valkey => {
                 self.at += 1;
@@ -211,12 +233,21 @@ impl Splitter {
                 self.state = State::Template;
                 return Ok(true);
             }
-            opcode::OP_MODULE_AUX => shape::MODULE_AUX,
+            opcode::OP_MODULE_AUX => {
+                let Some((_, id)) = length(&self.pending[self.at + 1..])? else {
+                    return Ok(false);
+                };
+                self.skipped.add_aux(id);
+                shape::MODULE_AUX
+            }
             opcode::OP_IDLE => shape::IDLE,
             opcode::OP_FREQUENCY => shape::FREQUENCY,
             opcode::OP_FUNCTION => {
                 self.functions += 1;
-                shape::FUNCTION
+                self.at += 1;
+                self.extent.start(shape::FUNCTION);
+                self.state = State::Library;
+                return Ok(true);
             }
             opcode::OP_FUNCTION_PRERELEASE => {
                 return Err(SplitError::Malformed("functions of a prerelease"));
@@ -276,12 +307,25 @@ impl Splitter {
         let Some(body) = bytes[head..].get(..length) else {
             return Ok(false);
         };
+        let module_id = if is_module_value(number) {
+            let Some((_, id)) = extent::length(&bytes[head + length..])? else {
+                return Ok(false);
+            };
+            Some(id)
+        } else {
+            None
+        };
         self.key = text(&bytes[..head], body)?;
         self.at += head + length;
         match shape_of(number, self.valkey) {
             Some(Shape::Items(items)) => self.extent.start(items),
-            Some(Shape::Foreign(what)) => {
-                return Err(SplitError::Unsupported { key: std::mem::take(&mut self.key), what });
+            Some(Shape::Foreign) => {
+                return Err(SplitError::Unsupported(describe_unsupported(
+                    &self.key,
+                    number,
+                    self.valkey,
+                    module_id,
+                )));
             }
             None => return Err(SplitError::Type(number)),
         }
@@ -289,6 +333,17 @@ impl Splitter {
         let is_of_template = number == opcode::TYPE_REDIS_HASH_TEMPLATE_REF && !self.valkey;
         self.state = if is_of_template { State::TemplateNumber } else { State::Value };
         Ok(true)
+    }
+
+    fn library(&mut self) -> Result<bool, SplitError> {
+        let done = self.pass_to_payload()?;
+        if done {
+            let encoded = std::mem::take(&mut self.payload);
+            let (head, _) = text_head(&encoded)?.ok_or(SplitError::Malformed("an empty function library"))?;
+            self.libraries.push(text(&encoded[..head], &encoded[head..])?);
+            self.state = State::Opcode;
+        }
+        Ok(done)
     }
 
     fn template(&mut self) -> Result<bool, SplitError> {
@@ -379,9 +434,9 @@ fn text(head: &[u8], body: &[u8]) -> Result<Vec<u8>, SplitError> {
             let bytes = length(&head[1..])?.and_then(|(first, _)| length(&head[1 + first..]).ok().flatten());
             let bytes = bytes.and_then(|(_, bytes)| usize::try_from(bytes).ok());
             let bytes = bytes.filter(|bytes| *bytes <= PAYLOAD_BYTES_MAX);
-            let bytes = bytes.ok_or(SplitError::Malformed("a compressed key of no length"))?;
+            let bytes = bytes.ok_or(SplitError::Malformed("a compressed string of no length"))?;
             return lzf::decompress(packed, bytes)
-                .map_err(|_| SplitError::Malformed("a compressed key that can't be unpacked"));
+                .map_err(|_| SplitError::Malformed("a compressed string that can't be unpacked"));
         }
         _ => return Ok(body.to_vec()),
     };

@@ -79,8 +79,8 @@ static STREAM_5: &[Item] =
 pub enum Shape {
     /// Its values consist of these.
     Items(&'static [Item]),
-    /// There is no such type here; what it is.
-    Foreign(&'static str),
+    /// There is no such type here.
+    Foreign,
 }
 
 /// The parts of a value of this type; `None`: no server has it. `valkey` says whose numbers of types are meant, where
@@ -114,9 +114,7 @@ pub fn shape_of(number: u8, valkey: bool) -> Option<Shape> {
         opcode::TYPE_REDIS_HASH_TEMPLATE_LISTPACK_REF if !valkey => TEXT,
         // The number of its template, which says how many values follow.
         opcode::TYPE_REDIS_HASH_TEMPLATE_REF if !valkey => NOTHING,
-        opcode::TYPE_MODULE_PRERELEASE | opcode::TYPE_MODULE => {
-            return Some(Shape::Foreign("a value of a module, which only the module can read,"));
-        }
-        number => return foreign_type(number, valkey).map(Shape::Foreign),
+        opcode::TYPE_MODULE_PRERELEASE | opcode::TYPE_MODULE => return Some(Shape::Foreign),
+        number => return foreign_type(number, valkey).map(|_| Shape::Foreign),
     }))
 }

@@ -143,7 +143,7 @@ fn what_is_no_sound_image_is_refused() {
         ("REDIS0014", 28, "key 'k' is an array, a type of Redis 8.8,"),
         ("VALKEY081", 23, "key 'k' is a path hash, a type of Valkey 9.2,"),
     ] {
-        let error = split(&image(header, &[number, 1, b'k']), 8).unwrap_err().to_string();
+        let error = split(&image(header, &[number, 1, b'k', 0]), 8).unwrap_err().to_string();
         assert!(error.starts_with(part), "{error}");
     }
     assert!(matches!(

@@ -1,0 +1,68 @@
+//! Descriptions of module data in RDB files, which only the module that wrote it can load.
+
+use std::collections::BTreeSet;
+
+use super::opcode;
+use super::versions::foreign_type;
+
+/// A module type ID consists of nine characters of this alphabet, followed by ten bits of encoding version.
+const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+/// The module types of RediSearch and valkey-search whose auxiliary data defines indexes.
+const SEARCH_TYPES: [&str; 2] = ["ft_index0", "Vk-Search"];
+/// Distinct module types that are named for one file.
+const TYPES_MAX: usize = 32;
+/// Bytes of a key that an error message shows.
+const KEY_BYTES_MAX: usize = 256;
+
+/// The module data that a reader of an RDB file has skipped.
+#[derive(Clone, Debug, Default)]
+pub struct SkippedModuleData {
+    types: BTreeSet<String>,
+    keys_with_metadata: u64,
+}
+
+impl SkippedModuleData {
+    /// Record auxiliary data of the module type `id`.
+    pub fn add_aux(&mut self, id: u64) {
+        if self.types.len() < TYPES_MAX {
+            self.types.insert(type_name(id));
+        }
+    }
+
+    /// Record module metadata that is attached to a key.
+    pub fn add_key_metadata(&mut self) {
+        self.keys_with_metadata += 1;
+    }
+
+    /// One warning for each kind of skipped data.
+    pub fn warnings(&self) -> Vec<String> {
+        let aux = self.types.iter().map(|name| {
+            let is_search = SEARCH_TYPES.contains(&name.as_str());
+            let what = if is_search { "search index definitions" } else { "auxiliary data" };
+            format!("{what} of module type {name}")
+        });
+        let count = self.keys_with_metadata;
+        let metadata = (count > 0).then(|| format!("module metadata of keys ({count})"));
+        aux.chain(metadata).map(|what| format!("skipped {what}: modules are not supported")).collect()
+    }
+}
+
+/// Whether values of RDB type `number` belong to a module. Such a value begins with its module type ID.
+pub fn is_module_value(number: u8) -> bool {
+    matches!(number, opcode::TYPE_MODULE_PRERELEASE | opcode::TYPE_MODULE)
+}
+
+/// Describe a key whose value has an unsupported type: `key 'k' is a value of a module (type ReJSON-RL)`.
+pub fn describe_unsupported(key: &[u8], number: u8, valkey: bool, module_id: Option<u64>) -> String {
+    let what = match module_id {
+        Some(id) => format!("a value of a module (type {})", type_name(id)),
+        None => foreign_type(number, valkey).unwrap_or("of an unknown type").to_owned(),
+    };
+    let shown = &key[..key.len().min(KEY_BYTES_MAX)];
+    let dots = if shown.len() < key.len() { "..." } else { "" };
+    format!("key '{}{dots}' is {what}", shown.escape_ascii())
+}
+
+fn type_name(id: u64) -> String {
+    (0..9).map(|index| char::from(ALPHABET[((id >> (58 - 6 * index)) & 63) as usize])).collect()
+}

@@ -1,0 +1,64 @@
+"""Every reader of an RDB file reports the module data that it skips or refuses."""
+
+import re
+import socket
+from pathlib import Path
+
+import pytest
+from replication.servers import Peer, StartPeer
+from support.module_dumps import REFUSED_VALUE, SKIPPED_INDEXES, dump_with_index, dump_with_json
+from support.waiting import WAIT_TIMEOUT_S, wait_until
+
+from pycluster.node._engine import RdbSplitter, check_rdb
+from pycluster.node.replication.handshake import SyncStart
+from pycluster.transfer.translation.stream import SourceStream
+
+
+def wait_logged(peer: Peer, text: str) -> None:
+    wait_until(lambda: any(text in path.read_text() for path in peer.folder.rglob("*.log")), text)
+
+
+@pytest.mark.parametrize("name", ["dump.rdb", "appendonly.aof"])
+def test_start_logs_skipped_index_definitions(start: StartPeer, tmp_path: Path, name: str) -> None:
+    data = tmp_path / "data"
+    data.mkdir()
+    (data / name).write_bytes(dump_with_index())
+    node = start(dir=str(data), appendonly="yes" if name.endswith(".aof") else "no")
+    wait_logged(node, f"{name}: {SKIPPED_INDEXES}")
+    wait_until(lambda: not node.client.info("persistence")["loading"], "the end of loading")
+    assert node.client.get("k") == "v"
+
+
+@pytest.mark.parametrize(
+    ("dump", "message"),
+    [(dump_with_index(), f"full sync: {SKIPPED_INDEXES}"), (dump_with_json(), REFUSED_VALUE)],
+    ids=["index", "json"],
+)
+def test_full_sync_logs_module_data(start: StartPeer, dump: bytes, message: str) -> None:
+    replica = start()
+    with socket.create_server(("127.0.0.1", 0)) as primary:
+        primary.settimeout(WAIT_TIMEOUT_S)
+        replica.command("REPLICAOF", *primary.getsockname())
+        with primary.accept()[0] as link, link.makefile("rb") as requests:
+            link.settimeout(WAIT_TIMEOUT_S)
+            while [requests.readline() for _ in range(2 * int(requests.readline()[1:]))][1] != b"PSYNC\r\n":
+                link.sendall(b"+OK\r\n")
+            link.sendall(b"+FULLRESYNC %s 0\r\n$%d\r\n%s" % (b"a" * 40, len(dump), dump))
+            wait_logged(replica, message)
+
+
+def test_import_stream_reports_index_definitions_that_arrive_bytewise() -> None:
+    stream, dump = (
+        SourceStream(SyncStart(full=True, replication_id="", offset=0, received=b"")),
+        dump_with_index(),
+    )
+    keys = [key for byte in b"$%d\r\n%s" % (len(dump), dump) for key in stream.feed(bytes([byte]))]
+    assert (len(keys), stream.warnings) == (1, [f"{SKIPPED_INDEXES}: modules are not supported"])
+
+
+def test_refusal_of_a_module_value_names_key_and_type(tmp_path: Path) -> None:
+    (tmp_path / "dump.rdb").write_bytes(dump_with_json())
+    assert REFUSED_VALUE in str(check_rdb(tmp_path / "dump.rdb")["damage"][1])  # type: ignore[index]
+    splitter = RdbSplitter()
+    with pytest.raises(ValueError, match=re.escape(REFUSED_VALUE)):
+        [splitter.feed(bytes([byte])) for byte in dump_with_json()]

@@ -1,0 +1,29 @@
+"""RDB files with module data, built by hand because no server in the tests has modules."""
+
+import string
+
+_ALPHABET = string.ascii_uppercase + string.ascii_lowercase + string.digits + "-_"
+SKIPPED_INDEXES = "skipped search index definitions of module type ft_index0"
+REFUSED_VALUE = "key 'doc' is a value of a module (type ReJSON-RL)"
+
+
+def dump_with_index() -> bytes:
+    """A search index definition, and the string `k` with the value `v`."""
+    return _dump(b"\xf7" + _type_id("ft_index0") + b"\x02\x01" + b"\x05\x03idx\x00" + b"\x00\x01k\x01v")
+
+
+def dump_with_json() -> bytes:
+    """The JSON document `doc`."""
+    return _dump(b"\x07\x03doc" + _type_id("ReJSON-RL") + b"\x05\x02{}\x00")
+
+
+def _dump(records: bytes) -> bytes:
+    # A checksum of zero is not verified.
+    return b"REDIS0011" + records + b"\xff" + bytes(8)
+
+
+def _type_id(name: str) -> bytes:
+    number = 0
+    for character in name:
+        number = number << 6 | _ALPHABET.index(character)
+    return b"\x81" + (number << 10 | 3).to_bytes(8, "big")
