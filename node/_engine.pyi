@@ -442,6 +442,9 @@ class Engine:
             ValueError: it is negative.
         """
 
+    def set_shard(self, shard_id: str) -> None:
+        """Name this node's shard. Settings changed at a plain port are replicated only within a shard."""
+
     def set_data_version(self, version: int, shard_id: str) -> None:
         """Note that the data was the owner's in this version of that shard's entry; files say so from now on.
 

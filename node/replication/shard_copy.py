@@ -38,6 +38,9 @@ class CopyingEngine(Protocol):
     def replication(self) -> Mapping[str, Any]:
         """How replication stands."""
 
+    def set_shard(self, shard_id: ShardId) -> None:
+        """Name the shard within which settings are replicated."""
+
     def set_data_version(self, version: int, shard_id: ShardId) -> None:
         """Record that the data was the owner's in this version of that shard's entry."""
 
@@ -226,6 +229,7 @@ class ShardCopy:
     def handle_role(self, shard_id: ShardId, *, leads: bool) -> None:
         """The node leads or follows this shard; data of another shard is useless from now on."""
         was_foreign, self._leads, self._shard_id = self._origin.is_foreign, leads, shard_id
+        self._engine.set_shard(shard_id)
         self._origin.handle_shard(shard_id)
         if leads:
             self._origin.handle_whole()

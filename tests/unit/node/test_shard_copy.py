@@ -49,6 +49,9 @@ class CopyingEngine:
             "counting": [FOLLOWER],
         }
 
+    def set_shard(self, shard_id: str) -> None:
+        pass
+
     def set_data_version(self, version: int, shard_id: str) -> None:
         self.data_version, self.shard_id = version, shard_id
 

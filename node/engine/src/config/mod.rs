@@ -367,6 +367,11 @@ impl Config {
     }
 }
 
+/// The row of a setting that replicas of a plain port take from their primary; see [`Setting::is_replicated`].
+pub fn replicated_setting(name: &[u8]) -> Option<&'static Setting> {
+    find(name).map(|(row, _)| row).filter(|row| row.is_replicated())
+}
+
 /// The row of a setting, and which of its names it was called by.
 fn find(name: &[u8]) -> Option<(&'static Setting, &'static str)> {
     let named = settings().flat_map(|row| row.names().map(move |name| (row, name)));

@@ -6,6 +6,7 @@ use crate::command_table::{CommandError, Flags};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::memcached::apply_record;
+use crate::commands::server::port_settings;
 use crate::resp::Protocol;
 
 /// PING [message]
@@ -19,6 +20,10 @@ fn ping(call: &mut Call<'_>) -> CommandResult {
             call.reply.bulk(call.args.get(1));
         }
         1 => call.reply.simple("PONG"),
+        2 if call.session.flags.contains(SessionFlags::PRIMARY) && !call.session.is_of_script => {
+            port_settings::apply(call);
+            call.reply.bulk(call.args.get(1));
+        }
         2 => call.reply.bulk(call.args.get(1)),
         _ => return Err(CommandError::wrong_arity(call.spec.name)),
     }

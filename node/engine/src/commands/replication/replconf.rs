@@ -98,7 +98,8 @@ fn acknowledge(call: &mut Call<'_>) -> CommandResult {
     link.acknowledged = link.acknowledged.max(acknowledged.unwrap_or(0).min(end));
     link.synced = link.synced.max(synced.unwrap_or(0).min(end));
     link.heard_us = call.now.monotonic_us;
-    link.acknowledged_us = Some(call.server.replication.progress.now_us());
+    let is_first = link.acknowledged_us.replace(call.server.replication.progress.now_us()).is_none();
+    let is_new_member = is_first && !link.run_id.is_empty();
     if link.state == ReplicaState::Loading {
         link.state = ReplicaState::Online;
         if let Some(server) = link.server(&call.session.address) {
@@ -107,6 +108,10 @@ fn acknowledge(call: &mut Call<'_>) -> CommandResult {
     }
     call.server.replication.acknowledged = true;
     call.server.replication.count_copy(call.session);
+    if is_new_member {
+        call.server.replication.port_settings.resend();
+        call.server.schedule_port_settings();
+    }
     Ok(())
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::port_settings;
 use crate::command_table::{CommandError, Flags, Group};
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::control::to_python;
@@ -33,6 +34,16 @@ fn set(call: &mut Call<'_>) -> CommandResult {
         return Err(CommandError::SYNTAX);
     }
     let pairs = (2..call.args.len()).step_by(2).map(|index| (call.args.get(index), call.args.get(index + 1)));
+    let pairs: Vec<_> = pairs.collect();
+    let previous = port_settings::current_values(&call.server.config, &pairs);
+    change(call, pairs)?;
+    port_settings::record(call, previous);
+    call.reply.ok();
+    Ok(())
+}
+
+/// Change settings and put them into effect, all or none.
+pub(super) fn change(call: &mut Call<'_>, pairs: Vec<(&[u8], &[u8])>) -> CommandResult {
     let refused = |error: ConfigError| CommandError::new([b"ERR ".as_slice(), &error.message()].concat());
     let before = call.server.config.clone();
     call.server.change_settings(pairs).map_err(refused)?;
@@ -42,7 +53,6 @@ fn set(call: &mut Call<'_>) -> CommandResult {
     }
     call.server.apply_settings(call.keys.keyspace);
     call.server.apply_aof_settings(call.keys.keyspace).map_err(refused)?;
-    call.reply.ok();
     Ok(())
 }
 

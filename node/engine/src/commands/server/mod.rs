@@ -14,6 +14,7 @@ mod latency;
 mod lolwut;
 mod memory;
 mod monitor;
+pub(super) mod port_settings;
 mod save;
 mod time;
 

@@ -40,6 +40,19 @@ mod tls;
 use super::Config;
 use super::kinds::{Allowed, Kind, Reason, parse_in};
 
+/// Settings about one node's identity, host, files or role in failover. They are never replicated.
+const NODE_LOCAL: &[&str] = &[
+    "ack-replicas",
+    "appendonly",
+    "availability-zone",
+    "consistency",
+    "huge-pages",
+    "import-mode",
+    "protected-mode",
+    "save",
+];
+const NODE_LOCAL_PREFIXES: &[&str] = &["cluster-", "replica-", "shutdown-", "tls-"];
+
 /// A setting's row.
 #[derive(Debug)]
 pub struct Setting {
@@ -124,6 +137,13 @@ impl Setting {
     /// Whether it can be changed while the node serves.
     pub const fn changes_live(&self) -> bool {
         !self.immutable && !self.protected && !self.unlisted
+    }
+
+    /// Whether CONFIG SET at a plain port also changes it on the port's replicas.
+    pub fn is_replicated(&self) -> bool {
+        let is_node_local = NODE_LOCAL.contains(&self.name)
+            || NODE_LOCAL_PREFIXES.iter().any(|prefix| self.name.starts_with(prefix));
+        self.changes_live() && self.has_effect() && !self.sensitive && !self.hidden && !is_node_local
     }
 
     /// Its name, and the older one.

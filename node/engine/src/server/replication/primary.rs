@@ -54,6 +54,9 @@ impl Server {
 
     #[inline(never)]
     fn stream_grew(&mut self) {
+        if self.replication.port_settings.is_unsent() {
+            self.send_port_settings();
+        }
         if std::mem::take(&mut self.replication.acknowledgement_wanted)
             && !self.replication.replicas.is_empty()
         {
@@ -92,11 +95,28 @@ impl Server {
 
     /// Put a command for replicas into the stream that changes no data.
     pub fn send_to_replicas(&mut self, words: &[&[u8]]) {
+        if self.may_extend_stream() {
+            self.replication.progress.append_idle(&mut self.stream.log, words);
+        }
+    }
+
+    fn may_extend_stream(&self) -> bool {
         // On a replica the stream is its primary's. In a hand-over it stands still: the next owner takes no more once it
         // has reached the end, and would be behind.
         let stands_still = self.replication.ended || self.pauses.writes.contains(WritePause::HANDOVER);
-        if !self.replication.is_replica() && !stands_still {
-            self.replication.progress.append_idle(&mut self.stream.log, words);
+        !self.replication.is_replica() && !stands_still
+    }
+
+    /// Have the plain port's settings sent at the end of this turn, if they are due.
+    pub fn schedule_port_settings(&mut self) {
+        self.replication.acknowledgement_wanted |= self.replication.port_settings.is_unsent();
+    }
+
+    #[cold]
+    fn send_port_settings(&mut self) {
+        if !self.replication.replicas.is_empty() && self.may_extend_stream() {
+            let message = self.replication.port_settings.take_message();
+            self.send_to_replicas(&[b"PING", message.as_bytes()]);
         }
     }
 

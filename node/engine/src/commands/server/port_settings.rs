@@ -1,0 +1,127 @@
+//! Replication of CONFIG SET at a plain port: recording changes on the primary, and applying them on replicas.
+//!
+//! [`PortSettings`](crate::replication::PortSettings) describes the protocol.
+
+use super::config::change;
+use crate::clients::SessionFlags;
+use crate::commands::call::Call;
+use crate::config::{Config, Setting, replicated_setting};
+use crate::log_lines;
+
+/// Replicated settings, each with a value.
+type Values = Vec<(&'static Setting, String)>;
+
+/// The current values of the replicated settings among the arguments of CONFIG SET.
+pub(super) fn current_values(config: &Config, pairs: &[(&[u8], &[u8])]) -> Values {
+    pairs.iter().filter_map(|(name, _)| replicated_setting(name)).map(|row| (row, row.get(config))).collect()
+}
+
+/// Record a successful CONFIG SET; `previous` are the values that it has replaced.
+pub(super) fn record(call: &mut Call<'_>, previous: Values) {
+    let (flags, server) = (call.session.flags, &mut *call.server);
+    for (row, previous) in previous {
+        if flags.contains(SessionFlags::PLAIN_PORT) {
+            server.replication.port_settings.insert(row.name, row.get(&server.config), previous);
+        } else if flags.contains(SessionFlags::INTERNAL) {
+            // The supervisor applies `up` or `config set`, which replace an earlier CONFIG SET.
+            server.replication.port_settings.remove(row.name);
+        }
+    }
+    server.schedule_port_settings();
+}
+
+/// Apply the overrides in the argument of a PING from the primary, if it contains any.
+#[cold]
+pub(in crate::commands) fn apply(call: &mut Call<'_>) {
+    let known = &call.server.replication.port_settings;
+    let Some(received) = known.parse(call.args.get(1)) else { return };
+    let is_received = |name: &str| received.iter().any(|(other, _)| *other == name);
+    let dropped = known.originals().filter(|(name, _)| !is_received(name));
+    let mut pending: Values = Vec::new();
+    for (name, value) in dropped.chain(received.iter().copied()) {
+        match replicated_setting(name.as_bytes()) {
+            Some(row) => pending.push((row, value.to_owned())),
+            None => {
+                log_lines::add(&format!("ignored the primary's setting {name}: it is not replicated here"))
+            }
+        }
+    }
+    let previous: Vec<_> = pending.iter().map(|(row, _)| row.get(&call.server.config)).collect();
+    // Settings may be valid only in combination. If the combination fails, one bad value must not block the remaining ones.
+    if change(call, pairs(&pending)).is_err() {
+        for single in pending.chunks(1) {
+            if let Err(error) = change(call, pairs(single)) {
+                let reason = String::from_utf8_lossy(error.as_bytes());
+                log_lines::add(&format!("cannot apply a setting of the primary: {reason}"));
+            }
+        }
+    }
+    let known = &mut call.server.replication.port_settings;
+    for ((row, value), previous) in pending.into_iter().zip(previous) {
+        if is_received(row.name) {
+            known.insert(row.name, value, previous);
+        } else {
+            known.remove(row.name);
+        }
+    }
+}
+
+fn pairs<'v>(values: &'v [(&'static Setting, String)]) -> Vec<(&'v [u8], &'v [u8])> {
+    values.iter().map(|(row, value)| (row.name.as_bytes(), value.as_bytes())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::clients::SessionFlags;
+    use crate::testing::Node;
+
+    fn node_of(shard: &str, flags: SessionFlags) -> Node {
+        let mut node = Node::alone();
+        shard.clone_into(&mut node.core.server.replication.port_settings.shard);
+        node.session.flags.insert(flags);
+        node
+    }
+
+    fn replicate(primary: &mut Node, replica: &mut Node) {
+        let message = primary.core.server.replication.port_settings.take_message();
+        replica.run_words(&[b"PING", message.as_bytes()]);
+    }
+
+    #[test]
+    fn replica_restores_its_own_value_when_the_override_is_dropped() {
+        let mut primary = node_of("a", SessionFlags::PLAIN_PORT);
+        let mut replica = node_of("a", SessionFlags::PRIMARY);
+        replica.core.server.config.hz = 7;
+        for hz in [20, 30] {
+            primary.run(&format!("CONFIG SET hz {hz}"));
+            replicate(&mut primary, &mut replica);
+            assert_eq!(replica.core.server.config.hz, hz);
+        }
+        primary.session.flags = SessionFlags::INTERNAL;
+        primary.run("CONFIG SET hz 40");
+        replicate(&mut primary, &mut replica);
+        assert_eq!(replica.core.server.config.hz, 7);
+    }
+
+    #[test]
+    fn only_the_primary_of_the_same_shard_changes_settings() {
+        let mut primary = node_of("a", SessionFlags::PLAIN_PORT);
+        primary.run("CONFIG SET hz 20");
+        let (link, client) = (SessionFlags::PRIMARY, SessionFlags::empty());
+        for (shard, flags) in [("b", link), ("", link), ("a", client)] {
+            let mut other = node_of(shard, flags);
+            replicate(&mut primary, &mut other);
+            assert_eq!(other.core.server.config.hz, 10);
+        }
+    }
+
+    #[test]
+    fn unknown_invalid_and_node_local_settings_do_not_block_the_remaining_ones() {
+        let mut replica = node_of("a", SessionFlags::PRIMARY);
+        let message = "pycluster-settings a future 1 timeout x requirepass secret hz 20".replace(' ', "\0");
+        replica.run_words(&[b"PING", message.as_bytes()]);
+        let server = &replica.core.server;
+        assert_eq!((server.config.hz, server.config.requirepass.len()), (20, 0));
+        assert!(server.replication.not_run.is_none());
+    }
+}
