@@ -43,8 +43,8 @@ pub fn run_memcached_binary(
 ) -> Outcome {
     let header = Header::read(args.get(0)).unwrap_or_default();
     reply.request = header.id;
-    // Silence after a quiet read reports a miss. A quiet write does not wait for confirmation, like one with `noreply`.
-    let start = ReplyStart { is_silence_an_answer: is_read(&header), ..ReplyStart::of(reply) };
+    // Silence after a quiet request reports a miss or a success, which the client learns from the next response.
+    let start = ReplyStart { is_silence_an_answer: true, ..ReplyStart::of(reply) };
     let needs_login = core.server.access.is_unauthenticated(session);
     let outcome = if !has_body(args) || (needs_login && !is_allowed_before_login(&header)) {
         disconnect(core, session, reply, &header, needs_login)
@@ -64,12 +64,6 @@ pub fn run_memcached_binary(
     };
     finish(core, session, reply, start, outcome, prepared);
     outcome
-}
-
-#[inline]
-fn is_read(header: &Header) -> bool {
-    use Operation::{Get, GetAndTouch, GetKey, GetKeyAndTouch};
-    matches!(header.operation, Some(Get | GetKey | GetAndTouch | GetKeyAndTouch))
 }
 
 fn is_allowed_before_login(header: &Header) -> bool {

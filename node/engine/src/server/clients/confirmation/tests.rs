@@ -248,7 +248,8 @@ fn memcached_replies_and_quiet_successes_wait_for_confirmation() {
 fn unconfirmed_binary_request_fails_with_its_own_opcode() {
     const NOOP: u8 = 0x0a;
     let (set, quiet_get) = (request(0x01, &[0; 8], b"k", b"v"), request(0x0d, b"", b"gone", b""));
-    for (sent, error) in [(set, WRITE_LOST), (quiet_get, READ_LOST)] {
+    let quiet_set = request(0x11, &[0; 8], b"k", b"v");
+    for (sent, error) in [(set, WRITE_LOST), (quiet_set, WRITE_LOST), (quiet_get, READ_LOST)] {
         let mut primary = Primary::new();
         primary.send("SET gone v", "");
         primary.confirm();
@@ -264,11 +265,13 @@ fn unconfirmed_binary_request_fails_with_its_own_opcode() {
 }
 
 #[test]
-fn quiet_binary_write_does_not_wait_for_confirmation() {
+fn quiet_binary_write_waits_for_confirmation() {
     let mut primary = Primary::new();
     let mut client = primary.host.connect_memcached(0);
     client.send_bytes(&[request(0x11, &[0; 8], b"k", b"v"), request(0x0a, b"", b"", b"")].concat());
     primary.host.turn();
+    assert_eq!(client.received(), "");
+    primary.confirm();
     assert_eq!(responses(&client.received_bytes()), [(0x0a, 0, String::new())]);
 }
 
