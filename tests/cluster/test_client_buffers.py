@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 
 import pytest
+import redis
 from differential.wire import Wire, encode
 from packages.memcached_server import MemcachedCluster
 from support.waiting import wait_until
@@ -162,3 +163,5 @@ def test_the_backlog_leaves_room_for_data_in_a_small_limit(cache):
             assert lines.readline() == b"STORED\r\n"
     assert cache.redis.info("replication")["repl_backlog_size"] == 2 * MIB
     assert cache.redis.dbsize() > 300
+    with redis.Redis(port=cache.redis.info("replication")["slave0"]["port"]) as replica:
+        wait_until(lambda: replica.info("memory")["maxmemory"] == 8 * MIB, "the replica's limit")

@@ -5,6 +5,7 @@ use super::{BAD_FORMAT, answer};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::control::to_python;
+use crate::commands::server::config::change_for_client;
 use crate::resp::{Args, parse_i64, parse_u64};
 
 const ERROR: CommandError = CommandError::text("ERROR");
@@ -21,9 +22,7 @@ pub(super) fn cache_memlimit(call: &mut Call<'_>, words: Args<'_>) -> CommandRes
         return answer(call, b"MEMLIMIT_ADJUST_FAILED input value is megabytes not bytes");
     }
     let value = format!("{megabytes}mb");
-    let changed = call.server.change_settings([("maxmemory", value.as_str())]);
-    changed.map_err(|error| CommandError::new(format!("SERVER_ERROR {error}")))?;
-    call.server.apply_settings(call.keys.keyspace);
+    change_for_client(call, vec![(b"maxmemory", value.as_bytes())])?;
     answer(call, b"OK")
 }
 

@@ -8,6 +8,7 @@ use super::dump::cachedump;
 use crate::clients::{Session, SessionFlags};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
+use crate::memory_limit::charged_bytes;
 use crate::observe::process::{CpuOf, CpuTimes};
 use crate::resp::memcached_binary::Response;
 use crate::resp::{Args, Protocol, Reply};
@@ -151,7 +152,7 @@ fn general(call: &mut Call<'_>) {
         ("hash_bytes", 0),
         ("hash_is_expanding", 0),
         ("malloc_fails", 0),
-        ("bytes", keys.keyspace.used_bytes()),
+        ("bytes", charged_bytes(keys.keyspace, server)),
         ("curr_items", keys.database().len()),
         ("total_items", sets),
         ("expired_unfetched", 0),
@@ -207,7 +208,7 @@ fn settings(call: &mut Call<'_>) {
 /// All items are in slab class 1, and in its cold segment. Ages and the work of memcached's LRU threads are reported as 0.
 fn items(call: &mut Call<'_>) {
     let Totals { get_hits, out_of_memory, .. } = Totals::of(call);
-    let Call { keys, reply, .. } = call;
+    let Call { server, keys, reply, .. } = call;
     let (number, stats) = (keys.database().len(), &keys.keyspace.stats);
     if number == 0 {
         return;
@@ -220,7 +221,7 @@ fn items(call: &mut Call<'_>) {
         ("age_hot", 0),
         ("age_warm", 0),
         ("age", 0),
-        ("mem_requested", keys.keyspace.used_bytes()),
+        ("mem_requested", charged_bytes(keys.keyspace, server)),
         ("evicted", stats.evicted),
         ("evicted_nonzero", 0),
         ("evicted_time", 0),
@@ -249,7 +250,7 @@ fn items(call: &mut Call<'_>) {
 fn slabs(call: &mut Call<'_>) {
     let Totals { get_hits, sets, .. } = Totals::of(call);
     let Call { server, keys, reply, .. } = call;
-    let (number, used_bytes) = (keys.database().len(), keys.keyspace.used_bytes());
+    let (number, used_bytes) = (keys.database().len(), charged_bytes(keys.keyspace, server));
     if number > 0 {
         let counted = &server.stats.memcached;
         let chunk_bytes = used_bytes.div_ceil(number).clamp(1, PAGE_BYTES);

@@ -34,11 +34,19 @@ fn set(call: &mut Call<'_>) -> CommandResult {
         return Err(CommandError::SYNTAX);
     }
     let pairs = (2..call.args.len()).step_by(2).map(|index| (call.args.get(index), call.args.get(index + 1)));
-    let pairs: Vec<_> = pairs.collect();
+    change_for_client(call, pairs.collect())?;
+    call.reply.ok();
+    Ok(())
+}
+
+/// Change settings at a client's request. At a plain port, the change is replicated.
+pub(in crate::commands) fn change_for_client(
+    call: &mut Call<'_>,
+    pairs: Vec<(&[u8], &[u8])>,
+) -> CommandResult {
     let previous = port_settings::current_values(&call.server.config, &pairs);
     change(call, pairs)?;
     port_settings::record(call, previous);
-    call.reply.ok();
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 
 mod append_only;
 mod command_log;
-mod config;
+pub(super) mod config;
 pub(super) mod database;
 mod debug;
 mod debug_digest;
