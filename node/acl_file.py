@@ -6,6 +6,7 @@ from typing import Protocol
 
 from pycluster.node._engine import EngineError
 from pycluster.runtime.files import replace_file
+from pycluster.runtime.text_files import TextEncodingError, decode_text
 
 log = logging.getLogger(__name__)
 
@@ -54,7 +55,11 @@ def load(engine: AclEngine, path: str, text: bytes) -> None:
     """Load the users from a file's text; raises EngineError with everything that is wrong in it."""
     if len(text) > FILE_BYTES_MAX:
         raise EngineError(f"Error loading ACLs, file '{path}' is larger than {FILE_BYTES_MAX} bytes")
-    engine.load_users(text, path)
+    try:
+        decoded = decode_text(text)
+    except TextEncodingError as exc:
+        raise EngineError(f"Error loading ACLs from '{path}': {exc}") from exc
+    engine.load_users(decoded.encode("utf-8", "surrogateescape"), path)
 
 
 def read(path: str) -> bytes:

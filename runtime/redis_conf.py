@@ -6,12 +6,12 @@ are, and which values they take, is not known here. Bytes that are no UTF-8 are 
 from the command line (``surrogateescape``).
 """
 
-import codecs
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import NamedTuple
 
+from pycluster.runtime.text_files import TextEncodingError, decode_text
 from pycluster.runtime.user_lines import USERS, add_user, each_line, user_line
 
 KEPT_NAME = "node.conf"
@@ -76,14 +76,12 @@ class Directive(NamedTuple):
         return ConfigFileError(self.number, self.line, reason, self.file)
 
 
-def decode(data: bytes) -> str:
-    """Decode a file, without its byte-order mark: UTF-8, or UTF-16 as editors on Windows may save it."""
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        text = data.decode("utf-16", "replace")
-    else:
-        text = data.removeprefix(codecs.BOM_UTF8).decode("utf-8", "surrogateescape")
-    # With the line ends of old Macs, all would be one line, perhaps a comment.
-    return text if "\n" in text else text.replace("\r", "\n")
+def decode(data: bytes, *, file: str = "") -> str:
+    """Decode a configuration file as `decode_text` does; raises ConfigFileError, which names `file`."""
+    try:
+        return decode_text(data)
+    except TextEncodingError as exc:
+        raise ConfigFileError(1, "", str(exc), file) from exc
 
 
 def parse(text: str, *, file: str = "") -> Iterator[Directive]:

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
-from pycluster.runtime.text import lines_of
+from pycluster.runtime.text_files import TextEncodingError, decode_text
 from pycluster.runtime.user_lines import USERS
 
 SECRET_SETTINGS = (
@@ -26,7 +26,9 @@ VARIABLES = {f"PYCLUSTER_{name.upper().replace('-', '_')}": name for name in (*S
 HIDDEN = b"***"
 CLIENT_VARIABLE = "REDISCLI_AUTH"
 """The environment variable with redis-cli's password."""
+FILE_BYTES_MAX = 1 << 20
 
+_UNDECODED_BYTE = re.compile("[\udc80-\udcff]")
 _OPTION = re.compile(rb"--([a-z-]+)(?:[= ](.*))?", re.IGNORECASE | re.DOTALL)
 # USER:PASSWORD@HOST, alone or in a URL.
 _LOGIN = re.compile(rb"((?:^|=|://)[^:/@\s]*:(?!//)).*(@)", re.DOTALL)
@@ -67,14 +69,41 @@ def from_file(name: str, path: str) -> tuple[str, str] | None:
 
 
 def read_password(path: str | Path) -> str:
-    """The first line of a file; raises SecretFileError."""
-    try:
-        first, *_others = lines_of(Path(path).read_text(errors="surrogateescape")) or [""]
-    except OSError as exc:
-        raise SecretFileError(f"cannot read {path}: {exc.strerror}") from exc
+    """Return the first line of a file; raises SecretFileError."""
+    text = read_secret_text(path)
+    first = text.replace("\r", "\n").partition("\n")[0]
     if not first:
         raise SecretFileError(f"there is no password in the first line of {path}")
+    # In UTF-16 that has neither a mark nor ASCII characters, only the line ending has a zero byte.
+    if "\0" in text[: len(first) + 2]:
+        raise SecretFileError(f"the password in {path} contains a NUL byte; save the file as UTF-8 text")
+    # These are valid passwords, but more often an accident of the editor or shell.
+    if first != first.strip():
+        _warn(f"the password in {path} begins or ends with whitespace, which is part of the password")
+    if _UNDECODED_BYTE.search(first):
+        _warn(f"the password in {path} is not valid UTF-8; its bytes are used as they are")
     return first
+
+
+def read_secret_text(path: str | Path) -> str:
+    """Read and decode a file that holds a password or secret; raises SecretFileError."""
+    try:
+        with Path(path).open("rb") as file:
+            data = file.read(FILE_BYTES_MAX + 1)
+        if len(data) > FILE_BYTES_MAX:
+            raise SecretFileError(f"cannot read {path}: a password file has at most {FILE_BYTES_MAX} bytes")
+        return decode_text(data)
+    except OSError as exc:
+        raise SecretFileError(f"cannot read {path}: {exc.strerror}") from exc
+    except TextEncodingError as exc:
+        raise SecretFileError(f"cannot read {path}: {exc}") from exc
+
+
+def _warn(message: str) -> None:
+    # Imported late, because every command loads this module.
+    import logging
+
+    logging.getLogger(__name__).warning("%s", message)
 
 
 def client_password(path: str | Path | None) -> str | None:

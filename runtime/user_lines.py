@@ -4,6 +4,8 @@ import hashlib
 import re
 from collections.abc import Iterable, Mapping, Sequence
 
+from pycluster.runtime.text_files import decode_text
+
 USERS = "user"
 """The setting's name."""
 
@@ -43,8 +45,9 @@ def each_line(lines: str) -> list[str]:
 
 
 def lines_of_file(text: bytes) -> str:
-    """The users in the text of an ACL file."""
-    lines = each_line(text.decode("utf-8", "surrogateescape"))
+    """The users in an ACL file, without comments and surrounding whitespace; raises TextEncodingError."""
+    stripped = (line.strip(" \t\r\f") for line in each_line(decode_text(text)))
+    lines = (line for line in stripped if not line.startswith("#"))
     return "\n".join(user_line(line.removeprefix("user ").split(" ")) for line in lines)
 
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import re
 import socket
 import ssl
+from pathlib import Path
 from ssl import SSLError as SSLError
 from typing import Final
 
@@ -13,6 +15,8 @@ PIECE_BYTES: Final = 32_768
 """How much of a handshake is read from the socket at a time."""
 RECORD_BYTES: Final = 16_384
 """The size of the largest TLS record."""
+PEM_BYTES_CHECKED: Final = 1 << 20
+_HIDDEN_BLOCK: Final = re.compile(rb"(?<=.)(?<!-----\n)(?<!-----\r\n)\xef\xbb\xbf-----BEGIN", re.DOTALL)
 
 
 _MODES: Final = {
@@ -53,6 +57,9 @@ def make_context(
     Raises:
         OSError, ValueError: a file is missing or no certificate.
     """
+    for path in (ca_certs, certfile, keyfile):
+        if path:
+            _check_encoding(path)
     context = ssl.create_default_context(cafile=ca_certs, capath=ca_path, cadata=ca_data)
     mode = verify_mode(cert_reqs)
     context.check_hostname = check_hostname and mode is not ssl.CERT_NONE
@@ -64,6 +71,22 @@ def make_context(
     if ciphers is not None:
         context.set_ciphers(ciphers)
     return context
+
+
+def _check_encoding(path: str) -> None:
+    """Raise UsageError for a PEM file that OpenSSL would misread, or reject without naming the cause."""
+    if not Path(path).is_file():
+        # A pipe can be read only once, and OpenSSL reports a missing file.
+        return
+    with Path(path).open("rb") as file:
+        data = file.read(PEM_BYTES_CHECKED)
+    if "-----BEGIN".encode("utf-16-le") in data or "-----BEGIN".encode("utf-16-be") in data:
+        raise UsageError(f"{path} is encoded in UTF-16, which OpenSSL cannot read; save it as ASCII")
+    # OpenSSL skips a mark at the start of a file or directly after a PEM block, and no other.
+    if _HIDDEN_BLOCK.search(data):
+        raise UsageError(
+            f"{path} has a byte-order mark that hides a PEM block from OpenSSL; save it as ASCII"
+        )
 
 
 class TlsSocket:

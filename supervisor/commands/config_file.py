@@ -9,8 +9,9 @@ from pathlib import Path
 
 import click
 
-from pycluster.runtime.redis_conf import ConfigFileError, Directive, decode, parse
+from pycluster.runtime.redis_conf import ConfigFileError, Directive, parse
 from pycluster.runtime.secret_settings import SECRET_SETTINGS, SecretFileError, from_file, names_file
+from pycluster.runtime.text_files import TextEncodingError, decode_text
 from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.commands.option_words import GivenOption, joined_values
 from pycluster.supervisor.errors import InputError, file_error
@@ -68,7 +69,9 @@ def _error(file: Path, number: int, reason: str, line: Directive | None = None) 
 def _text(path: Path, place: str = "") -> str:
     """The text of a file, which is named at this ``place`` of another one."""
     try:
-        return decode(path.read_bytes())
+        return decode_text(path.read_bytes())
+    except TextEncodingError as exc:
+        raise InputError(f"{place}cannot read {path}: {exc}") from exc
     except OSError as exc:
         raise file_error(f"{place}cannot read {path}", exc) from exc
 

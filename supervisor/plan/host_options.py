@@ -8,6 +8,7 @@ import attrs
 
 from pycluster.runtime import clock
 from pycluster.runtime.bind import PORT_MAX
+from pycluster.runtime.secret_settings import SecretFileError, read_secret_text
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
 
@@ -100,10 +101,9 @@ def read_secret(path: Path | None) -> str:
     if path is None:
         return ""
     try:
-        secret = path.read_text().strip()
-    except (OSError, UnicodeDecodeError) as exc:
-        reason = exc.strerror if isinstance(exc, OSError) else "it is no text"
-        raise InputError(f"cannot read --secret-file {path}: {reason}") from exc
+        secret = read_secret_text(path).strip()
+    except SecretFileError as exc:
+        raise InputError(str(exc).replace("cannot read", "cannot read --secret-file", 1)) from exc
     if len(secret) < SECRET_CHARS_MIN or not secret.isprintable():
         raise InputError(
             f"--secret-file {path} has to hold one line of {SECRET_CHARS_MIN} characters or more"

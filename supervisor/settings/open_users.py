@@ -9,6 +9,7 @@ from pathlib import Path
 
 from pycluster.runtime.bind import is_loopback, parse_bind
 from pycluster.runtime.text import words_of
+from pycluster.runtime.text_files import TextEncodingError
 from pycluster.runtime.user_lines import DEFAULT_USER, USERS, each_line, lines_of_file, user_name
 from pycluster.supervisor.wording import few
 
@@ -47,7 +48,7 @@ def lines_of_users(settings: Mapping[str, str]) -> list[str]:
     """A line for each user that the settings or their ACL file name."""
     if aclfile := settings.get("aclfile"):
         # Errors in the file are reported by those who need it.
-        with suppress(OSError):
+        with suppress(OSError, TextEncodingError):
             return each_line(lines_of_file(Path(aclfile).read_bytes()))
     return each_line(settings.get(USERS, ""))
 

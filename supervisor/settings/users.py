@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from pathlib import Path
 
+from pycluster.runtime.text_files import TextEncodingError
 from pycluster.runtime.user_lines import (
     DEFAULT_USER,
     USERS,
@@ -42,7 +43,7 @@ def default_line(settings: Mapping[str, str]) -> str:
     if path := settings.get("aclfile"):
         try:
             lines = lines_of_file(Path(path).read_bytes())
-        except OSError:
+        except (OSError, TextEncodingError):
             # Whoever needs the file says what is wrong with it.
             return ""
     return next((line for line in each_line(lines) if user_name(line) == DEFAULT_USER), "")

@@ -1,0 +1,52 @@
+"""Decodes text files that users supply, in the encodings that editors and Windows shells produce."""
+
+import codecs
+
+# The UTF-32 marks come first, because the little-endian one begins with that of UTF-16.
+_MARKS = (
+    (codecs.BOM_UTF32_LE, "utf-32"),
+    (codecs.BOM_UTF32_BE, "utf-32"),
+    (codecs.BOM_UTF16_LE, "utf-16"),
+    (codecs.BOM_UTF16_BE, "utf-16"),
+)
+_SAMPLE_BYTES = 4_096
+
+
+class TextEncodingError(ValueError):
+    """A file begins as UTF-16 or UTF-32 but is not valid in that encoding."""
+
+
+def decode_text(data: bytes) -> str:
+    """Decode UTF-8, UTF-16 or UTF-32, drop byte-order marks, and convert line endings to LF.
+
+    Bytes that are invalid in UTF-8 are preserved as in command-line arguments (`surrogateescape`).
+
+    Raises:
+        TextEncodingError: the file is truncated, or text in another encoding was appended to it.
+    """
+    encoding = wide_encoding(data)
+    try:
+        text = data.decode(encoding) if encoding else data.decode("utf-8", "surrogateescape")
+    except UnicodeDecodeError:
+        text = None
+    # A line appended by `echo >>` ends with a single-byte LF, which may pair up to a valid character.
+    if text is None or (encoding and data.endswith(b"\n") and not text.endswith("\n")):
+        raise TextEncodingError(
+            f"the file begins as {encoding.upper()} but is truncated or mixes encodings; save it as UTF-8"
+        )
+    # Concatenated files have a mark at the start of each part.
+    text = text.lstrip("\ufeff").replace("\n\ufeff", "\n")
+    return text.replace("\r\n", "\n") if "\n" in text else text.replace("\r", "\n")
+
+
+def wide_encoding(data: bytes) -> str:
+    """Return the codec for UTF-16 or UTF-32 text; an empty string for any other data."""
+    for mark, encoding in _MARKS:
+        if data.startswith(mark):
+            return encoding
+    # Without a mark, UTF-16 is recognisable by its ASCII characters: every second byte is zero.
+    sample = data[:_SAMPLE_BYTES]
+    even, odd = sample[::2].count(0), sample[1::2].count(0)
+    if 4 * max(even, odd) > len(sample) and 4 * min(even, odd) < max(even, odd):
+        return "utf-16-be" if even > odd else "utf-16-le"
+    return ""

@@ -1,0 +1,113 @@
+"""Files that users supply are read like clean UTF-8, or the error names the cause."""
+
+import codecs
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+from support.certificates import Authority
+
+from pycluster.client.connections.tls import make_context
+from pycluster.client.errors import UsageError
+from pycluster.node._engine import Engine
+from pycluster.node.acl_file import load_acl_file
+from pycluster.runtime.redis_conf import ConfigFileError, decode, parse, settings_of
+from pycluster.runtime.secret_settings import SecretFileError, read_password
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.plan.host_options import read_secret
+from pycluster.supervisor.settings.open_users import open_users
+from pycluster.supervisor.settings.settings import check_settings
+from pycluster.supervisor.settings.users import default_line
+
+Save = Callable[[str], Path]
+ENCODINGS = [
+    *((mark, encoding) for mark in ("", "\ufeff") for encoding in ("utf-8", "utf-16-le", "utf-16-be")),
+    ("\ufeff", "utf-32-le"),
+    ("\ufeff\ufeff", "utf-8"),
+]
+
+
+@pytest.fixture(params=[(*each, end) for each in ENCODINGS for end in ("\n", "\r\n")], ids=ascii)
+def save(request: pytest.FixtureRequest, tmp_path: Path) -> Save:
+    mark, encoding, line_end = request.param
+
+    def write(text: str) -> Path:
+        path = tmp_path / "file"
+        path.write_bytes((mark + text.replace("\n", line_end)).encode(encoding))
+        return path
+
+    return write
+
+
+def test_password_secret_and_configuration_are_independent_of_the_encoding(save: Save) -> None:
+    assert read_password(save("sécret€\nsecond line\n")) == read_password(save("sécret€")) == "sécret€"
+    assert read_secret(save("0123456789abcdef\n")) == "0123456789abcdef"
+    assert settings_of(parse(decode(save("hz 20\n# note\n").read_bytes()))) == {"hz": "20"}
+
+
+def test_engine_and_supervisor_read_the_same_users_from_an_acl_file(save: Save) -> None:
+    settings = {"aclfile": str(save("user default on >x\n# user old on nopass\n  user guest on nopass\n"))}
+    assert default_line(settings) == "default on >x"
+    assert open_users(settings) == ["guest"]
+    engine = Engine(config=settings)
+    try:
+        load_acl_file(engine)
+        assert [line.split()[1] for line in engine.users_text().splitlines()] == [b"default", b"guest"]
+    finally:
+        engine.close()
+
+
+@pytest.mark.parametrize("appended", [b"x", b"hz 20\n"])
+def test_damaged_utf16_is_named_as_the_cause(tmp_path: Path, appended: bytes) -> None:
+    path = tmp_path / "file"
+    path.write_bytes("0123456789abcdef".encode("utf-16") + appended)
+    readers: list[Callable[[], object]] = [
+        lambda: read_password(path),
+        lambda: read_secret(path),
+        lambda: decode(path.read_bytes()),
+        lambda: check_settings({"aclfile": str(path)}),
+    ]
+    for read in readers:
+        with pytest.raises((SecretFileError, InputError, ConfigFileError), match=r"UTF-16 .* as UTF-8"):
+            read()
+
+
+@pytest.mark.parametrize(
+    ("data", "cause"),
+    [("пароль\r\n".encode("utf-16-le"), "NUL byte"), (b"x" * (2 << 20), "at most")],
+    ids=["nul", "large"],
+)
+def test_password_file_that_is_not_text_is_refused(tmp_path: Path, data: bytes, cause: str) -> None:
+    (tmp_path / "file").write_bytes(data)
+    with pytest.raises(SecretFileError, match=cause):
+        read_password(tmp_path / "file")
+
+
+@pytest.mark.parametrize(
+    ("data", "password", "warning"),
+    [(b"secret \r\n", "secret ", "whitespace"), (b"s\xe9cret\n", "s\udce9cret", "not valid UTF-8")],
+    ids=["space", "cp1252"],
+)
+def test_suspicious_password_is_kept_with_a_warning(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, data: bytes, password: str, warning: str
+) -> None:
+    (tmp_path / "file").write_bytes(data)
+    assert read_password(tmp_path / "file") == password
+    assert warning in caplog.text
+
+
+def test_client_loads_every_certificate_of_a_bundle_or_names_the_encoding(tmp_path: Path) -> None:
+    authority, bundle = Authority.make(tmp_path / "ca"), tmp_path / "bundle.pem"
+    first = authority.certificate.read_bytes()
+    second = Path(authority.certify("other")["tls-cert-file"]).read_bytes()
+    for data in (codecs.BOM_UTF8 + first + second, codecs.BOM_UTF8 + first + codecs.BOM_UTF8 + second):
+        bundle.write_bytes(data)
+        context = make_context(ca_certs=str(bundle))
+        assert context.cert_store_stats()["x509"] == 2
+    for data, cause in (
+        (first.decode().encode("utf-16"), "UTF-16"),
+        (first + b"\n" + codecs.BOM_UTF8 + second, "byte-order mark"),
+    ):
+        bundle.write_bytes(data)
+        with pytest.raises(UsageError, match=cause):
+            make_context(ca_certs=str(bundle))
