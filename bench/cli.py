@@ -13,6 +13,7 @@ from pycluster.bench.load import LoadSettings
 from pycluster.bench.load_report import to_tables
 from pycluster.bench.servers import pinned
 from pycluster.runtime.secret_settings import client_password
+from pycluster.supervisor.commands.quantities import Bytes, Seconds, WholeSeconds
 from pycluster.supervisor.terminal import Terminal
 
 RATE_DEFAULT = 10_000.0
@@ -89,12 +90,12 @@ class Mix(click.ParamType[tuple[int, int]]):
     show_default=True,
     help="In total, spread over the primaries.",
 )
-@click.option("--duration", "duration_s", type=click.FloatRange(min=0, min_open=True), help="Seconds [10].")
+@click.option("--duration", "duration_s", type=Seconds(min=0, min_open=True), help="Seconds [10].")
 @click.option("--ops", type=click.IntRange(min=1), help="Stop after so many operations instead.")
 @click.option(
     "--warm-up",
     "warmup_s",
-    type=click.FloatRange(min=0),
+    type=Seconds(min=0),
     default=1.0,
     show_default=True,
     help="Seconds before measuring starts.",
@@ -102,8 +103,8 @@ class Mix(click.ParamType[tuple[int, int]]):
 @click.option(
     "--keys", type=click.IntRange(min=1), default=100_000, show_default=True, help="Number of distinct keys."
 )
-@click.option("--key-size", type=click.IntRange(min=1), default=16, show_default=True, help="Bytes.")
-@click.option("--value-size", type=click.IntRange(min=0), default=100, show_default=True, help="Bytes.")
+@click.option("--key-size", type=Bytes(min=1), default=16, show_default=True, help="Bytes.")
+@click.option("--value-size", type=Bytes(min=0), default=100, show_default=True, help="Bytes.")
 @click.option("--mix", type=Mix(), default="10:1", show_default=True, help="Reads to writes.")
 @click.option(
     "--distribution",
@@ -112,7 +113,7 @@ class Mix(click.ParamType[tuple[int, int]]):
     show_default=True,
 )
 @click.option("--zipf-exponent", type=click.FloatRange(min=0), default=0.99, show_default=True)
-@click.option("--expire", "expire_s", type=click.IntRange(min=1), help="Writes expire after so many seconds.")
+@click.option("--expire", "expire_s", type=WholeSeconds(min=1), help="Writes expire after so many seconds.")
 @click.option("--cluster/--single", default=None, help="Route by slot, or not [as the server answers].")
 @click.option("--fill/--no-fill", default=True, show_default=True, help="Write every key once first.")
 @click.option("--core", type=int, help="Run on this core.")
@@ -120,7 +121,7 @@ class Mix(click.ParamType[tuple[int, int]]):
 @click.option(
     "--lag-max",
     "lag_max_s",
-    type=click.FloatRange(min=0),
+    type=Seconds(min=0),
     default=1.0,
     show_default=True,
     help="Seconds by which an operation may be late before it is skipped.",

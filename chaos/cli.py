@@ -21,6 +21,7 @@ from pycluster.chaos.scenarios import SkippedError, UnexpectedError
 from pycluster.chaos.timeline import Event, HealError
 from pycluster.chaos.verdict import Verdict
 from pycluster.supervisor.commands.options import directory_option
+from pycluster.supervisor.commands.quantities import Seconds
 from pycluster.supervisor.errors import InputError, SupervisorError
 
 KINDS = (*process_faults.KINDS, *stale_reads.FAULTS)
@@ -36,7 +37,7 @@ HOST_SCENARIOS = (*host_scenarios.SCENARIOS, *HOST_PROBE_SCENARIOS)
     type=click.IntRange(3, 9),
     help="Make a cluster of so many hosts for it, in networks of their own; needs root.",
 )
-@click.option("--seconds", type=click.FloatRange(1, 86_400), default=60.0, show_default=True)
+@click.option("--seconds", type=Seconds(1, 86_400), default=60.0, show_default=True)
 @click.option("--seed", type=click.IntRange(0), help="Repeat the faults of an earlier run.")
 @click.option(
     "--faults",

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from pycluster.node._engine import command_names, read_setting
 from pycluster.node.setting_facts import facts_by_name
+from pycluster.node.setting_units import to_engine_units
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.redis_conf import ADDING_UP, SEVERAL_VALUES, Directive, decode, parse
 from pycluster.runtime.secret_settings import SecretFileError, from_file
@@ -86,7 +87,7 @@ class Configuration:
             raise line.error(f"more than {INCLUDES_DEPTH_MAX} files include each other")
         for path in _files(self.directory, line.values[0]):
             try:
-                text = decode(path.read_bytes())
+                text = decode(path.read_bytes(), file=path.name)
             except OSError as exc:
                 raise UnreadableFileError(path, exc) from exc
             self.read(text, file=path.name, depth=depth + 1)
@@ -113,7 +114,7 @@ class Configuration:
         before = self.settings.get(name) if name in ADDING_UP else ""
         try:
             # In the engine's form, so that nobody else has to know all ways to write `loglevel WARNING`.
-            value = read_setting(name, value)
+            value = read_setting(name, to_engine_units(name, value))
             if before and value:
                 value = read_setting(name, f"{before} {value}")
             self.settings[name] = value

@@ -11,6 +11,7 @@ import click
 from pycluster.runtime.output import drop_unread_output
 from pycluster.runtime.secret_settings import client_password, read_password
 from pycluster.supervisor.commands.options import directory_option
+from pycluster.supervisor.commands.quantities import Seconds
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.wording import counted
@@ -49,7 +50,7 @@ PAUSE_S_MAX = 600.0
 @click.option(
     "--pause",
     "pause_s",
-    type=click.FloatRange(0.1, PAUSE_S_MAX),
+    type=Seconds(0.1, PAUSE_S_MAX),
     default=PAUSE_S_DEFAULT,
     show_default=True,
     help="How many seconds writes at the source may be paused.",

@@ -1,7 +1,6 @@
 """When backups are due, in which folder, and how many stay: ``DIR/backups.json``."""
 
 import json
-import re
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Self
@@ -9,6 +8,7 @@ from typing import Any, Self
 import attrs
 
 from pycluster.runtime import clock
+from pycluster.runtime.units import SECOND_US, parse_duration_us
 from pycluster.supervisor.directory.records import write_atomically
 from pycluster.supervisor.errors import InputError
 
@@ -21,7 +21,6 @@ FAILURES_MAX = 100
 PARTIAL_SUFFIX = ".partial"
 """Marks a backup that is being written, or removed."""
 
-_DURATION = re.compile(r"(\d+)([smhdw])")
 _SECONDS = {"s": 1, "m": 60, "h": 3_600, "d": 86_400, "w": 604_800}
 _TIME_FORMAT = "%Y%m%dT%H%M%SZ"
 
@@ -96,10 +95,13 @@ class Schedule:
 
 
 def _seconds(text: str) -> int:
-    found = _DURATION.fullmatch(text)
-    if found is None:
+    try:
+        duration_us = parse_duration_us(text)
+    except ValueError as exc:
+        raise InputError(f"--backup-every {text}: {exc}") from exc
+    if duration_us is None:
         raise InputError(f"--backup-every {text!r} is no time: 6h, 30m and 1d are")
-    seconds = int(found[1]) * _SECONDS[found[2]]
+    seconds = duration_us // SECOND_US
     if seconds < EVERY_S_MIN:
         raise InputError(f"--backup-every {text}: there is a minute at least between two backups")
     return seconds

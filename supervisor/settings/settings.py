@@ -1,10 +1,10 @@
 """Redis's settings on our command line: our defaults, and checks by the engine that will run with them."""
 
 import functools
-import re
 from collections.abc import Collection, Mapping
 
 from pycluster.runtime.redis_conf import split_words
+from pycluster.runtime.units import QUANTITY
 from pycluster.runtime.user_lines import USERS, each_line, user_line
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.users import lost_users
@@ -25,8 +25,6 @@ EXAMPLES = {
 }
 IN_PARTS = "client-output-buffer-limit"
 """The setting of which CONFIG SET changes only the parts that are named."""
-_FRACTION = re.compile(r"(\d+\.\d+)([kmg])b", re.IGNORECASE)
-_UNITS = {"k": 1 << 10, "m": 1 << 20, "g": 1 << 30}
 # Settings whose values are never shown.
 SECRETS = frozenset(
     {"requirepass", "primaryauth", "masterauth", "primaryuser", "masteruser", "tls-key-file-pass", USERS}
@@ -44,7 +42,7 @@ def saving_defaults(settings: Mapping[str, str]) -> dict[str, str]:
 
 
 def with_whole_sizes(settings: Mapping[str, str]) -> dict[str, str]:
-    """The settings with ``1536mb`` for ``1.5gb``, which Redis does not accept."""
+    """Convert sizes and durations to the engine's syntax, such as `1.5GiB` to `1536mb`; raises InputError."""
     return {name: _whole(name, value) for name, value in settings.items()}
 
 
@@ -68,22 +66,15 @@ def with_other_parts(before: Mapping[str, str], given: Mapping[str, str]) -> dic
 
 
 def _whole(name: str, value: str) -> str:
-    found = _FRACTION.fullmatch(value)
-    if found is None or not _is_size(name):
+    if QUANTITY.search(value) is None:
         return value
-    size = round(float(found[1]) * _UNITS[found[2].lower()])
-    units = ((f"{size // unit}{letter}b", size % unit) for letter, unit in reversed(_UNITS.items()))
-    return next((text for text, rest in units if not rest), str(size))
-
-
-def _is_size(name: str) -> bool:
-    # Most commands have no use for it, and each start waits for its imports.
-    from pycluster.node._engine import read_setting
+    # Imported late, because most commands do not need the engine.
+    from pycluster.node.setting_units import to_engine_units
 
     try:
-        return read_setting(name, "1mb") == str(1 << 20)
-    except (LookupError, ValueError):
-        return False
+        return to_engine_units(name, value)
+    except ValueError as exc:
+        raise InputError(f"--{name}: {exc}") from exc
 
 
 def hash_passwords(settings: Mapping[str, str]) -> dict[str, str]:
