@@ -1,11 +1,13 @@
 """What `up` refuses before anything changes."""
 
 from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.confirmation import confirm_impact
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.state import (
     has_other_hosts,
+    load_charter,
 )
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.plan.databases import check_databases
@@ -61,6 +63,33 @@ def check_memory_shares(directory: ClusterDirectory, before: ClusterConfig, conf
     from pycluster.supervisor.plan.common_change import check_shares
 
     check_shares(directory, before, config)
+
+
+def confirm_data_loss(
+    directory: ClusterDirectory,
+    before: ClusterConfig,
+    after: ClusterConfig,
+    up_options: UpOptions,
+    *,
+    assume_yes: bool,
+) -> None:
+    """Report the data that `up` would evict or delete; raises click.Abort if the user declines."""
+    maxmemory = up_options.settings.get("maxmemory")
+    is_running = adoption.living_supervisor(directory) is not None
+    # A stopped cluster refuses to close a plain port.
+    if (after == before and maxmemory is None) or (up_options.closed_ports and not is_running):
+        return
+    # Imported late, because a start without changes does not need them.
+    from pycluster.supervisor.plan.common_options import names_for_all
+    from pycluster.supervisor.plan.data_loss import predict_impact
+
+    all_hosts = None
+    if maxmemory is not None and is_running and (before.common or has_other_hosts(directory)):
+        charter = load_charter(directory)
+        if names_for_all(before, charter, {"maxmemory": maxmemory}):
+            all_hosts = charter
+            after = after.with_common_change({"maxmemory": maxmemory})
+    confirm_impact(predict_impact(directory, before, after, all_hosts=all_hosts), assume_yes=assume_yes)
 
 
 def _check_tls_comes_in_steps(config: ClusterConfig) -> None:

@@ -2,7 +2,7 @@
 
 import contextlib
 from collections.abc import Collection, Iterator, Mapping
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 import attrs
 
@@ -17,6 +17,7 @@ from pycluster.supervisor.claiming.checks import (
     check_memory_shares,
     check_new_ports,
     checked_change,
+    confirm_data_loss,
 )
 from pycluster.supervisor.claiming.notes import (
     advice_for_others,
@@ -66,6 +67,8 @@ from pycluster.supervisor.wording import few
 if TYPE_CHECKING:
     from pycluster.supervisor.plan.first_files import FirstFile
 
+Origin = Literal["created", "joined", "loaded", "adopted"]
+
 
 @attrs.frozen(kw_only=True)
 class Claim:
@@ -73,16 +76,28 @@ class Claim:
 
     ``to_restart`` are living nodes that follow changed settings only after a restart; ``missed`` are the
     names of settings that other nodes still lack, by node id. ``first_files`` are what living nodes write for
-    these settings. ``is_refused``: some don't take them.
+    these settings. ``is_refused``: some don't take them. ``origin`` is how this process got the cluster.
     """
 
     directory: ClusterDirectory
     config: ClusterConfig
     lock: FileLock
+    origin: Origin = "loaded"
     to_restart: tuple[NodePlan, ...] = ()
     missed: Mapping[str, Collection[str]] = attrs.field(factory=dict)
     first_files: Mapping[NodePlan, "FirstFile"] = attrs.field(factory=dict)
     is_refused: bool = False
+
+    def describe_origin(self) -> str:
+        """Return the line that tells a new cluster from an existing one, for the output of `up`."""
+        path = self.directory.path
+        empty = "" if self.config.has_files else " (persistence is off)"
+        return {
+            "created": f"created in {path}",
+            "joined": f"joined; this host's files are in {path}",
+            "loaded": f"loaded from {path}{empty}",
+            "adopted": f"loaded from {path}; running nodes were adopted",
+        }[self.origin]
 
 
 def claim(
@@ -92,12 +107,14 @@ def claim(
     may_be_up: bool,
     rebuild_state: bool = False,
     is_successor: bool = False,
+    assume_yes: bool = True,
 ) -> Claim | None:
     """Become the directory's supervisor: of a new cluster, one on other hosts, or the present one.
 
     Returns None if ``may_be_up`` is set, and a running supervisor has taken over the given settings, or had
     them all. Waits while another `up` changes the cluster.
     ``is_successor``: bus and nodes were left to this process, which starts none if all have ended since.
+    Without ``assume_yes``, a user at a terminal has to confirm a change that evicts or deletes data.
 
     Raises:
         InputError: the options are not possible here, or a supervisor is running already.
@@ -114,7 +131,12 @@ def claim(
     turn = contextlib.nullcontext() if is_successor else change_turn(directory, _say_waiting)
     with turn:
         return _claim_present(
-            directory, up_options, may_be_up=may_be_up, rebuild_state=rebuild_state, is_successor=is_successor
+            directory,
+            up_options,
+            may_be_up=may_be_up,
+            rebuild_state=rebuild_state,
+            is_successor=is_successor,
+            assume_yes=assume_yes,
         )
 
 
@@ -125,6 +147,7 @@ def _claim_present(
     may_be_up: bool,
     rebuild_state: bool,
     is_successor: bool,
+    assume_yes: bool,
 ) -> Claim | None:
     """The same for the cluster that the directory has."""
     before = directory.load()
@@ -132,10 +155,11 @@ def _claim_present(
         raise InputError(f"the cluster in {directory.path} has just been deleted")
     config = checked_change(directory, before, up_options)
     up_options, kept = keeping_jobs(directory, before, config, up_options)
+    if kept:
+        config = checked_change(directory, before, up_options)
     if before.cache or config.cache:
-        check_memory_shares(
-            directory, before, checked_change(directory, before, up_options) if kept else config
-        )
+        check_memory_shares(directory, before, config)
+    confirm_data_loss(directory, before, config, up_options, assume_yes=assume_yes)
     is_start = adoption.living_supervisor(directory) is None
     common = before.common
     if may_be_up and up_options.settings and not is_start:
@@ -181,7 +205,7 @@ def _found(directory: ClusterDirectory, up_options: UpOptions) -> Claim:
     with _released_unless_done(lock):
         write_first_state(directory, config, has_slots=up_options.has_slots)
         directory.create(config)
-        return Claim(directory=directory, config=config, lock=lock)
+        return Claim(directory=directory, config=config, lock=lock, origin="created")
 
 
 def _join(directory: ClusterDirectory, up_options: UpOptions, guest: Guest) -> Claim:
@@ -198,7 +222,7 @@ def _join(directory: ClusterDirectory, up_options: UpOptions, guest: Guest) -> C
         config = config.with_common(charter.common)
         move_in(directory, config, charter, guest.identity.host_id)
         say(notes)
-        return Claim(directory=directory, config=config, lock=lock)
+        return Claim(directory=directory, config=config, lock=lock, origin="joined")
 
 
 def _prepare(directory: ClusterDirectory, config: ClusterConfig, *, is_new: bool) -> FileLock | None:
@@ -264,8 +288,9 @@ def _resume(
         say([f"nothing is saved while it is up: {advice_to_save(directory.path)}"])
     return Claim(
         directory=directory,
-        config=config,
+        config=attrs.evolve(config, supervisor_pid=None),
         lock=lock,
+        origin="adopted" if adoption.living_nodes(directory, config) else "loaded",
         to_restart=outcome.to_restart,
         missed=outcome.missed,
         first_files=first_files,

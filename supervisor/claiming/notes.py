@@ -1,6 +1,6 @@
 """What `up` says of what it changes, and of what it does not."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 import click
 
@@ -19,17 +19,17 @@ from pycluster.supervisor.directory.node_settings import describe_share, setting
 from pycluster.supervisor.directory.state import (
     has_other_hosts,
 )
+from pycluster.supervisor.links.probe import Target, ask_all
 from pycluster.supervisor.plan.live_settings import (
     default_of,
 )
 from pycluster.supervisor.plan.policies import describe_policies
 from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.report.limits import NodeLimit, describe_limits
 from pycluster.supervisor.settings.settings import describe_changes
 
 
-def describe_config_changes(
-    before: ClusterConfig, after: ClusterConfig, unsaid: Collection[str] = ()
-) -> list[str]:
+def describe_config_changes(before: ClusterConfig, after: ClusterConfig) -> list[str]:
     served, closed = plain_addresses(after), plain_addresses(before)
     gone = [port for port in closed if port not in served]
     own = tuple(f"port {port}: " for port in gone)
@@ -46,12 +46,24 @@ def describe_config_changes(
         for port in gone
     ]
     return [
-        *describe_changes(old, {name: value for name, value in new.items() if name not in unsaid}),
+        *describe_changes(old, new),
         *describe_policies(before, after),
         *added,
         *ends,
         *describe_share(before, after),
     ]
+
+
+def describe_running_limits(config: ClusterConfig) -> list[str]:
+    """Query this host's nodes, and describe each port's memory limit and eviction policy."""
+    plans = config.staying_nodes
+    replies = zip(plans, ask_all([Target.to(config, plan) for plan in plans]), strict=True)
+    limits = (
+        NodeLimit(plan.name, plan.plain_port, reply.maxmemory_bytes, reply.maxmemory_policy)
+        for plan, reply in replies
+        if reply is not None
+    )
+    return describe_limits(limits, config.memcached_ports)
 
 
 def plain_addresses(config: ClusterConfig) -> dict[int, str]:

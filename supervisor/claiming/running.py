@@ -64,7 +64,7 @@ def have_changed(
     is_told = bool(is_new or reply["problems"])
     if is_told:
         changes = [
-            *describe_config_changes(before, config, up_options.unsaid),
+            *describe_config_changes(before, config),
             *describe_dropped(dropped),
             *reply["problems"],
         ]

@@ -12,10 +12,18 @@ from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.output import outlive_the_terminal
 from pycluster.supervisor.advice import command_words, program
 from pycluster.supervisor.commands.options import directory_option
+from pycluster.supervisor.confirmation import Impact, confirm_impact, yes_option
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import check_share
 from pycluster.supervisor.directory.opening import open_cluster
-from pycluster.supervisor.directory.state import has_other_hosts
+from pycluster.supervisor.directory.state import has_other_hosts, load_charter
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.links import control
+from pycluster.supervisor.plan.common_change import check_shares
+from pycluster.supervisor.plan.data_loss import predict_impact
+from pycluster.supervisor.plan.machine import notes_on_memory
+from pycluster.supervisor.plan.newcomers import NewNodes
 from pycluster.supervisor.progress import make_progress
 from pycluster.supervisor.report.report import SERVING
 from pycluster.supervisor.wording import listed
@@ -40,17 +48,30 @@ from pycluster.supervisor.wording import listed
     type=click.IntRange(1, PORT_MAX),
     help="Port of the first; the others take the next ones.  [default: free ones above the cluster's]",
 )
+@yes_option
 @directory_option
 @click.option("--json", "as_json", is_flag=True, help="For machines: one JSON object.")
 def add_node(
-    *, replica_of: str | None, count: int, replicas: int | None, port: int | None, path: Path, as_json: bool
+    *,
+    replica_of: str | None,
+    count: int,
+    replicas: int | None,
+    port: int | None,
+    yes: bool,
+    path: Path,
+    as_json: bool,
 ) -> None:
     """Add a primary with its replicas, or a replica of another node.
 
     Returns once they serve. A new primary has no slots: `rebalance` or `move-slots` gives it some.
+    With --cache, every node's share shrinks; the command first reports the new limits and any eviction.
     """
     outlive_the_terminal()
     directory, config = open_cluster(path)
+    with control.supervisor_needed(path, "no node can be added"):
+        control.request(directory.control_socket, {"t": "Ping"})
+    new_nodes = NewNodes(count=count, replicas=replicas, replica_of=replica_of, port=port)
+    confirm_impact(_impact(directory, config, new_nodes), assume_yes=yes)
     request = {
         "t": "AddNodes",
         "count": count,
@@ -86,6 +107,16 @@ def add_node(
         if has_other_hosts(directory):
             command = f"{program()} add-node --replica-of {config.public_host}:{joined[0]}"
             click.echo(f"to survive the loss of this host, add a replica on another host: `{command}`")
+
+
+def _impact(directory: ClusterDirectory, config: ClusterConfig, new_nodes: NewNodes) -> Impact:
+    """Predict the effect on memory. Raises InputError for nodes that the supervisor would refuse."""
+    after = config.with_nodes(new_nodes.plans(config, load_charter(directory)))
+    check_share(after)
+    check_shares(directory, config, after)
+    impact, known = predict_impact(directory, config, after), notes_on_memory(config)
+    new_notes = [note for note in notes_on_memory(after) if note not in known]
+    return Impact(notes=[*impact.notes, *new_notes], losses=impact.losses)
 
 
 def _verb(names: Sequence[str], of_one: str) -> str:

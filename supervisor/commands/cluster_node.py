@@ -59,6 +59,7 @@ def run_cluster_node(
         look=command_words("status", directory.path),
         stop=command_words("down", directory.path),
         needs_password=bool(settings.get("requirepass")),
+        origin=claimed.describe_origin(),
         stays=True,
     )
     try:

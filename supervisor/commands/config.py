@@ -13,6 +13,7 @@ from pycluster.runtime.redis_conf import SEVERAL_VALUES
 from pycluster.runtime.user_lines import COMMON_USER
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.completion import complete_setting
+from pycluster.supervisor.confirmation import confirm_impact, yes_option
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.directory.state import load_charter
 from pycluster.supervisor.errors import InputError, SupervisorError
@@ -35,8 +36,9 @@ if TYPE_CHECKING:
     shell_complete=complete_setting,
 )
 @click.option("--json", "as_json", is_flag=True, help="Print what `get` finds as JSON.")
+@yes_option
 @directory_option
-def config(*, action: str, words: tuple[str, ...], as_json: bool, path: Path) -> None:
+def config(*, action: str, words: tuple[str, ...], as_json: bool, yes: bool, path: Path) -> None:
     """Show or change settings of all nodes of all hosts.
 
     `config get maxmemory*` shows them, and nodes that differ. `config set maxmemory 2gb` changes all nodes or
@@ -49,12 +51,12 @@ def config(*, action: str, words: tuple[str, ...], as_json: bool, path: Path) ->
     if not words:
         raise InputError(f"`config {action}` needs the name of a setting")
     if action == "unset":
-        _change(path, {}, words)
+        _change(path, {}, words, assume_yes=yes)
         return
     words = _with_one_value(words)
     if len(words) % 2:
         raise InputError(f"`config set` takes names and values in turn: {words[-1]!r} has no value")
-    _change(path, dict(_pairs(words)), ())
+    _change(path, dict(_pairs(words)), (), assume_yes=yes)
 
 
 def _with_one_value(words: tuple[str, ...]) -> tuple[str, ...]:
@@ -84,10 +86,11 @@ def _current_name(name: str) -> str:
     return known[name.lower()]["name"]
 
 
-def _change(path: Path, given: dict[str, str], taken_back: Sequence[str]) -> None:
+def _change(path: Path, given: dict[str, str], taken_back: Sequence[str], *, assume_yes: bool) -> None:
     from pycluster.cluster.charter.setting_changes import ChangeSettings
     from pycluster.supervisor.directory.node_settings import describe_exceptions
-    from pycluster.supervisor.plan.common_request import change_all
+    from pycluster.supervisor.plan.common_request import change_all, try_all
+    from pycluster.supervisor.plan.data_loss import predict_impact
     from pycluster.supervisor.settings.settings import with_other_parts, with_whole_sizes
 
     directory, config = open_running_cluster(path)
@@ -103,6 +106,12 @@ def _change(path: Path, given: dict[str, str], taken_back: Sequence[str]) -> Non
         given.update(with_other_parts(config.with_common(common).settings, given))
         return ChangeSettings(since=common.version, given=given, taken_back=tuple(names))
 
+    if "maxmemory" in (*given, *names):
+        charter = load_charter(directory)
+        try_all(directory, charter, change_of(charter.common))
+        after = config.with_common_change(given, names)
+        impact = predict_impact(directory, config, after, all_hosts=charter if "maxmemory" in given else None)
+        confirm_impact(impact, assume_yes=assume_yes)
     late = change_all(directory, change_of)
     for name, value in given.items():
         was = f", was {before[name] or 'none'}" if before.get(name, value) != value else ""

@@ -22,6 +22,7 @@ from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.advice import command_words, notes_on_writes
 from pycluster.supervisor.backups.options import BackupOptions, backup_options
 from pycluster.supervisor.claiming.claim import Claim, claim
+from pycluster.supervisor.claiming.notes import describe_running_limits, say
 from pycluster.supervisor.commands.option_words import parse_options
 from pycluster.supervisor.commands.options import (
     YES_NO,
@@ -30,6 +31,7 @@ from pycluster.supervisor.commands.options import (
 )
 from pycluster.supervisor.commands.process_options import ProcessOptions
 from pycluster.supervisor.commands.settings_command import HAS_FILES, SettingsCommand
+from pycluster.supervisor.confirmation import yes_option
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.state import replicas_of_all
@@ -147,6 +149,7 @@ from pycluster.supervisor.wording import few
 @click.option(
     "--rebuild-state", is_flag=True, help="Make a lost bus.state again from what the nodes' files hold."
 )
+@yes_option
 @click.option("--lifeline", type=int, hidden=True)
 @click.option("--successor", "is_successor", is_flag=True, hidden=True)
 @click.option("--only-check", "is_check", is_flag=True, hidden=True)
@@ -185,6 +188,7 @@ def up(
     backup_keep: int | None,
     log_format: logs.LogFormat | None,
     rebuild_state: bool,
+    yes: bool,
     lifeline: int | None,
     is_successor: bool,
     is_check: bool,
@@ -263,6 +267,7 @@ def up(
         may_be_up=lifeline is None,
         rebuild_state=rebuild_state,
         is_successor=is_successor,
+        assume_yes=yes or lifeline is not None,
     )
     config = directory.load() if claimed is None else claimed.config
     if _prints_to(directory.supervisor_log):
@@ -285,6 +290,8 @@ def up(
         for note in notes:
             click.echo(note, err=True)
     if claimed is None:
+        if config is not None and up_options.concerns_memory:
+            say(describe_running_limits(config))
         return
     if backups.are_given:
         backups.applied_to(directory).store(directory.path)
@@ -297,6 +304,7 @@ def up(
         tls_files=client_files(claimed.config.settings),
         metrics_port=claimed.config.metrics_port,
         maxclients=int(claimed.config.settings.get("maxclients", MAXCLIENTS_DEFAULT)),
+        origin=claimed.describe_origin(),
         stays=not detach,
     )
     try:

@@ -14,6 +14,7 @@ from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked, read_record
+from pycluster.supervisor.directory.records import owner as owner
 
 # The text about a process that has a lock and cannot be seen.
 OUT_OF_SIGHT = "a process in another PID namespace (a container?)"
@@ -126,9 +127,3 @@ def _open_files(process: Path) -> list[str]:
     except OSError:
         # The process has ended, or another one has its pid.
         return []
-
-
-def owner(record: Path) -> ProcessIdentity | None:
-    """The living process that a record names; None if there is none."""
-    identity = ProcessIdentity.from_record(read_record(record))
-    return identity if identity is not None and is_locked(record) else None

@@ -96,6 +96,8 @@ class ClusterConfig:
     ``memcached_ports`` are ports for memcached's clients.
     A host that ``makes_certificates`` has files for TLS in its own directory; ``tls_names`` are names by
     which clients call it beside its addresses.
+    ``supervisor_pid`` is not stored. It names the running supervisor, whose cgroup determines the available
+    memory; None means that this process is the supervisor or would become it.
     """
 
     cluster_id: str
@@ -122,6 +124,7 @@ class ClusterConfig:
     common: dict[str, CommonValue] = attrs.field(factory=dict, converter=_common_values)
     makes_certificates: bool = False
     tls_names: tuple[str, ...] = attrs.field(default=(), converter=_names)
+    supervisor_pid: int | None = attrs.field(default=None, eq=False)
 
     @cached_property
     def settings(self) -> dict[str, str]:
@@ -348,6 +351,12 @@ class ClusterConfig:
         """The same, in the form that this file has."""
         return attrs.evolve(self, common=common)
 
+    def with_common_change(self, given: Mapping[str, str], taken_back: Collection[str] = ()) -> Self:
+        """Preview a change of the cluster-wide settings that is not committed yet."""
+        kept = {name: each for name, each in self.common.items() if name not in taken_back}
+        new = {name: CommonValue(value=value, version=0) for name, value in given.items()}
+        return self.with_common_values(kept | new)
+
     def with_cache(self, cache: str, *, keeps_policy: bool = False) -> Self:
         """The cluster whose nodes share so much memory here, in place of what each was given; "0": none.
 
@@ -407,6 +416,7 @@ def to_plain(config: ClusterConfig) -> dict[str, Any]:
     nodes = [_without_defaults(attrs.asdict(plan), *_LATER_IN_NODES) for plan in config.nodes]
     fields = attrs.asdict(config)
     fields["settings"] = fields.pop("given")
+    del fields["supervisor_pid"]
     return {"format": FORMAT, **_without_defaults(fields, *_LATER), "nodes": nodes}
 
 

@@ -20,7 +20,7 @@ from pycluster.runtime.member_login import secrets_of
 from pycluster.runtime.own_tls_files import FOLDER_NAME
 from pycluster.runtime.shared_sockets import HELD_SOCKETS
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan, from_plain, to_plain
-from pycluster.supervisor.directory.records import write_atomically
+from pycluster.supervisor.directory.records import owner, write_atomically
 from pycluster.supervisor.errors import InputError, file_error
 
 # sun_path of a Unix socket has 108 bytes, and the last one is zero.
@@ -177,9 +177,11 @@ class ClusterDirectory:
         except OSError as exc:
             raise file_error(f"cannot read {self.config_file}", exc) from exc
         try:
-            return from_plain(json.loads(text)).in_folder(self.path)
+            config = from_plain(json.loads(text)).in_folder(self.path)
         except (ValueError, KeyError, TypeError) as exc:
             raise InputError(f"{self.config_file} is not a cluster file of this version ({exc})") from exc
+        supervisor = owner(self.lock_file)
+        return attrs.evolve(config, supervisor_pid=supervisor.pid if supervisor else None)
 
     def check_vacant(self) -> None:
         """Raises InputError if the directory contains anything but the remains of a failed start."""

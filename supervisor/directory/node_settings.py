@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, CommonValue, NodePlan
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.memory import (
     CACHE_POLICY,
@@ -58,7 +58,7 @@ def share_bytes(config: ClusterConfig) -> int:
     """What `--cache` leaves to each node that has no maxmemory of its own."""
     own = [own_settings(config, plan).get("maxmemory") for plan in config.staying_nodes]
     taken = sum(size_of(maxmemory) for maxmemory in own if maxmemory)
-    return (cache_bytes(config.cache) - taken) // max(own.count(None), 1)
+    return (cache_bytes(config.cache, config.supervisor_pid) - taken) // max(own.count(None), 1)
 
 
 def describe_share(before: ClusterConfig, after: ClusterConfig) -> list[str]:
@@ -75,8 +75,7 @@ def describe_share(before: ClusterConfig, after: ClusterConfig) -> list[str]:
 
 def describe_exceptions(config: ClusterConfig, given: Mapping[str, str]) -> list[str]:
     """What settings for all hosts overrule on this one, and which of its ports keep another value."""
-    common = {name: CommonValue(value=value, version=0) for name, value in given.items()}
-    after = config.with_common_values({**config.common, **common})
+    after = config.with_common_change(given)
     of_ports = {plan.plain_port: settings_of(after, plan) for plan in after.staying_nodes if plan.plain_port}
     lines = [
         f"port {port} keeps {name} {settings.get(name) or 'none'}"

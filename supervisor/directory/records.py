@@ -8,6 +8,8 @@ import time
 from pathlib import Path
 from typing import Any
 
+from pycluster.runtime.processes import ProcessIdentity
+
 # After so many attempts, the lock has a real owner.
 LOCK_ATTEMPTS_MAX = 20
 LOCK_INTERVAL_S = 0.005
@@ -83,6 +85,12 @@ def read_record(path: Path) -> dict[str, Any]:
     except (OSError, ValueError):
         return {}
     return record if isinstance(record, dict) else {}
+
+
+def owner(record: Path) -> ProcessIdentity | None:
+    """The living process that a record names; None if there is none."""
+    identity = ProcessIdentity.from_record(read_record(record))
+    return identity if identity is not None and is_locked(record) else None
 
 
 def write_atomically(path: Path, text: str, *, mode: int = 0o644) -> None:

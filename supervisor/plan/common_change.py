@@ -8,15 +8,15 @@ import hiredis
 from pycluster.runtime.user_lines import COMMON_USER, USERS, users_among
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.adoption import bus_facts
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, CommonValue, NodePlan
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import NOEVICTION, POLICY, settings_of
+from pycluster.supervisor.directory.node_settings import NOEVICTION, POLICY, check_share, settings_of
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.links.probe import Target, execute, fields_of
 from pycluster.supervisor.plan.machine import notes_on_memory
 from pycluster.supervisor.plan.policies import check_none_begins_to_evict
 from pycluster.supervisor.report.node_replies import info_fields
-from pycluster.supervisor.settings.memory import size_of
+from pycluster.supervisor.settings.memory import check_node_limit, size_of
 from pycluster.supervisor.settings.settings import (
     MAXCLIENTS_DEFAULT,
     SECRETS,
@@ -63,9 +63,7 @@ def check_change(
     check_settings(settings)
     if users_among([*given, *taken_back]):
         check_no_acl_file(config.settings)
-    common = {name: each for name, each in config.common.items() if name not in taken_back}
-    common |= {name: CommonValue(value=value, version=0) for name, value in given.items()}
-    after = config.with_common_values(common)
+    after = config.with_common_change(given, taken_back)
     check_together(after.settings)
     if POLICY not in given:
         check_none_begins_to_evict(config, after)
@@ -77,11 +75,32 @@ def check_change(
         )
     if notes := [note for note in notes_on_memory(after) if note not in notes_on_memory(config)]:
         raise InputError("; ".join(notes))
+    if "maxmemory" in (*given, *taken_back):
+        _check_limit(after, given.get("maxmemory"))
     names = [each for each in (*given, *taken_back) if not each.startswith(COMMON_USER)]
     check_nodes(directory, after, names)
     # Not for users: a full disk must not keep anybody from shutting one out.
     if names:
         directory.check_writable(after)
+
+
+def _check_limit(after: ClusterConfig, maxmemory: str | None) -> None:
+    """Raise InputError for a cluster-wide limit (None: unset) that `up` or a running node would refuse."""
+    from pycluster.node._engine import Engine, EngineError
+
+    if maxmemory is None:
+        check_share(after)
+        return
+    if after.cache:
+        check_node_limit(maxmemory)
+    # CONFIG SET may be stricter than a start, and a node's refusal would come after the commit.
+    engine = Engine()
+    try:
+        engine.config_set({"maxmemory": maxmemory})
+    except EngineError as exc:
+        raise InputError(f"maxmemory {maxmemory}: {str(exc).rpartition(' - ')[2]}") from exc
+    finally:
+        engine.close()
 
 
 def check_nodes(

@@ -13,7 +13,7 @@ from pycluster.cluster.charter.common_settings import CommonSettings
 from pycluster.cluster.charter.setting_changes import ChangeSettings
 from pycluster.runtime.redis_conf import split_words
 from pycluster.runtime.user_lines import COMMON_USER, DEFAULT_USER, USERS, each_line
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, CommonValue
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.member_names import name_of_member
 from pycluster.supervisor.directory.state import load_charter
@@ -42,7 +42,7 @@ def give_all(directory: ClusterDirectory, config: ClusterConfig, given: Mapping[
     """
     charter = load_charter(directory)
     others = {name: value for name, value in given.items() if name not in (USERS, "requirepass")}
-    settings = {name: others[name] for name in sorted(_names_for_all(config, charter, others))}
+    settings = {name: others[name] for name in sorted(names_for_all(config, charter, others))}
     users = _changed_users(config, given, has_hosts=len(charter.hosts) > 1)
     if not settings and not users:
         return []
@@ -106,7 +106,7 @@ def _users_in(lines: str) -> Iterable[list[str]]:
     return map(split_words, each_line(lines))
 
 
-def _names_for_all(config: ClusterConfig, charter: Charter, given: Mapping[str, str]) -> set[str]:
+def names_for_all(config: ClusterConfig, charter: Charter, given: Mapping[str, str]) -> set[str]:
     """Those settings that change, and that all hosts are to have in common."""
     changed = {name for name, value in given.items() if config.settings.get(name) != value}
     common = changed & config.common.keys()
@@ -119,8 +119,7 @@ def _names_for_all(config: ClusterConfig, charter: Charter, given: Mapping[str, 
 
 
 def _reach_the_bus(config: ClusterConfig, settings: Mapping[str, str]) -> bool:
-    values = {name: CommonValue(value=value, version=0) for name, value in settings.items()}
-    after = config.with_common_values({**config.common, **values})
+    after = config.with_common_change(settings)
     return rules_of(after.settings) != rules_of(config.settings)
 
 

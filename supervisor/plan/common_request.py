@@ -69,6 +69,12 @@ def change_all(
     raise AssertionError("the last attempt returns or raises")
 
 
+def try_all(directory: ClusterDirectory, charter: Charter, change: ChangeSettings) -> None:
+    """Run the checks of `change_all` on every host without changing anything; raises the same errors."""
+    _check_utf8(change)
+    trio.run(_try, directory, charter, change)
+
+
 def _check_utf8(change: ChangeSettings) -> None:
     """Raise InputError for command-line bytes that the cluster map, which holds text, cannot store."""
     for name, value in change.given.items():
@@ -78,11 +84,16 @@ def _check_utf8(change: ChangeSettings) -> None:
             raise InputError(f"{name}: the name or value is not valid UTF-8") from None
 
 
-async def _change(directory: ClusterDirectory, charter: Charter, change: ChangeSettings) -> list[str]:
+async def _try(directory: ClusterDirectory, charter: Charter, change: ChangeSettings) -> None:
     hosts = [host for host in charter.hosts if not host.is_out]
     tried = await _ask_all(directory, hosts, lambda host: TrySettings(host_id=host.host_id, change=change))
     if (error := error_of_trial(charter, tried)) is not None:
         raise error
+
+
+async def _change(directory: ClusterDirectory, charter: Charter, change: ChangeSettings) -> list[str]:
+    await _try(directory, charter, change)
+    hosts = [host for host in charter.hosts if not host.is_out]
     request = ChangeCommon(number=0, change=change)
     try:
         answer = await ask(directory.bus_socket, request, RequestEnded, timeout_s=ANSWER_S)

@@ -55,7 +55,10 @@ def notes_on_memory(config: ClusterConfig) -> list[str]:
     """Notes on nodes that may use more memory together than there is, or have too little for data."""
     settings = [settings_of(config, plan) for plan in config.staying_nodes]
     limits = [each.get("maxmemory", "") for each in settings]
-    return [*_notes_on_all(limits), *(_notes_on_backlog(settings) if config.replicas else [])]
+    return [
+        *_notes_on_all(limits, config.supervisor_pid),
+        *(_notes_on_backlog(settings) if config.replicas else []),
+    ]
 
 
 def _notes_on_backlog(settings: Sequence[Mapping[str, str]]) -> list[str]:
@@ -73,9 +76,9 @@ def _notes_on_backlog(settings: Sequence[Mapping[str, str]]) -> list[str]:
     ]
 
 
-def _notes_on_all(limits: Sequence[str]) -> list[str]:
+def _notes_on_all(limits: Sequence[str], supervisor_pid: int | None) -> list[str]:
     wanted = sum(size * limits.count(limit) for limit in set(limits) if limit and (size := size_of(limit)))
-    if wanted <= (present := memory_bytes()):
+    if wanted <= (present := memory_bytes(supervisor_pid)):
         return []
     each = f" with maxmemory {limits[0]}" if len(set(limits)) == 1 else ""
     return [

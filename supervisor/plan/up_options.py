@@ -44,7 +44,6 @@ class UpOptions:
     share, and ``port_settings`` are what those behind plain ports get of their own. ``closed_ports`` are
     plain ports that are to end with their data. ``memcached_ports`` are empty if there are to be none.
     With ``makes_certificates``, hosts make what they need for TLS, also for ``tls_names``.
-    ``unsaid`` are settings whose change the caller tells of itself.
     """
 
     nodes: int | None = None
@@ -64,7 +63,6 @@ class UpOptions:
     console: tuple[str, int] | None = None
     makes_certificates: bool = False
     tls_names: tuple[str, ...] | None = None
-    unsaid: tuple[str, ...] = ()
 
     def new_config(self) -> ClusterConfig:
         """Make a new cluster with these options and our defaults; raises InputError if they are not
@@ -216,6 +214,12 @@ class UpOptions:
     def gives_settings(self) -> bool:
         """Whether the options contain settings for any node."""
         return bool(self.settings or self.port_settings) or self.cache is not None
+
+    @property
+    def concerns_memory(self) -> bool:
+        """Whether the options name a memory limit, an eviction policy or a port to open."""
+        names_limit = self.cache is not None or bool(self.settings.keys() & {"maxmemory", "maxmemory-policy"})
+        return names_limit or bool(self.plain_ports or self.memcached_ports)
 
     def given_to(self, plan: NodePlan) -> Mapping[str, str]:
         """The settings that the options contain for one node."""

@@ -3,16 +3,14 @@
 import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from pathlib import Path
 
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.redis_conf import ADDING_UP
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.settings.cgroups import memory_limit_bytes
 from pycluster.supervisor.settings.settings import check_settings, with_whole_sizes
 from pycluster.supervisor.wording import listed, suggest
 
-CGROUPS = Path("/sys/fs/cgroup")
-CGROUP_FILE = Path("/proc/self/cgroup")
 CACHE_POLICY = "allkeys-s3fifo"
 """By which the nodes of a cluster with `--cache` evict, unless it names another policy."""
 MEMCACHED_SIZE = "64mb"
@@ -37,29 +35,10 @@ OF_A_PORT = (
 _SETTING_START = re.compile(r",(?=[\w-]+=)")
 
 
-def memory_bytes() -> int:
-    """Memory that processes here may take together: the machine's, or less where a control group says so."""
+def memory_bytes(pid: int | None = None) -> int:
+    """The machine's memory, or the cgroup limit of a process (by default this one) if that is lower."""
     total = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
-    return min([total, *_limits()])
-
-
-def _limits() -> list[int]:
-    """The limits of this process's control group and of those around it."""
-    try:
-        # Version 2 has one line, `0::/path`. A container sees its own group as the root.
-        own = CGROUP_FILE.read_text().strip().rpartition("::")[2].strip("/")
-    except OSError:
-        return []
-    folder = CGROUPS / own
-    files = [each / "memory.max" for each in (folder, *folder.parents) if each.is_relative_to(CGROUPS)]
-    limits = []
-    for path in [*files, CGROUPS / "memory" / "memory.limit_in_bytes"]:
-        try:
-            text = path.read_text().strip()
-        except OSError:
-            continue
-        limits += [int(text)] if text.isdecimal() else []
-    return limits
+    return min(total, memory_limit_bytes(pid) or total)
 
 
 def size_of(maxmemory: str) -> int:
@@ -70,8 +49,11 @@ def size_of(maxmemory: str) -> int:
     return int(read_setting("maxmemory", maxmemory))
 
 
-def cache_bytes(cache: str) -> int:
-    """The bytes that a value of `--cache` means here, 0 for none; raises InputError if it is none."""
+def cache_bytes(cache: str, pid: int | None = None) -> int:
+    """The bytes in a `--cache` value, 0 for none; a percentage refers to `memory_bytes(pid)`.
+
+    Raises InputError if the value is invalid.
+    """
     try:
         if cache and not cache.endswith("%"):
             return size_of(with_whole_sizes({"maxmemory": cache})["maxmemory"])
@@ -82,12 +64,12 @@ def cache_bytes(cache: str) -> int:
         raise InputError(
             f"--cache {cache!r}: it has to be a size or a part of the memory, such as 8gb or 60%"
         )
-    return int(memory_bytes() * percent / 100)
+    return int(memory_bytes(pid) * percent / 100)
 
 
 def read_cache(text: str) -> str:
-    """The value of `--cache`, "0" for none; raises InputError."""
-    return text if cache_bytes(text) else "0"
+    """The value of `--cache` in units that earlier releases parse, "0" for none; raises InputError."""
+    return with_whole_sizes({"maxmemory": text})["maxmemory"] if cache_bytes(text) else "0"
 
 
 def read_plain_ports(words: Sequence[str]) -> dict[int, dict[str, str]]:
@@ -148,14 +130,17 @@ def read_own(option: str, settings: Mapping[str, str]) -> dict[str, str]:
             meant = next((each for each in OF_A_PORT if each.endswith(f"-{name}")), name)
             known = suggest(meant, OF_A_PORT) or f"; it can have {listed(OF_A_PORT)}"
             raise InputError(f"{option}: a port has no {name} of its own{known}")
-    given = with_whole_sizes(settings)
     try:
+        given = with_whole_sizes(settings)
         check_settings({name: value for name, value in given.items() if value})
+        check_node_limit(given.get("maxmemory") or "0")
     except InputError as exc:
         raise InputError(f"{option}: {str(exc).removeprefix('--')}") from exc
-    maxmemory = given.get("maxmemory", "")
-    if maxmemory and 0 < size_of(maxmemory) < SHARE_BYTES_MIN:
-        unit = f"; a size has a unit, as {maxmemory}mb" if maxmemory.isdecimal() else ""
-        needed = f"{SHARE_BYTES_MIN >> 20}mb"
-        raise InputError(f"{option}: maxmemory {maxmemory} is too little, a node needs {needed}{unit}")
     return given
+
+
+def check_node_limit(maxmemory: str) -> None:
+    """Raise InputError if a limit is below the minimum for a port or a share of `--cache`."""
+    if 0 < size_of(maxmemory) < SHARE_BYTES_MIN:
+        unit = f"; a size has a unit, as {maxmemory}mb" if maxmemory.isdecimal() else ""
+        raise InputError(f"maxmemory {maxmemory} is too little, a node needs {SHARE_BYTES_MIN >> 20}mb{unit}")

@@ -18,6 +18,7 @@ class Audience:
         tls_files: The files that clients need for TLS (``client_files``); None if they do not use it.
         metrics_port: Where this host serves /metrics; 0: nowhere.
         maxclients: How many clients each node should accept; 0 if that does not matter.
+        origin: Whether the cluster was created or loaded, and where; empty to omit the line.
         stays: The user keeps watching once all nodes serve. Otherwise the output goes to the log, which has
             all
             of it already.
@@ -31,4 +32,5 @@ class Audience:
     tls_files: Mapping[str, str] | None = None
     metrics_port: int = 0
     maxclients: int = 0
+    origin: str = ""
     stays: bool

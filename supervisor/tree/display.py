@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from pycluster.runtime import clock
 from pycluster.supervisor.processes.process import describe_status
 from pycluster.supervisor.report.connecting import Credentials, how_to_connect
+from pycluster.supervisor.report.limits import NodeLimit, describe_limits
 from pycluster.supervisor.report.report import SERVING, ClusterReport
 from pycluster.supervisor.report.table import COLUMNS, WIDTHS_FIRST, fitting, format_row
 from pycluster.supervisor.tree.audience import Audience
@@ -65,7 +66,13 @@ class Display(ABC):
             state = f"{count} after {took_s:.2f} s{without}"
             if awaited:
                 state = f"this host is up, and serves when others are there\n{awaited}"
-            self._say(f"\n{state}\n\n{connect}")
+            origin = [f"cluster   {self._audience.origin}"] if self._audience.origin else []
+            limits = (
+                NodeLimit(node.name, node.plain_port, node.maxmemory_bytes, node.maxmemory_policy)
+                for node in report.nodes
+            )
+            summary = [*origin, *describe_limits(limits, report.memcached_ports), connect]
+            self._say("\n".join(["", state, "", *summary]))
         else:
             self._say("this host has no nodes, and votes if it is needed for that\n")
         keys = ", or Ctrl-C" if self._audience.stays else ""

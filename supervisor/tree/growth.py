@@ -110,11 +110,16 @@ class Growth:
             await trio.to_thread.run_sync(replicate, self._tree.config, replica, primary)
 
     async def add(
-        self, plans: Sequence[NodePlan], *, memcached_ports: tuple[MemcachedPort, ...] | None = None
+        self,
+        plans: Sequence[NodePlan],
+        *,
+        memcached_ports: tuple[MemcachedPort, ...] | None = None,
+        defers_shares: bool = False,
     ) -> None:
         """Add nodes and start them; returns once they serve.
 
         ``memcached_ports`` are those that the cluster has from then on; None: the present ones.
+        With ``defers_shares``, existing nodes keep their share of `--cache` until the caller updates it.
 
         Raises:
             SupervisorError: they do not, and nothing has changed.
@@ -140,7 +145,8 @@ class Growth:
                 # It holds the sockets of new plain ports as well.
                 await self._tree.wait_able()
                 await self._tree.restart_bus()
-            await self._share_anew(before)
+            if not defers_shares:
+                await self._share_anew(before)
             return
         await self.remove(plans)
         timeout_s = f"{START_TIMEOUT_S:.0f} s"

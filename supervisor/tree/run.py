@@ -378,9 +378,13 @@ class SupervisorRun:
                 outcome = await trio.to_thread.run_sync(change, before, after)
             failures = await self._restart_bus() if bus_facts(before) != bus_facts(after) else []
             present = {plan.node_id for plan in after.nodes}
+            leaving = [plan for plan in wanted.nodes if plan.is_leaving]
             if added := [plan for plan in wanted.nodes if plan.node_id not in present]:
-                await self._growth.add(added, memcached_ports=wanted.memcached_ports)
-            if leaving := [plan for plan in wanted.nodes if plan.is_leaving]:
+                # Counting both the new and the leaving nodes would evict more than the final shares require.
+                await self._growth.add(
+                    added, memcached_ports=wanted.memcached_ports, defers_shares=bool(leaving)
+                )
+            if leaving:
                 await self._growth.remove(leaving, drops_data=bool(given.closed_ports))
             if outcome is None:
                 # New nodes have their part of the memory.

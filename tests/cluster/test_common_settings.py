@@ -48,7 +48,10 @@ def test_all_nodes_have_a_setting_also_after_each_kind_of_end(up: Up, command_li
     command_line.succeed("restart", str(port))
     assert _value(port) == str(512 * MIB)
     changed = command_line.run("up", "--maxmemory", "400mb")
-    assert (changed.returncode, changed.stderr) == (0, "maxmemory is 400mb on all hosts now\n")
+    assert (changed.returncode, changed.stderr.splitlines()[0]) == (0, "maxmemory is 400mb on all hosts now")
+    assert changed.stderr.splitlines()[1:] == [
+        f"memory    ports {port}-{port + 1}: 400 MiB per node, noeviction (writes fail when full)"
+    ]
     assert "is up already" in command_line.run("up", "--maxmemory", "400mb").stderr
     command_line.succeed("down")
     # What starts a cluster gives it the same words as always.

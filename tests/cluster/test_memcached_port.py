@@ -1,6 +1,7 @@
 """A port for memcached's clients: a running cluster gets it, keeps it and loses it."""
 
 import os
+import re
 import socket
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -25,11 +26,15 @@ def client_of(port: int) -> pymemcache.Client:
 def test_a_cluster_that_is_up_gets_a_cache_for_memcacheds_clients_and_loses_it(
     up: Callable[..., int], command_line: CommandLine, tmp_path: Path
 ) -> None:
-    up(nodes=2, replicas=1)
+    first = up(nodes=2, replicas=1)
     port = free_port_range(1)
     told = command_line.run("up", "--memcached-port", f"{port},maxmemory=100mb")
     served = f"port {port}: maxmemory is 100mb now\nmemcached 127.0.0.1:{port} is served now\n"
-    assert (told.returncode, told.stderr) == (0, served)
+    limits = (
+        f"memory    ports {first}-{first + 1}: unlimited, noeviction\n"
+        f"          port {port}: 100 MiB per node, allkeys-s3fifo\n"
+    )
+    assert (told.returncode, told.stderr) == (0, served + limits)
     client = client_of(port)
     assert client.set("kept", b"1", expire=1_000, noreply=False)
     again = command_line.run("up", "--memcached-port", str(port))
@@ -50,7 +55,11 @@ def test_a_cluster_that_is_up_gets_a_cache_for_memcacheds_clients_and_loses_it(
     assert f"memcached 127.0.0.1:{port}" in command_line.succeed("up", "--detach")
     assert client_of(port).get("kept") == b"1"
     told = command_line.run("up", "--memcached-port", "0")
-    assert (told.returncode, told.stderr) == (0, f"port {port} is closed, and its data deleted\n")
+    assert told.returncode == 0
+    assert re.fullmatch(
+        rf"warning: closing port {port} deletes \d+ keys?\nport {port} is closed, and its data deleted\n",
+        told.stderr,
+    )
     with pytest.raises(ConnectionRefusedError):
         client_of(port).get("kept")
     assert "memcached" not in command_line.directory.config_file.read_text()
@@ -99,7 +108,9 @@ def test_a_port_leads_to_a_plain_ports_database(up: Callable[..., int], command_
         assert first.get("from-memcached") == b"a"
         moved = command_line.run("up", "--memcached-port", f"{port}={plain_port}/2")
         copies = sum(plan.plain_port == plain_port for plan in command_line.config.nodes)
-        assert moved.stderr == (
+        changes, _, limits = moved.stderr.partition("memory    ")
+        assert f"ports {plain_port} and {port}: unlimited, noeviction\n" in limits
+        assert changes == (
             f"memcached 127.0.0.1:{port} (database 2 of port {plain_port}) is served now\n"
             f"{counted(copies, 'node')} restarted for this: clients have to connect again\n"
         )

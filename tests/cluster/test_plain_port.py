@@ -113,10 +113,15 @@ def test_clients_go_on_when_the_owner_dies_and_new_ones_are_never_refused(
 def test_a_cluster_that_is_up_gets_a_plain_port_and_keeps_it(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:
-    up(nodes=2, replicas=1)
+    port = up(nodes=2, replicas=1)
     plain_port = free_port_range(1)
     told = command_line.run("up", "--plain-port", str(plain_port))
-    assert (told.returncode, told.stderr) == (0, f"redis://127.0.0.1:{plain_port}/0 is served now\n")
+    assert told.returncode == 0
+    assert told.stderr.splitlines() == [
+        f"redis://127.0.0.1:{plain_port}/0 is served now",
+        f"memory    ports {port}-{port + 1}: unlimited, noeviction",
+        f"          port {plain_port}: unlimited, noeviction",
+    ]
     with redis.Redis(port=plain_port) as client:
         client.set("kept", 1)
         again = command_line.run("up", "--plain-port", str(plain_port))
@@ -127,7 +132,11 @@ def test_a_cluster_that_is_up_gets_a_plain_port_and_keeps_it(
     owners = {(node["slots"] and "slots") or node["plain_port"] for node in command_line.status()["nodes"]}
     assert plain_port in owners
     closed = command_line.run("up", "--plain-port", f"{plain_port}=0")
-    assert (closed.returncode, closed.stderr) == (0, f"port {plain_port} is closed, and its data deleted\n")
+    assert closed.returncode == 0
+    assert closed.stderr.splitlines() == [
+        f"warning: closing port {plain_port} deletes 1 key",
+        f"port {plain_port} is closed, and its data deleted",
+    ]
     with pytest.raises(redis.ConnectionError), redis.Redis(port=plain_port) as client:
         client.ping()
     assert len(command_line.status()["nodes"]) == 2

@@ -87,7 +87,12 @@ def test_a_running_cluster_takes_over_settings(up: Up, command_line: CommandLine
     before = command_line.pids()
     changed = command_line.run("up", "--appendonly", "yes", "--maxmemory", "50mb", "--requirepass", "secret")
     assert (changed.returncode, changed.stdout) == (0, "")
-    assert changed.stderr == "requirepass has changed\nmaxmemory is 50mb now\nappendonly is yes now\n"
+    assert changed.stderr.splitlines() == [
+        "requirepass has changed",
+        "maxmemory is 50mb now",
+        "appendonly is yes now",
+        f"memory    ports {port}-{port + 1}: 50 MiB per node, noeviction (writes fail when full)",
+    ]
     assert command_line.pids() == before
     for node_port in (port, port + 1):
         settings = _node(node_port, password="secret").config_get("*")
@@ -123,7 +128,10 @@ def test_what_a_node_rewrites_lasts_until_a_later_up_says_otherwise(
     with pytest.raises(redis.ResponseError, match=f"^0 one.example:{port}$"):
         other.execute_command("GET", "{3560}")
     changed = command_line.run("up", "--maxmemory", "0")
-    assert changed.stderr.endswith(f"maxmemory is the cluster's again on {port}\n")
+    assert changed.stderr.splitlines()[-2:] == [
+        f"maxmemory is the cluster's again on {port}",
+        f"memory    ports {port}-{port + 1}: unlimited, noeviction",
+    ]
     assert node.config_get("maxmemory") == {"maxmemory": "0"}
     command_line.succeed("restart", str(port))
     assert node.config_get("maxmemory", "cluster-announce-hostname") == {

@@ -97,7 +97,7 @@ def test_a_file_without_these_is_one_that_earlier_versions_read() -> None:
 
 
 def test_a_part_is_one_of_the_memory_that_there_is(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(memory, "memory_bytes", lambda: 1_000)
+    monkeypatch.setattr(memory, "memory_bytes", lambda _pid: 1_000)
     assert [cache_bytes(text) for text in ("60%", "12.5%", "8gb", "1.5gb")] == [600, 125, 8 << 30, 3 << 29]
     assert [read_cache(text) for text in ("60%", "0", "0mb")] == ["60%", "0", "0"]
 

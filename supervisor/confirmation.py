@@ -1,0 +1,53 @@
+"""Warns before a command evicts or deletes data, and asks for confirmation on a terminal."""
+
+import os
+from collections.abc import Callable, Sequence
+from typing import Any, TypeVar
+
+import attrs
+import click
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+@attrs.frozen(kw_only=True)
+class Impact:
+    """The consequences of a planned change, as lines for the user.
+
+    Attributes:
+        notes: Consequences that lose no data, such as a lower memory limit.
+        losses: Data that the change evicts or deletes.
+    """
+
+    notes: Sequence[str] = ()
+    losses: Sequence[str] = ()
+
+
+def yes_option(command: F) -> F:
+    """Add `--yes` to a command that calls `confirm_impact`."""
+    return click.option("--yes", is_flag=True, help="Do not ask before data is evicted or deleted.")(command)
+
+
+def confirm_impact(impact: Impact, *, assume_yes: bool) -> None:
+    """Print `impact` to standard error, and ask for confirmation if an interactive user would lose data.
+
+    Raises:
+        click.Abort: the user declined.
+    """
+    for line in (*impact.notes, *(f"warning: {loss}" for loss in impact.losses)):
+        click.echo(line, err=True)
+    if impact.losses and not assume_yes and _is_interactive() and not click.confirm("Continue?", err=True):
+        click.echo("cancelled: nothing has changed", err=True)
+        raise click.Abort
+
+
+def _is_interactive() -> bool:
+    """Whether a user can see a prompt and answer it."""
+    if not (os.isatty(0) and os.isatty(2)):
+        return False
+    try:
+        # A background job that reads from its terminal is stopped by SIGTTIN.
+        return os.tcgetpgrp(0) == os.getpgrp()
+    except OSError:
+        # Job control applies only to the controlling terminal, and this is another one.
+        return True

@@ -1,0 +1,59 @@
+"""Describes the memory limit and eviction policy of each port, for the output of `up`."""
+
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from pycluster.supervisor.settings.memcached_ports import MemcachedPort
+from pycluster.supervisor.wording import few, listed
+
+
+class NodeLimit(NamedTuple):
+    """The settings in effect on a node; `plain_port` is 0 for a node with slots."""
+
+    name: str
+    plain_port: int
+    maxmemory_bytes: int
+    policy: str
+
+
+def describe_limits(nodes: Iterable[NodeLimit], memcached_ports: Sequence[MemcachedPort]) -> list[str]:
+    """Return a line for the nodes with slots and one for each plain or memcached port.
+
+    Nodes of one port that differ get separate lines. A node that has reported no policy is omitted.
+    """
+    groups: dict[tuple[int, int, str], list[str]] = {}
+    for node in nodes:
+        if node.policy:
+            groups.setdefault((node.plain_port, node.maxmemory_bytes, node.policy), []).append(node.name)
+    lines: list[str] = []
+    for (port, limit_bytes, policy), names in sorted(groups.items()):
+        shared = [port, *(each.port for each in memcached_ports if each.plain_port == port != each.port)]
+        label = describe_ports(names, shared if port else ())
+        if port and sum(key[0] == port for key in groups) > 1:
+            label += f" ({few(names)})"
+        effect = " (writes fail when full)" if limit_bytes and policy == "noeviction" else ""
+        lines.append(
+            f"{'' if lines else 'memory':10}{label}: {describe_limit(limit_bytes)}, {policy}{effect}"
+        )
+    return lines
+
+
+def describe_ports(node_names: Sequence[str], shared_ports: Sequence[int]) -> str:
+    """Name a group of nodes by its plain and memcached ports, or by the nodes' own ports if it has none."""
+    if shared_ports:
+        return f"port{'s' if len(shared_ports) > 1 else ''} {listed([*map(str, shared_ports)])}"
+    if len(node_names) == 1:
+        return f"port {node_names[0]}"
+    first = int(node_names[0]) if node_names[0].isdecimal() else 0
+    is_range = [*node_names] == [str(first + index) for index in range(len(node_names))]
+    return f"ports {first}-{node_names[-1]}" if is_range else f"ports {few(node_names)}"
+
+
+def describe_limit(limit_bytes: int) -> str:
+    """Format a `maxmemory` value, where 0 means no limit."""
+    if not limit_bytes:
+        return "unlimited"
+    if limit_bytes < 2**20:
+        return f"{limit_bytes} bytes per node"
+    size, unit = (limit_bytes / 2**30, "GiB") if limit_bytes >= 2**30 else (limit_bytes / 2**20, "MiB")
+    return f"{size:.2f}".rstrip("0").rstrip(".") + f" {unit} per node"
