@@ -42,6 +42,7 @@ class _Usage:
     used_bytes: int
     data_bytes: int
     keys: int | None
+    evicts: bool = False
 
 
 def predict_impact(
@@ -81,8 +82,11 @@ def predict_impact(
         limit = _limit(after, next(iter(of_port)).plan)
         old = limits[port][0] if port in limits else 0
         is_lower = not 0 < old <= limit
-        evictions = []
-        if policy_of(after, port) != NOEVICTION:
+        if policy_of(after, port) == NOEVICTION:
+            # Other hosts may have another policy.
+            remote = (each for node, each in of_port.items() if node.plan.node_id not in existing)
+            evictions = _evictions(label, limit, (each for each in remote if each and each.evicts))
+        else:
             evictions = _evictions(label, limit, of_port.values())
             if is_lower and (unknown := [node.name for node, each in of_port.items() if each is None]):
                 evictions.append(f"cannot measure {few(unknown)}: any data above the limit will be evicted")
@@ -150,6 +154,7 @@ def _usage(directory: ClusterDirectory, config: ClusterConfig, node: _Node) -> _
             used_bytes=int(info["used_memory"]) - int(info["mem_not_counted_for_evict"]),
             data_bytes=int(info["used_memory_dataset"]),
             keys=sum(int(value.partition(",")[0].removeprefix("keys=")) for value in databases),
+            evicts=info["maxmemory_policy"] != NOEVICTION,
         )
     except (OSError, *UNREADABLE):
         return None

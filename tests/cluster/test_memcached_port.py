@@ -50,7 +50,9 @@ def test_a_cluster_that_is_up_gets_a_cache_for_memcacheds_clients_and_loses_it(
     command_line.succeed("restore", backup, "--only", str(port))
     assert client.get("kept") == b"1"
     told = command_line.run("up", "--memcached-port", f"{port},maxmemory=")
-    assert told.stderr == f"port {port}: maxmemory is 64mb now, was 100mb\n"
+    assert told.stderr == f"port {port}: maxmemory is 64mb now, was 100mb\n" + limits.replace(
+        "100 MiB", "64 MiB"
+    )
     command_line.succeed("down")
     assert f"memcached 127.0.0.1:{port}" in command_line.succeed("up", "--detach")
     assert client_of(port).get("kept") == b"1"
