@@ -12,6 +12,7 @@ import click
 
 from pycluster.runtime import clock
 from pycluster.supervisor.commands.options import directory_option
+from pycluster.supervisor.commands.quantities import Seconds
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 
@@ -38,10 +39,10 @@ EVENTS_KEPT = 20
 @click.option(
     "--interval",
     "interval_s",
-    type=click.FloatRange(0.1),
+    type=Seconds(0.1),
     default=INTERVAL_S_DEFAULT,
     show_default=True,
-    help="Seconds between two looks.",
+    help="The time between two refreshes, such as 2 or 500ms.",
 )
 def top(*, path: Path, once: bool, as_json: bool, interval_s: float) -> None:
     """Show what all nodes do: operations, hits, memory, latencies, lag, and what happens.

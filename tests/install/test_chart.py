@@ -66,6 +66,7 @@ def references(found: Any) -> list[tuple[str, str]]:
         ("resources.limits.memory=4GB", "/resources/limits/memory"),
         ("backup.resources.requests.cpu=1core", "/backup/resources/requests/cpu"),
         ("maxmemory=20gb", "maxmemory: 20gb do not fit into resources.limits.memory, which is 1Gi"),
+        ("maxmemory=2GiB,resources.limits.memory=2.1G", "maxmemory: 2GiB do not fit"),
         ("maxmemory=2GB,resources.limits.memory=2.1G", "maxmemory: 2GB do not fit"),
         ("persistence.enabled=false", "persistence: a pod needs a volume"),
         (

@@ -18,7 +18,7 @@
 {{- end -}}
 {{- $limit := dig "limits" "memory" "" (.Values.resources | default dict) -}}
 {{- if and .Values.maxmemory $limit -}}
-  {{- $ofRedis := dict "k" 1e3 "m" 1e6 "g" 1e9 "kb" 1024 "mb" 1048576 "gb" 1073741824 -}}
+  {{- $ofRedis := dict "k" 1e3 "m" 1e6 "g" 1e9 "kb" 1024 "mb" 1048576 "gb" 1073741824 "ki" 1024 "mi" 1048576 "gi" 1073741824 "kib" 1024 "mib" 1048576 "gib" 1073741824 -}}
   {{- $wanted := include "pycluster.bytes" (list (lower .Values.maxmemory) $ofRedis) | float64 -}}
   {{- if ge $wanted (include "pycluster.bytes" (list (toString $limit) $ofKubernetes) | float64) -}}
     {{- fail (printf "maxmemory: %s do not fit into resources.limits.memory, which is %v: raise that, or leave maxmemory empty" .Values.maxmemory $limit) -}}
