@@ -10,7 +10,13 @@ from pycluster.runtime.client_sockets import check_group
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.node_settings import settings_of
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.settings.memory import BACKLOG_DEFAULT, DATA_BYTES_MIN, memory_bytes, size_of
+from pycluster.supervisor.settings.memory import (
+    BACKLOG_DEFAULT,
+    DATA_BYTES_MIN,
+    backlog_bytes,
+    memory_bytes,
+    size_of,
+)
 
 OPEN_FILES_MIN = 256
 """With fewer, a node has hardly any left for clients."""
@@ -62,17 +68,16 @@ def notes_on_memory(config: ClusterConfig) -> list[str]:
 
 
 def _notes_on_backlog(settings: Sequence[Mapping[str, str]]) -> list[str]:
-    """Notes on limits that the backlog for replicas fills: all data would be evicted, or writes refused."""
+    """Notes on limits that leave too little for data after the replication backlog is subtracted."""
     pairs = {
         (limit, each.get("repl-backlog-size", BACKLOG_DEFAULT))
         for each in settings
         if (limit := each.get("maxmemory", ""))
     }
     return [
-        f"maxmemory {limit} is for data and for what replicas may have missed (repl-backlog-size {backlog}): "
-        f"hardly any data has room"
+        f"maxmemory {limit} includes the replication backlog, so hardly any data has room: raise the limit"
         for limit, backlog in sorted(pairs)
-        if 0 < size_of(limit) < size_of(backlog) + DATA_BYTES_MIN
+        if 0 < size_of(limit) < backlog_bytes(size_of(backlog), size_of(limit)) + DATA_BYTES_MIN
     ]
 
 

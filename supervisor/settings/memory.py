@@ -144,3 +144,9 @@ def check_node_limit(maxmemory: str) -> None:
     if 0 < size_of(maxmemory) < SHARE_BYTES_MIN:
         unit = f"; a size has a unit, as {maxmemory}mb" if maxmemory.isdecimal() else ""
         raise InputError(f"maxmemory {maxmemory} is too little, a node needs {SHARE_BYTES_MIN >> 20}mb{unit}")
+
+
+def backlog_bytes(configured_bytes: int, limit_bytes: int) -> int:
+    """The size of the replication backlog that the engine uses under a memory limit."""
+    is_default = configured_bytes == size_of(BACKLOG_DEFAULT)
+    return min(configured_bytes, limit_bytes // (4 if is_default else 2))

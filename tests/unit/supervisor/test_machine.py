@@ -28,10 +28,12 @@ def test_nodes_that_may_take_more_than_there_is_are_named(monkeypatch: pytest.Mo
 
 
 def test_a_limit_that_the_backlog_fills_is_named() -> None:
-    [note] = machine.notes_on_memory(config("10mb"))
-    assert note.startswith("maxmemory 10mb is for data and for what replicas may have missed")
-    roomy = config("10mb").with_settings({"repl-backlog-size": "1mb"})
-    alone = attrs.evolve(config("10mb"), replicas=0)
+    [note] = machine.notes_on_memory(config("7mb"))
+    assert note.startswith("maxmemory 7mb includes the replication backlog")
+    assert machine.notes_on_memory(config("8mb")) == []
+    assert machine.notes_on_memory(config("8mb").with_settings({"repl-backlog-size": "20mb"})) != []
+    roomy = config("7mb").with_settings({"repl-backlog-size": "1mb"})
+    alone = attrs.evolve(config("7mb"), replicas=0)
     assert machine.notes_on_memory(roomy) == machine.notes_on_memory(alone) == []
     assert machine.notes_on_memory(config("16mb")) == machine.notes_on_memory(config("0")) == []
 
