@@ -11,14 +11,17 @@ use super::influx::Influx;
 use super::policy::{Policy, Tracked};
 use super::s3fifo::S3Fifo;
 use super::tinylfu::TinyLfu;
+use super::weight::{new_weight, weight};
 use crate::clock::Rng;
-use crate::keyspace::{HashedKey, NewValue};
+use crate::keyspace::{EntryRef, HashedKey, NewValue};
 
 const LRU_RESOLUTION_MS: u64 = 1_000;
 const LRU_CLOCK_MASK: u32 = 0xff_ffff;
 /// What a new key's counter starts with, so that it is not evicted before it had the chance to be used again.
 pub const LFU_COUNT_INITIAL: u8 = 5;
 const MINUTE_MS: u64 = 60_000;
+/// A key in the small queue or window that is removed or resized by fewer bytes keeps its original weight there.
+const RESIZE_BYTES_MIN: u64 = 1_024;
 
 /// Reads and writes access bits, by a time that is set once a turn.
 #[derive(Debug)]
@@ -137,11 +140,76 @@ impl AccessClock {
             (self.counts.admit(key.hash, evictable), true)
         };
         if evictable && waits {
-            self.arrivals.push(db, key);
             self.unweighed = matches!(value, NewValue::Object(_)).then(|| Arrival::new(db, key));
-            self.influx.note(if self.unweighed.is_some() { 0 } else { key.bytes.len() + value.len_bytes() });
+            let bytes = if self.unweighed.is_some() { 0 } else { new_weight(key.bytes, value) };
+            self.arrivals.note_added(bytes);
+            self.arrivals.push(db, key);
+            self.influx.join(bytes);
+        } else {
+            self.influx.bypass(new_weight(key.bytes, value));
         }
         bits
+    }
+
+    /// Whether the policy has a queue of new keys that is sized in bytes.
+    #[inline]
+    fn weighs_keys(&self) -> bool {
+        matches!(self.tracked, Tracked::Queue | Tracked::Count)
+    }
+
+    /// Whether `entry` is within the byte budget of the small queue or the window.
+    fn is_queued(&self, entry: EntryRef<'_>) -> bool {
+        let is_recent = if self.tracked == Tracked::Queue {
+            let place = self.queues.place(entry.access());
+            !place.is_main && !self.queues.is_due(place)
+        } else {
+            self.counts.age(entry.access()) < self.counts.window_length()
+        };
+        is_recent && (!self.volatile_only || entry.expiry_ms().is_some())
+    }
+
+    /// Access bits of a key whose value is overwritten with `value`.
+    #[inline]
+    pub fn overwrite(&mut self, old: EntryRef<'_>, value: &NewValue<'_>) -> u32 {
+        if self.weighs_keys() {
+            let (before, after) = (weight(old), new_weight(old.key(), value));
+            if before.abs_diff(after) >= RESIZE_BYTES_MIN {
+                self.resize(old, before, after);
+            }
+        }
+        self.change(old.access())
+    }
+
+    /// Account for a key that was deleted or has expired.
+    #[inline]
+    pub fn note_removed(&mut self, entry: EntryRef<'_>) {
+        if self.weighs_keys() {
+            let bytes = weight(entry);
+            if bytes >= RESIZE_BYTES_MIN {
+                self.resize(entry, bytes, 0);
+            }
+        }
+    }
+
+    /// Account for a key that was evicted.
+    #[inline]
+    pub fn note_evicted(&mut self, entry: EntryRef<'_>) {
+        if self.weighs_keys() {
+            let bytes = weight(entry);
+            self.influx.free(bytes);
+            self.arrivals.note_freed(bytes);
+        }
+    }
+
+    #[cold]
+    fn resize(&mut self, entry: EntryRef<'_>, before_bytes: u64, after_bytes: u64) {
+        let bytes = before_bytes.abs_diff(after_bytes);
+        match (self.is_queued(entry), after_bytes > before_bytes) {
+            (true, true) => self.influx.grow(bytes),
+            (true, false) => self.influx.vacate(bytes),
+            (false, true) => self.influx.bypass(bytes),
+            (false, false) => {}
+        }
     }
 
     /// Access bits after one more use.

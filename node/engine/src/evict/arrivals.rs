@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 
 use super::sweep::Scope;
+use super::weight::weight;
 use crate::keyspace::{HashedKey, Keyspace, ORDER_BITS};
 use crate::slot::{SLOT_COUNT, SlotIndex};
 
@@ -54,6 +55,8 @@ pub struct Arrivals {
     len: usize,
     /// 0: none is noted.
     length: usize,
+    /// The part of the last evicted key's memory that new keys have not reused yet.
+    freed_bytes: u64,
 }
 
 impl Arrivals {
@@ -61,6 +64,18 @@ impl Arrivals {
     #[inline]
     pub fn set_length(&mut self, keys: u64) {
         self.length = keys as usize;
+    }
+
+    /// Record the size of an evicted key.
+    #[inline]
+    pub fn note_freed(&mut self, bytes: u64) {
+        self.freed_bytes = bytes;
+    }
+
+    /// Record the size of a new key.
+    #[inline]
+    pub fn note_added(&mut self, bytes: u64) {
+        self.freed_bytes = self.freed_bytes.saturating_sub(bytes);
     }
 
     /// Note a new key. The oldest ones are forgotten if nobody takes them.
@@ -79,6 +94,8 @@ impl Arrivals {
         }
         self.pieces.back_mut().expect("there is one now").push(Arrival::new(db, key));
         self.len += 1;
+        // Only evictions set the length, and none occurs while small keys fill the space of one large value.
+        self.length += usize::from(self.freed_bytes > 0);
     }
 
     /// Whether the oldest key has to leave.
@@ -114,9 +131,9 @@ pub fn weigh_newcomer(keyspace: &mut Keyspace) {
 #[cold]
 fn weigh(keyspace: &mut Keyspace, newest: Arrival) {
     let HashedKey { slot, hash, .. } = newest.key();
-    let bytes =
-        keyspace.database(newest.db()).find_by_hash(slot, hash).map_or(0, |entry| entry.memory_bytes());
-    keyspace.access_clock.influx.add(bytes);
+    let bytes = keyspace.database(newest.db()).find_by_hash(slot, hash).map_or(0, weight);
+    keyspace.access_clock.influx.grow(bytes);
+    keyspace.access_clock.arrivals.note_added(bytes);
     keyspace.access_clock.unweighed = None;
 }
 
@@ -126,6 +143,8 @@ pub struct Leaver<'a> {
     pub key: HashedKey<'a>,
     /// Its access bits. They are those of a newer key if it was deleted and has come again.
     pub bits: u32,
+    /// Its [`weight`].
+    pub bytes: u64,
 }
 
 /// Take the oldest key out of the queue; `None` if it is gone, or may not be evicted. Its name is kept in `name`.
@@ -147,7 +166,7 @@ pub fn take_oldest<'a>(keyspace: &mut Keyspace, scope: Scope, name: &'a mut Vec<
     name.shrink_to(KEY_BYTES_KEPT);
     name.extend_from_slice(entry.key());
     let key = keyspace.hasher().hash_key_in_slot(name, slot);
-    (key.hash & HASH_MASK == hash).then_some(Leaver { db, key, bits: entry.access() })
+    (key.hash & HASH_MASK == hash).then_some(Leaver { db, key, bits: entry.access(), bytes: weight(entry) })
 }
 
 #[cfg(test)]

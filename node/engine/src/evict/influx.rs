@@ -1,70 +1,185 @@
-//! How many of the newest keys make up a share of the memory.
+//! Converts the byte budget of S3-FIFO's small queue or W-TinyLFU's window into a number of keys.
 //!
-//! The small queue and the window are measured in keys. A few large keys could fill the cache while these look short, and
-//! all that is used would make way for them.
+//! An entry records how many keys preceded it, not how many bytes. [`Influx`] counts both and keeps checkpoints of the two
+//! totals, so it can compute how many of the newest keys fill a budget.
+//!
+//! Values that grow in place are not counted when they change, which would slow down every write. In a full cache, growth
+//! causes evictions, so freed bytes that no insertion accounts for are counted instead.
 
 use std::collections::VecDeque;
 
-/// Parts of the memory that are told apart.
-const PARTS: usize = 128;
+/// Checkpoints per `maxmemory` bytes of new keys, and the number that is retained.
+const CHECKPOINTS: usize = 256;
+/// Insertions and evictions may differ by this fraction of `maxmemory`, plus one large value, without implying growth.
+const TOLERANCE_PART: u64 = 64;
+/// The allowance for a large value shrinks by one byte for this many bytes that are added or freed.
+const LARGEST_DECAY: u64 = 4;
+/// Deleted keys keep their position in the queue, so it may be longer than the cache has keys, by up to this factor.
+const LENGTH_PER_KEY_MAX: u64 = 2;
 
-/// Counts new keys and their bytes.
-#[derive(Debug, Default)]
-pub struct Influx {
-    /// Bytes of a part; 0: there is no limit, and nothing is counted.
-    part_bytes: u64,
-    /// Bytes that have come since the last part was full.
+/// Totals of everything that has joined the queue.
+#[derive(Clone, Copy, Debug, Default)]
+struct Totals {
     bytes: u64,
     keys: u64,
-    /// How many keys had come before the one that filled a part; the last part first.
-    marks: VecDeque<u64>,
+}
+
+/// Counts the keys and bytes that join the queue.
+#[derive(Debug, Default)]
+pub struct Influx {
+    /// `maxmemory`; 0: no limit.
+    limit_bytes: u64,
+    now: Totals,
+    /// Earlier totals, oldest first.
+    checkpoints: VecDeque<Totals>,
+    /// The value of `now.bytes` at which the next checkpoint is due.
+    next_checkpoint_bytes: u64,
+    /// Index of the checkpoint that the last lookup found.
+    cursor: usize,
+    /// Bytes that have left the queue early. New keys reuse them before `now.bytes` advances.
+    vacant_bytes: u64,
+    /// Bytes freed minus bytes added, within the tolerance.
+    balance_bytes: i64,
+    /// Size of the largest value that was added or freed recently.
+    largest_bytes: u64,
+    /// Whether the cache has held keys that were not counted, such as those stored under another policy.
+    missed_keys: bool,
 }
 
 impl Influx {
-    /// Let the memory be so large; 0: without a limit.
+    /// Set `maxmemory`; 0: no limit.
     pub fn set_limit(&mut self, limit_bytes: u64) {
-        let part_bytes = limit_bytes / PARTS as u64;
-        if part_bytes != self.part_bytes {
-            *self = Self { part_bytes, ..Self::default() };
+        let before_bytes = if self.limit_bytes == 0 { self.now.bytes } else { self.limit_bytes };
+        if limit_bytes != self.limit_bytes {
+            self.limit_bytes = limit_bytes;
+            self.checkpoint();
+            if limit_bytes > 0 {
+                // Evictions caused by a lower limit are not growth.
+                self.bypass(before_bytes.saturating_sub(limit_bytes));
+            }
         }
     }
 
-    /// One with the same limit, to which no key has come.
+    /// `maxmemory`; 0: no limit.
+    #[inline]
+    pub fn limit_bytes(&self) -> u64 {
+        self.limit_bytes
+    }
+
+    /// A new counter with the same limit.
     pub fn emptied(&self) -> Self {
-        Self { part_bytes: self.part_bytes, ..Self::default() }
+        let mut empty = Self::default();
+        empty.set_limit(self.limit_bytes);
+        empty
     }
 
-    /// Note a new key of this size.
+    /// Count a key that joins the queue.
     #[inline]
-    pub fn note(&mut self, bytes: usize) {
-        self.keys += 1;
-        self.add(bytes);
+    pub fn join(&mut self, bytes: u64) {
+        self.now.keys += 1;
+        self.grow(bytes);
     }
 
-    /// Note that the newest key has grown by so much.
+    /// Count growth of a key in the queue.
     #[inline]
-    pub fn add(&mut self, bytes: usize) {
-        self.bytes += bytes as u64;
-        if self.bytes >= self.part_bytes && self.part_bytes > 0 {
-            self.mark();
+    pub fn grow(&mut self, bytes: u64) {
+        self.advance(bytes);
+        self.bypass(bytes);
+    }
+
+    /// Count bytes that are stored outside the queue.
+    #[inline]
+    pub fn bypass(&mut self, bytes: u64) {
+        let tolerance = self.tolerance(bytes);
+        self.balance_bytes = self.balance_bytes.saturating_sub_unsigned(bytes).max(-tolerance);
+    }
+
+    /// Count bytes that leave the queue early, because a key in it was deleted, expired or shrank.
+    pub fn vacate(&mut self, bytes: u64) {
+        self.vacant_bytes = (self.vacant_bytes + bytes).min(self.limit_bytes / 2);
+        self.free(bytes);
+    }
+
+    /// Count the bytes of an evicted key.
+    #[inline]
+    pub fn free(&mut self, bytes: u64) {
+        let tolerance = self.tolerance(bytes);
+        self.balance_bytes = self.balance_bytes.saturating_add_unsigned(bytes);
+        if self.balance_bytes > tolerance {
+            self.advance(self.balance_bytes.abs_diff(tolerance));
+            self.balance_bytes = tolerance;
+        }
+    }
+
+    #[inline]
+    fn tolerance(&mut self, bytes: u64) -> i64 {
+        self.largest_bytes = bytes.max(self.largest_bytes.saturating_sub(bytes / LARGEST_DECAY));
+        i64::try_from(self.largest_bytes.saturating_add(self.limit_bytes / TOLERANCE_PART))
+            .unwrap_or(i64::MAX)
+    }
+
+    #[inline]
+    fn advance(&mut self, bytes: u64) {
+        let reused_bytes = bytes.min(self.vacant_bytes);
+        self.vacant_bytes -= reused_bytes;
+        self.now.bytes += bytes - reused_bytes;
+        if self.now.bytes >= self.next_checkpoint_bytes {
+            self.checkpoint();
         }
     }
 
     #[cold]
-    fn mark(&mut self) {
-        for _ in 0..(self.bytes / self.part_bytes).min(PARTS as u64) {
-            self.marks.truncate(PARTS - 1);
-            self.marks.push_front(self.keys.saturating_sub(1));
+    fn checkpoint(&mut self) {
+        if self.limit_bytes == 0 {
+            self.next_checkpoint_bytes = u64::MAX;
+            return;
         }
-        self.bytes %= self.part_bytes;
+        self.next_checkpoint_bytes = self.now.bytes + self.limit_bytes.div_ceil(CHECKPOINTS as u64);
+        if self.now.keys == 0 {
+            return;
+        }
+        if self.checkpoints.is_empty() {
+            self.checkpoints.push_back(Totals::default());
+        } else if self.checkpoints.len() == CHECKPOINTS {
+            self.checkpoints.pop_front();
+        }
+        self.checkpoints.push_back(self.now);
     }
 
-    /// The length of a queue that has this share of so many keys: fewer where the newest ones took more of the memory.
+    /// The number of newest keys that fill `share` of a cache with `keys` keys in `capacity_bytes`.
+    ///
+    /// If the capacity is unknown (0), all keys are assumed to have the same size.
     #[inline]
-    pub fn length(&self, share: f64, keys: u64) -> u64 {
+    pub fn length(&mut self, share: f64, keys: u64, capacity_bytes: u64) -> u64 {
         let by_keys = (keys as f64 * share) as u64;
-        let mark = self.marks.get((PARTS as f64 * share) as usize + 1);
-        mark.map_or(by_keys, |before| by_keys.min(self.keys - before))
+        if capacity_bytes == 0 {
+            return by_keys;
+        }
+        self.missed_keys |= self.now.keys < keys;
+        // If all keys were counted but the cache holds more bytes, they grew before the first eviction.
+        let counted_bytes =
+            if self.missed_keys { capacity_bytes } else { capacity_bytes.min(self.now.bytes) };
+        let start_bytes = self.now.bytes.checked_sub((counted_bytes as f64 * share) as u64);
+        match start_bytes.and_then(|bytes| self.keys_at(bytes)) {
+            Some(before) => (self.now.keys - before).max(1).min(LENGTH_PER_KEY_MAX * keys),
+            // The counted keys do not fill the queue yet.
+            None => self.now.keys.clamp(by_keys, keys),
+        }
+    }
+
+    /// The total of keys when the total of bytes was `bytes`, interpolated between two checkpoints.
+    #[inline]
+    fn keys_at(&mut self, bytes: u64) -> Option<u64> {
+        while self.checkpoints.get(self.cursor)?.bytes > bytes {
+            self.cursor = self.cursor.checked_sub(1)?;
+        }
+        while self.checkpoints.get(self.cursor + 1).is_some_and(|next| next.bytes <= bytes) {
+            self.cursor += 1;
+        }
+        let from = self.checkpoints[self.cursor];
+        let to = self.checkpoints.get(self.cursor + 1).unwrap_or(&self.now);
+        let fraction = (bytes - from.bytes) as f64 / (to.bytes - from.bytes).max(1) as f64;
+        Some(from.keys + (fraction * (to.keys - from.keys) as f64) as u64)
     }
 }
 
@@ -72,17 +187,50 @@ impl Influx {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_queue_is_shorter_while_the_newest_keys_are_large() {
+    const LIMIT: u64 = 128_000_000;
+
+    fn limited() -> Influx {
         let mut influx = Influx::default();
-        influx.set_limit(128_000_000);
-        let mut length_after = |count: usize, bytes: usize| {
-            (0..count).for_each(|_| influx.note(bytes));
-            influx.length(0.125, 1_000_000)
-        };
-        assert_eq!(length_after(1_000_000, 100), 125_000);
-        assert_eq!(length_after(20, 1_000_000), 18);
-        assert_eq!(length_after(1, 1 << 40), 1);
-        assert_eq!(length_after(200_000, 100), 125_000);
+        influx.set_limit(LIMIT);
+        influx
+    }
+
+    /// Add keys to a full cache, and return the length of a queue of 16 MB.
+    fn length_after(influx: &mut Influx, count: usize, bytes: u64) -> u64 {
+        for _ in 0..count {
+            influx.join(bytes);
+            influx.free(bytes);
+        }
+        influx.length(0.125, 1_000_000, LIMIT)
+    }
+
+    #[test]
+    fn queue_length_follows_the_size_of_the_newest_keys() {
+        let mut influx = limited();
+        assert!(length_after(&mut influx, 200_000, 1_000).abs_diff(16_000) <= 1);
+        assert_eq!(length_after(&mut influx, 20, 1_000_000), 16);
+        assert_eq!(length_after(&mut influx, 50_000, 100), 50_011);
+        assert_eq!(length_after(&mut influx, 1, 1 << 40), 1);
+        assert!(length_after(&mut influx, 200_000, 100).abs_diff(160_000) <= 1);
+        assert!(influx.checkpoints.len() <= CHECKPOINTS);
+    }
+
+    #[test]
+    fn evictions_without_matching_insertions_count_as_growth() {
+        let mut influx = limited();
+        for _ in 0..10_000 {
+            influx.join(100);
+            influx.free(10_000);
+        }
+        assert!(influx.length(0.125, 1_000_000, LIMIT).abs_diff(1_600) <= 1);
+    }
+
+    #[test]
+    fn evictions_after_lowering_the_limit_do_not_count_as_growth() {
+        let mut influx = limited();
+        length_after(&mut influx, 200_000, 1_000);
+        influx.set_limit(LIMIT / 2);
+        (0..64_000).for_each(|_| influx.free(1_000));
+        assert!(influx.length(0.125, 64_000, LIMIT / 2).abs_diff(8_000) <= 1);
     }
 }

@@ -5,6 +5,7 @@ use super::evictor::NoCandidate;
 use super::pool::EvictionPool;
 use super::sweep::{Scope, Sweep};
 use super::tinylfu::TinyLfu;
+use super::weight::weight;
 use crate::keyspace::Keyspace;
 
 /// Times that keys are looked for, for one eviction. If all of them are protected, it gives up.
@@ -31,13 +32,18 @@ pub struct LeastUsedEvictor {
 
 impl LeastUsedEvictor {
     /// Evict one key; see [`Evictor::evict_one`](super::Evictor::evict_one).
-    pub fn evict_one(&mut self, keyspace: &mut Keyspace, scope: Scope) -> Result<(), NoCandidate> {
+    pub fn evict_one(
+        &mut self,
+        keyspace: &mut Keyspace,
+        scope: Scope,
+        capacity_bytes: u64,
+    ) -> Result<(), NoCandidate> {
         let keys = scope.len(keyspace);
         if keys == 0 {
             return Err(NoCandidate);
         }
         let clock = &mut keyspace.access_clock;
-        clock.counts.begin(keys, &clock.influx);
+        clock.counts.begin(keys, capacity_bytes, &mut clock.influx);
         clock.arrivals.set_length(clock.counts.listed_keys());
         if self.evict_newcomer(keyspace, scope) { Ok(()) } else { self.evict_sampled(keyspace, scope) }
     }
@@ -53,14 +59,14 @@ impl LeastUsedEvictor {
                 break;
             }
             self.leavers += 1;
-            let Some(Leaver { db, key, bits }) = take_oldest(keyspace, scope, &mut self.name) else {
+            let Some(Leaver { db, key, bits, bytes }) = take_oldest(keyspace, scope, &mut self.name) else {
                 continue;
             };
             let counts = &keyspace.access_clock.counts;
             if counts.age(bits) < counts.window_length() / 2 {
                 continue;
             }
-            if self.pool.best().is_some_and(|rival| rival.score > counts.score(bits)) {
+            if self.pool.best().is_some_and(|rival| rival.score > counts.score(bits, bytes)) {
                 break;
             }
             if keyspace.evict(db, &key) {
@@ -78,7 +84,7 @@ impl LeastUsedEvictor {
         let age_min = if anywhere { 0 } else { counts.window_length() };
         sweep.next(keyspace, scope, |db, entry| {
             if counts.age(entry.access()) >= age_min {
-                pool.offer(counts.score(entry.access()), db, entry.address(), || entry.key());
+                pool.offer(counts.score(entry.access(), weight(entry)), db, entry.address(), || entry.key());
             }
         });
         self.leavers = 0;
@@ -101,7 +107,7 @@ impl LeastUsedEvictor {
                 let Some(entry) = keyspace.database(candidate.db).find(&key) else { continue };
                 let (bits, is_in_scope) = (entry.access(), scope.has(entry));
                 // It may have been used since it was found.
-                let is_as_before = keyspace.access_clock.counts.score(bits) >= candidate.score;
+                let is_as_before = keyspace.access_clock.counts.score(bits, weight(entry)) >= candidate.score;
                 if is_in_scope && is_as_before && keyspace.evict(candidate.db, &key) {
                     keyspace.access_clock.counts.evicted(bits, key.hash);
                     self.usual_uses = TinyLfu::uses_of(candidate.score).min(self.usual_uses + 1);

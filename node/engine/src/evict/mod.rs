@@ -3,11 +3,14 @@
 mod access;
 mod advisor;
 mod arrivals;
+mod capacity;
 mod evictor;
 mod ghosts;
 mod influx;
 mod lasting;
 mod least_used;
+#[cfg(test)]
+mod mixed_size_tests;
 mod policy;
 mod pool;
 mod protected;
@@ -17,6 +20,7 @@ mod sampled;
 mod shadow;
 mod sweep;
 mod tinylfu;
+mod weight;
 
 pub use access::{AccessClock, LFU_COUNT_INITIAL};
 pub use advisor::{Advisor, Conditions, Estimate};

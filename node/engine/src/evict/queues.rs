@@ -27,13 +27,18 @@ pub struct QueueEvictor {
 
 impl QueueEvictor {
     /// Evict one key; see [`Evictor::evict_one`](super::Evictor::evict_one).
-    pub fn evict_one(&mut self, keyspace: &mut Keyspace, scope: Scope) -> Result<(), NoCandidate> {
+    pub fn evict_one(
+        &mut self,
+        keyspace: &mut Keyspace,
+        scope: Scope,
+        capacity_bytes: u64,
+    ) -> Result<(), NoCandidate> {
         let keys = scope.len(keyspace);
         if keys == 0 {
             return Err(NoCandidate);
         }
         let clock = &mut keyspace.access_clock;
-        clock.arrivals.set_length(clock.queues.begin(keys, &clock.influx));
+        clock.arrivals.set_length(clock.queues.begin(keys, capacity_bytes, &mut clock.influx));
         if self.evict_newcomer(keyspace, scope) { Ok(()) } else { self.evict_sampled(keyspace, scope) }
     }
 
@@ -43,7 +48,7 @@ impl QueueEvictor {
             if !keyspace.access_clock.arrivals.has_due() {
                 break;
             }
-            let Some(Leaver { db, key, bits }) = take_oldest(keyspace, scope, &mut self.name) else {
+            let Some(Leaver { db, key, bits, .. }) = take_oldest(keyspace, scope, &mut self.name) else {
                 continue;
             };
             let queues = &mut keyspace.access_clock.queues;

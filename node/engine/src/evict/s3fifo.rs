@@ -18,7 +18,7 @@ const STAMP_MASK: u64 = (1 << 21) - 1;
 
 /// Uses in the small queue that a key needs to move on.
 const USES_TO_MOVE_ON: u32 = 2;
-/// The small queue gets one key in so many. With the paper's ten, keys that are used in bursts are found far less often
+/// The small queue gets one byte in so many. With the paper's ten, keys that are used in bursts are found far less often
 /// than by LRU, and others hardly more often.
 const SMALL_PART: u64 = 7;
 /// Keys of a queue are told apart by as many stamps at most: all stamps are a few times as many.
@@ -70,9 +70,9 @@ impl Default for S3Fifo {
 }
 
 impl S3Fifo {
-    /// Make ready for an eviction: one of so many keys is to go. Returns how many the small queue has.
-    pub fn begin(&mut self, keys: u64, influx: &Influx) -> u64 {
-        let small_keys = influx.length(1.0 / SMALL_PART as f64, keys);
+    /// Make ready for an eviction: one of `keys` keys in `capacity_bytes`. Returns how many the small queue has.
+    pub fn begin(&mut self, keys: u64, capacity_bytes: u64, influx: &mut Influx) -> u64 {
+        let small_keys = influx.length(1.0 / SMALL_PART as f64, keys, capacity_bytes);
         self.step = (STAMP * RANKS_MAX / keys.max(1)).clamp(1, STAMP);
         self.small_length = (small_keys * self.step / STAMP).max(1);
         self.ghosts.resize(keys - keys / SMALL_PART);
@@ -176,7 +176,7 @@ mod tests {
     #[test]
     fn a_key_that_is_used_twice_moves_on_and_another_leaves_a_ghost() {
         let mut queues = S3Fifo::default();
-        queues.begin(5 * SMALL_PART, &Influx::default());
+        queues.begin(5 * SMALL_PART, 0, &mut Influx::default());
         let (mut used, unused) = (queues.admit(1, true), queues.admit(2, true));
         let _: Vec<u32> = (0..5).map(|hash| queues.admit(100 + hash, true)).collect();
         assert!(queues.is_due(queues.place(unused)));
@@ -208,7 +208,7 @@ mod tests {
     fn ranks_stay_in_order_when_stamps_wrap_and_when_there_are_more_keys() {
         let mut queues = S3Fifo::default();
         for keys in [1_000, 10_000_000] {
-            queues.begin(keys, &Influx::default());
+            queues.begin(keys, 0, &mut Influx::default());
             let first = queues.admit(1, true);
             let _: Vec<u32> = (0..3 * keys / 10).map(|hash| queues.admit(hash << 32, true)).collect();
             let last = queues.admit(2, true);
@@ -222,7 +222,7 @@ mod tests {
         let mut queues = S3Fifo::default();
         assert_eq!(queues.place(0xab_cdef), Place { is_main: true, joined: 0 });
         let keys: Vec<u32> = (0..1_000).map(|hash| queues.admit(hash, true)).collect();
-        queues.begin(1_000, &Influx::default());
+        queues.begin(1_000, 0, &mut Influx::default());
         let main = keys.iter().filter(|bits| queues.place(**bits).is_main).count();
         assert!((847..=867).contains(&main), "{main}");
     }

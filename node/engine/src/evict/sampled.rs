@@ -1,6 +1,7 @@
 //! Redis's way to evict: the best of a few keys, whichever they are.
 
 use super::access::AccessClock;
+use super::capacity::Capacity;
 use super::evictor::{Evictor, NoCandidate};
 use super::least_used::LeastUsedEvictor;
 use super::policy::{Policy, Ranking};
@@ -26,6 +27,7 @@ pub struct SampledEvictor {
     pool: EvictionPool,
     queues: QueueEvictor,
     least_used: LeastUsedEvictor,
+    capacity: Capacity,
 }
 
 impl Default for SampledEvictor {
@@ -37,6 +39,7 @@ impl Default for SampledEvictor {
             pool: EvictionPool::default(),
             queues: QueueEvictor::default(),
             least_used: LeastUsedEvictor::default(),
+            capacity: Capacity::default(),
         }
     }
 }
@@ -47,6 +50,7 @@ impl Evictor for SampledEvictor {
             self.pool.clear();
             self.queues = QueueEvictor::default();
             self.least_used = LeastUsedEvictor::default();
+            self.capacity = Capacity::default();
         }
         self.policy = policy;
         self.samples = samples.max(1);
@@ -57,8 +61,14 @@ impl Evictor for SampledEvictor {
         let more = Scope { samples: self.samples.max(QUEUE_SAMPLES_MIN), ..scope };
         match self.policy.ranking().ok_or(NoCandidate)? {
             Ranking::Random => self.evict_random(keyspace, rng),
-            Ranking::Queue => self.queues.evict_one(keyspace, more),
-            Ranking::Count => self.least_used.evict_one(keyspace, more),
+            Ranking::Queue => {
+                let capacity_bytes = self.capacity.estimate(keyspace, scope, rng);
+                self.queues.evict_one(keyspace, more, capacity_bytes)
+            }
+            Ranking::Count => {
+                let capacity_bytes = self.capacity.estimate(keyspace, scope, rng);
+                self.least_used.evict_one(keyspace, more, capacity_bytes)
+            }
             ranking => self.evict_best(keyspace, ranking, scope),
         }
     }

@@ -22,8 +22,11 @@ const STAMP_MASK: u64 = 0xffff;
 const RANKS_MAX: u64 = 1 << 13;
 /// The clock counts in fractions of a stamp.
 const STAMP: u64 = 1 << 24;
-/// A clock does not get there.
+/// A score holds the clock in its low 40 bits, then the size class, then the uses.
+const SIZE_SHIFT: u32 = 40;
 const SCORE_SHIFT: u32 = 48;
+/// A size class spans this many powers of two.
+const SIZE_CLASS_BITS: u32 = 2;
 /// Ghosts for eight keys: they take less than four bytes a key.
 const GHOSTS_PER_8_KEYS: u64 = 15;
 /// Uses counted for each key until all counts are halved.
@@ -32,8 +35,8 @@ const USES_PER_EPOCH: u64 = 20;
 const REQUESTS_PER_STEP: u64 = 2;
 const WINDOW_MIN: f64 = 0.01;
 const WINDOW_MAX: f64 = 0.8;
-/// The list of a window with more than one key in so many would take over three bytes for each key of the cache.
-const LISTED_PART: u64 = 3;
+/// The list of a larger window would take over three bytes for each key of the cache.
+const LISTED_SHARE_MAX: f64 = 1.0 / 3.0;
 /// By how much of the cache the window changes at first, and again when the share of hits has changed by
 /// `HITS_CHANGED`. Other steps are a little smaller than the one before.
 const STEP: f64 = 0.0625;
@@ -111,10 +114,10 @@ impl TinyLfu {
         Self { clock: self.clock, step: self.step, epoch: self.epoch, ..Self::default() }
     }
 
-    /// Make ready for an eviction: one of so many keys is to go.
-    pub fn begin(&mut self, keys: u64, influx: &Influx) {
+    /// Make ready for an eviction: one of `keys` keys in `capacity_bytes`.
+    pub fn begin(&mut self, keys: u64, capacity_bytes: u64, influx: &mut Influx) {
         self.keys = keys;
-        self.window_keys = influx.length(self.window.share, keys);
+        self.window_keys = influx.length(self.window.share, keys, capacity_bytes);
         self.step = (STAMP * RANKS_MAX / keys.max(1)).clamp(1, STAMP);
         self.ghosts.resize(keys * GHOSTS_PER_8_KEYS / 8);
     }
@@ -171,11 +174,12 @@ impl TinyLfu {
         (self.clock / STAMP).wrapping_sub(u64::from(bits >> STAMP_SHIFT)) & STAMP_MASK
     }
 
-    /// The higher, the sooner a key goes: the least used first, of these the newest.
+    /// The higher, the sooner a key goes: the least used first, of these the largest, then the newest.
     #[inline]
-    pub fn score(&self, bits: u32) -> u64 {
+    pub fn score(&self, bits: u32, bytes: u64) -> u64 {
+        let size_class = u64::from(bytes.max(1).ilog2() / SIZE_CLASS_BITS);
         let came = (self.clock / STAMP).saturating_sub(self.age(bits));
-        u64::from(USES_MAX - self.frequency(bits)) << SCORE_SHIFT | came
+        u64::from(USES_MAX - self.frequency(bits)) << SCORE_SHIFT | size_class << SIZE_SHIFT | came
     }
 
     /// How often a key with this score was used.
@@ -191,7 +195,7 @@ impl TinyLfu {
 
     /// How many keys the window has, unless they are too many to be listed.
     pub fn listed_keys(&self) -> u64 {
-        if self.window_keys <= self.keys / LISTED_PART { self.window_keys } else { 0 }
+        if self.window.share <= LISTED_SHARE_MAX { self.window_keys } else { 0 }
     }
 
     /// Remember a key that was evicted.
@@ -218,7 +222,7 @@ mod tests {
     #[test]
     fn uses_outlive_an_eviction_and_are_halved_with_time() {
         let mut counts = TinyLfu::default();
-        counts.begin(100, &Influx::default());
+        counts.begin(100, 0, &mut Influx::default());
         let mut bits = counts.admit(1, true);
         (0..20).for_each(|_| bits = counts.used(bits));
         assert_eq!(counts.frequency(bits), USES_MAX);
@@ -235,17 +239,18 @@ mod tests {
     }
 
     #[test]
-    fn the_least_used_key_goes_first_and_of_equals_the_newest() {
+    fn the_least_used_key_goes_first_and_of_equals_the_largest_then_the_newest() {
         let mut counts = TinyLfu::default();
         let (old, new) = (counts.admit(1, true), counts.admit(2, true));
         let used = counts.used(new);
-        assert!(counts.score(new) > counts.score(old) && counts.score(old) > counts.score(used));
+        let ranking = [(used, 100), (used, 1 << 30), (old, 100), (new, 100), (old, 1_000)];
+        assert!(ranking.map(|(bits, bytes)| counts.score(bits, bytes)).is_sorted_by(|low, high| low < high));
     }
 
     #[test]
     fn a_key_that_is_evicted_again_and_again_is_a_near_miss_only_once() {
         let mut counts = TinyLfu::default();
-        counts.begin(100, &Influx::default());
+        counts.begin(100, 0, &mut Influx::default());
         for _ in 0..5 {
             let bits = counts.admit(1, true);
             counts.evicted(bits, 1);

@@ -89,7 +89,7 @@ impl DatabaseMut<'_> {
         let Self { database, store, hasher, access_clock, index, .. } = self;
         let db = database.image_db;
         let access = |old: Option<EntryRef<'_>>, value: &NewValue<'_>, expires| match old {
-            Some(old) => access_clock.change(old.access()),
+            Some(old) => access_clock.overwrite(old, value),
             None => access_clock.initial(*index, key, value, expires),
         };
         let is_new = database
@@ -156,6 +156,7 @@ impl DatabaseMut<'_> {
         let removed = self.take(key);
         let found = removed.is_some();
         if let Some(entry) = removed {
+            self.access_clock.note_removed(entry.get());
             entry.dispose(self.store, self.database.image_db);
         }
         found

@@ -220,7 +220,7 @@ impl<'a> EntryRef<'a> {
 
     /// The structure that the value is, if it is one.
     #[inline]
-    pub(super) fn object(self) -> Option<&'a Object> {
+    pub(crate) fn object(self) -> Option<&'a Object> {
         if self.header().encoding() != Encoding::Object {
             return None;
         }

@@ -353,6 +353,7 @@ impl Keyspace {
         let mut database = self.database_mut(db);
         if let Some(entry) = database.take(key) {
             let expiry_ms = entry.get().expiry_ms().unwrap_or(now_ms);
+            database.access_clock.note_removed(entry.get());
             entry.dispose(database.store, database.database.image_db);
             self.effects.usage.note(key.hash, UseKind::Removed, false);
             self.stats.expired += 1;
@@ -370,6 +371,7 @@ impl Keyspace {
         let evicted = database.take(key);
         let removed = evicted.is_some();
         if let Some(entry) = evicted {
+            database.access_clock.note_evicted(entry.get());
             entry.dispose(database.store, database.database.image_db);
             self.stats.evicted += 1;
             self.effects.removed(|| Effect::Evicted { db, key: key.bytes.into() });

@@ -1,0 +1,62 @@
+//! Estimates the bytes of all evictable keys, of which the small queue and the window get a share.
+//!
+//! `maxmemory` is only an upper bound: it also covers buffers, the replication backlog and keys that may not be evicted.
+
+use super::sweep::Scope;
+use super::weight::weight;
+use crate::clock::Rng;
+use crate::keyspace::Keyspace;
+
+/// Keys per database in one sample.
+const SAMPLE_KEYS: usize = 32;
+/// The estimate is a moving average over this many samples. Until it has them, every eviction takes one.
+const SAMPLES: u32 = 64;
+/// Evictions between later samples.
+const EVICTIONS_PER_SAMPLE: u32 = 256;
+
+/// A moving average of the sampled total. It stays valid when the mix of sizes changes, unlike the mean size of a key.
+#[derive(Debug, Default)]
+pub struct Capacity {
+    bytes: f64,
+    samples: u32,
+    evictions: u32,
+    /// The `maxmemory` under which the samples were taken.
+    limit_bytes: u64,
+}
+
+impl Capacity {
+    /// Return the estimate, or 0 without a limit. Call once per eviction.
+    #[inline]
+    pub fn estimate(&mut self, keyspace: &Keyspace, scope: Scope, rng: &mut Rng) -> u64 {
+        let limit_bytes = keyspace.access_clock.influx.limit_bytes();
+        if limit_bytes != self.limit_bytes {
+            *self = Self { limit_bytes, ..Self::default() };
+        }
+        self.evictions += 1;
+        if self.samples < SAMPLES || self.evictions >= EVICTIONS_PER_SAMPLE {
+            (self.samples, self.evictions) = (SAMPLES.min(self.samples + 1), 0);
+            if limit_bytes > 0 {
+                self.bytes += (sample(keyspace, scope, rng) - self.bytes) / f64::from(self.samples);
+            }
+        }
+        limit_bytes.min(self.bytes as u64)
+    }
+}
+
+#[cold]
+fn sample(keyspace: &Keyspace, scope: Scope, rng: &mut Rng) -> f64 {
+    let mut total_bytes = 0.0;
+    for database in keyspace.database_numbers().map(|number| keyspace.database(number)) {
+        let keys = if scope.volatile_only { database.volatile_len() } else { database.len() };
+        if keys == 0 {
+            continue;
+        }
+        let (mut seen, mut bytes) = (0u32, 0);
+        database.visit_from(rng.below(keys), SAMPLE_KEYS, scope.volatile_only, |entry| {
+            seen += 1;
+            bytes += if keyspace.is_protected(entry.key()) { 0 } else { weight(entry) };
+        });
+        total_bytes += bytes as f64 * keys as f64 / f64::from(seen.max(1));
+    }
+    total_bytes
+}

@@ -1,0 +1,163 @@
+//! S3-FIFO and W-TinyLFU with values of very different sizes.
+//!
+//! The heap counter is shared by all tests of the process, so [`Cache`] enforces its limit from the sizes of its own keys.
+
+use std::collections::HashMap;
+
+use crate::keyspace::Effect;
+use crate::testing::Node;
+
+const POLICIES: [&str; 2] = ["allkeys-s3fifo", "allkeys-wtinylfu"];
+const SET: &str = "SET KEY VALUE";
+const LIMIT_BYTES: usize = 4_000_000;
+const LARGE: usize = 20_000;
+const SMALL: usize = 100;
+
+struct Cache {
+    node: Node,
+    /// Bytes of each stored key.
+    sizes: HashMap<String, usize>,
+    used_bytes: usize,
+}
+
+impl Cache {
+    fn new(policy: &str) -> Self {
+        let mut cache = Self { node: Node::alone(), sizes: HashMap::new(), used_bytes: 0 };
+        cache.set_policy(policy);
+        cache
+    }
+
+    fn set_policy(&mut self, policy: &str) {
+        assert_eq!(self.node.run(&format!("CONFIG SET maxmemory-policy {policy}")), "+OK\r\n");
+        let core = &mut self.node.core;
+        core.evictor.configure(core.server.config.maxmemory_policy, 5);
+        core.keyspace.access_clock.set_limit(LIMIT_BYTES as u64);
+    }
+
+    fn bytes_of(&self, key: &str) -> usize {
+        let keyspace = &self.node.core.keyspace;
+        keyspace.database(0).find(&keyspace.hash_key(key.as_bytes())).map_or(0, |entry| entry.memory_bytes())
+    }
+
+    /// Run `command`, in which `KEY` stands for `key` and `VALUE` for `bytes` bytes, and evict down to the limit.
+    fn write(&mut self, command: &str, key: &str, bytes: usize) {
+        let value = vec![b'v'; bytes];
+        let args = command.split(' ').map(|arg| match arg {
+            "KEY" => key.as_bytes(),
+            "VALUE" => &value[..],
+            _ => arg.as_bytes(),
+        });
+        assert_ne!(self.node.run_words(&args.collect::<Vec<_>>())[0], b'-');
+        super::weigh_newcomer(&mut self.node.core.keyspace);
+        let size = self.bytes_of(key);
+        self.used_bytes = self.used_bytes + size - self.sizes.insert(key.to_owned(), size).unwrap_or(0);
+        while self.used_bytes > LIMIT_BYTES {
+            let core = &mut self.node.core;
+            core.keyspace.effects.removals_wanted = true;
+            core.evictor.evict_one(&mut core.keyspace, &mut core.server.rng).unwrap();
+            for effect in core.keyspace.effects.take() {
+                if let Effect::Evicted { key, .. } = effect {
+                    self.used_bytes -= self.sizes.remove(str::from_utf8(&key).unwrap()).unwrap();
+                }
+            }
+        }
+    }
+
+    /// Run `command` for the keys `prefix:0` to `prefix:count-1`.
+    fn fill(&mut self, command: &str, prefix: &str, count: usize, bytes: usize) {
+        (0..count).for_each(|index| self.write(command, &format!("{prefix}:{index}"), bytes));
+    }
+
+    /// How many keys with this prefix are stored.
+    fn count(&self, prefix: &str) -> usize {
+        self.sizes.keys().filter(|key| key.starts_with(prefix)).count()
+    }
+
+    /// Read 1,000 small keys and store the missing ones; returns the number of misses.
+    fn read_hot_keys(&mut self) -> usize {
+        let mut misses = 0;
+        for key in (0..1_000).map(|index| format!("hot:{index}")) {
+            if self.node.run(&format!("STRLEN {key}")) == ":0\r\n" {
+                misses += 1;
+                self.write(SET, &key, SMALL);
+            }
+        }
+        misses
+    }
+}
+
+#[test]
+fn new_small_keys_survive_among_large_values() {
+    for policy in POLICIES {
+        for command in [SET, "HSET KEY field VALUE", "RPUSH KEY VALUE"] {
+            let mut cache = Cache::new(policy);
+            cache.fill(command, "page", 300, LARGE);
+            cache.fill(SET, "session", 2_000, SMALL);
+            assert!(cache.count("session") >= 1_950, "{policy}, {command}: {}", cache.count("session"));
+        }
+    }
+}
+
+#[test]
+fn new_small_keys_survive_among_large_values_stored_under_another_policy() {
+    for policy in POLICIES {
+        let mut cache = Cache::new("allkeys-lru");
+        cache.node.wait_ms(1_000);
+        cache.fill(SET, "page", 300, LARGE);
+        cache.set_policy(policy);
+        cache.fill(SET, "session", 2_000, SMALL);
+        assert!(cache.count("session") >= 1_950, "{policy}: {}", cache.count("session"));
+    }
+}
+
+#[test]
+fn large_values_that_are_deleted_or_shrink_release_their_share_of_the_queue() {
+    for policy in POLICIES {
+        for command in ["DEL KEY", SET] {
+            let mut cache = Cache::new(policy);
+            cache.fill(SET, "page", 300, LARGE);
+            for index in 0..1_000 {
+                cache.write(SET, &format!("job:{index}"), LARGE);
+                cache.write(command, &format!("job:{index}"), 1);
+                cache.write(SET, &format!("session:{index}"), SMALL);
+            }
+            assert!(cache.count("session") >= 950, "{policy}, {command}: {}", cache.count("session"));
+        }
+    }
+}
+
+#[test]
+fn unread_large_values_do_not_displace_hot_small_keys() {
+    // Each value is large from the start, or is created small and then grows.
+    let histories: [&[(&str, usize)]; 5] = [
+        &[(SET, LARGE)],
+        &[("HSET KEY field VALUE", LARGE)],
+        &[(SET, 1), (SET, LARGE)],
+        &[(SET, 1), ("APPEND KEY VALUE", LARGE)],
+        &[("RPUSH KEY VALUE", 1), ("RPUSH KEY VALUE", LARGE)],
+    ];
+    for policy in POLICIES {
+        for history in histories {
+            let mut cache = Cache::new(policy);
+            cache.read_hot_keys();
+            let mut misses = 0;
+            for round in 0..15 {
+                misses += cache.read_hot_keys();
+                for key in (0..40).map(|index| format!("once:{round}:{index}")) {
+                    history.iter().for_each(|(command, bytes)| cache.write(command, &key, *bytes));
+                }
+            }
+            assert!(misses < 100, "{policy}, {history:?}: {misses}");
+        }
+    }
+}
+
+#[test]
+fn small_queue_holds_a_seventh_of_the_evictable_bytes() {
+    let mut cache = Cache::new("volatile-s3fifo");
+    cache.fill(SET, "persistent", 100, LARGE);
+    cache.fill("SET KEY VALUE EX 1000", "page", 200, LARGE);
+    cache.fill("SET KEY VALUE EX 1000", "session", 6_000, SMALL);
+    let queue_bytes = cache.count("session") * cache.bytes_of("session:5999");
+    assert!((LIMIT_BYTES / 18..LIMIT_BYTES / 10).contains(&queue_bytes), "{queue_bytes}");
+}

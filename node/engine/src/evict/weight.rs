@@ -1,0 +1,39 @@
+//! The size of a key with its value, as S3-FIFO and W-TinyLFU count it.
+
+use crate::collections::Object;
+use crate::keyspace::{EntryRef, NewValue, Value};
+
+/// Approximate bytes of an entry's header, table cell and allocator rounding.
+const OVERHEAD_BYTES: u64 = 32;
+/// Measuring a collection visits each of its nodes, so a longer one is estimated from its length.
+const MEASURED_MEMBERS_MAX: usize = 16_384;
+const MEMBER_BYTES: u64 = 64;
+
+/// Approximate bytes of a stored key.
+#[inline]
+pub fn weight(entry: EntryRef<'_>) -> u64 {
+    let value_bytes = match (entry.object(), entry.value()) {
+        (Some(object), _) => object_bytes(object),
+        (None, Value::Int(_)) => 0,
+        (None, Value::Bytes { bytes, .. }) => bytes.len() as u64,
+        (None, Value::Large(bytes)) => bytes.len() as u64,
+    };
+    OVERHEAD_BYTES + entry.key().len() as u64 + value_bytes
+}
+
+/// The [`weight`] that `key` will have with `value`.
+#[inline]
+pub fn new_weight(key: &[u8], value: &NewValue<'_>) -> u64 {
+    let value_bytes = match value {
+        NewValue::Object(object) => object_bytes(object),
+        _ => value.len_bytes() as u64,
+    };
+    OVERHEAD_BYTES + key.len() as u64 + value_bytes
+}
+
+fn object_bytes(object: &Object) -> u64 {
+    match object.len() {
+        ..=MEASURED_MEMBERS_MAX => object.memory_bytes() as u64,
+        members => members as u64 * MEMBER_BYTES,
+    }
+}
