@@ -38,6 +38,7 @@ CACHES: tuple[Cache, ...] = (
 @click.option(
     "--only", multiple=True, metavar="NAME", help="Caches by a part of their name; may be repeated."
 )
+@click.option("--trace", "names", multiple=True, metavar="NAME", help="Only this trace; may be repeated.")
 @click.option("--quick", is_flag=True, help="A tenth of the requests and keys.")
 @click.option(
     "--picture", type=click.Path(path_type=Path, dir_okay=False), help="Also draw them: an .svg or .png file."
@@ -48,6 +49,7 @@ def main(
     only: tuple[str, ...],
     quick: bool,
     picture: Path | None,
+    names: tuple[str, ...] = (),
 ) -> None:
     """Replay requests through pycluster, Valkey, libcachesim and Caffeine: how many find their key?
 
@@ -66,7 +68,7 @@ def main(
     if not caches:
         raise click.UsageError(f"there are {', '.join(cache.name for cache in CACHES)}")
     try:
-        rows = _replay(_traces(files, quick=quick, console=console), entries, caches)
+        rows = _replay(_named(_traces(files, quick=quick, console=console), names), entries, caches)
         console.print(table(rows, [cache.name for cache in caches]))
         if picture is not None:
             draw(rows, picture)
@@ -99,6 +101,14 @@ def _traces(files: Iterable[Path], *, quick: bool, console: Console) -> list[Tra
         traces.append(recording.trace)
     scale = _QUICK_SCALE if quick else 1.0
     return traces or [*fixed_traces(scale), *mixed_traces(scale)]
+
+
+def _named(traces: list[Trace], names: tuple[str, ...]) -> list[Trace]:
+    """Select the traces that ``--trace`` names, or all of them."""
+    known = [trace.name for trace in traces]
+    if unknown := [name for name in names if name not in known]:
+        raise click.UsageError(f"unknown trace {unknown[0]!r}; choose from {', '.join(known)}")
+    return [trace for trace in traces if not names or trace.name in names]
 
 
 def _replay(traces: list[Trace], entries: tuple[int, ...], caches: list[Cache]) -> list[Replayed]:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import math
 from array import array
-from collections.abc import Iterator
-from functools import cached_property
-from itertools import accumulate, count, repeat
+from collections.abc import Callable, Iterator
+from functools import cached_property, partial
+from itertools import accumulate, count, islice, repeat
 from random import Random
 from struct import Struct
 
@@ -17,6 +17,10 @@ REQUESTS = 1_000_000
 # Much beside what a server uses for itself now and then, which counts against the same limit.
 VALUE_BYTES = 1_000
 _SEED = 1
+_SMALL_BYTES = 100
+_LARGE_BYTES = 10_000
+# In traces of two sizes, keys from this number on have large values.
+_FIRST_LARGE_KEY = 50_000_000
 
 
 @attrs.frozen(eq=False)
@@ -28,11 +32,12 @@ class Trace:
     keys: array[int]
     # Caches that it is replayed through have room for so many.
     entries: tuple[int, ...]
-    # 50 B to 4 KiB; otherwise all are of one size.
+    # Sizes come from `size_of`, by default 50 B to 4 KiB; otherwise all are `value_size`.
     has_mixed_values: bool = False
     value_size: int = VALUE_BYTES
     # Positions of requests that write the key, with an expiry, whether it is there or not.
     writes: frozenset[int] = frozenset()
+    size_of: Callable[[int], int] | None = None
 
     @cached_property
     def oracle_general(self) -> bytes:
@@ -46,7 +51,7 @@ class Trace:
 
     def value_bytes(self, key: int) -> int:
         """Bytes of a key's value, the same each time."""
-        return mixed_bytes(key) if self.has_mixed_values else self.value_size
+        return (self.size_of or mixed_bytes)(key) if self.has_mixed_values else self.value_size
 
 
 def fixed_traces(scale: float = 1.0) -> Iterator[Trace]:
@@ -76,6 +81,15 @@ def mixed_traces(scale: float = 1.0) -> Iterator[Trace]:
     rng = Random(_SEED)
     writes = frozenset(index for index in range(requests) if rng.random() < 0.3)
     yield Trace("writes", "Zipf 1.0, 30 % writes with an expiry", zipf, sizes, writes=writes)
+    two_sizes = partial(Trace, has_mixed_values=True, size_of=_small_or_large_bytes)
+    title = "batches of new small keys among unread large values"
+    yield two_sizes("small-new", title, _small_batches(keys, requests), (keys // 10,))
+    for name, title, sequence in (
+        ("large-once", "Zipf 1.0 of small keys, 2 % requests for new large values", _with_large_scan(zipf)),
+        ("large-few", "Zipf 1.0, one key in 20 is large", _with_large_keys(zipf)),
+        ("size-shifts", "Zipf 1.0, alternating between large and small keys", _with_size_shifts(zipf)),
+    ):
+        yield two_sizes(name, title, sequence, sizes)
 
 
 def zipf_keys(exponent: float, keys: int, requests: int, seed: int = _SEED) -> array[int]:
@@ -123,6 +137,35 @@ def _in_bursts(requests: int) -> array[int]:
             times.append((at, key))
             at += rng.uniform(0.001, 0.005) * requests
     return array("I", (key for _, key in sorted(times)))
+
+
+def _small_batches(keys: int, requests: int) -> array[int]:
+    """Alternate between large values, requested once, and a batch of small keys, requested twice."""
+    large, small = count(_FIRST_LARGE_KEY), count()
+    trace = array("I", islice(large, keys // 10))
+    while len(trace) < requests:
+        trace.extend(islice(large, keys // 20))
+        trace.extend(2 * list(islice(small, keys // 5)))
+    return trace[:requests]
+
+
+def _with_large_scan(zipf: array[int]) -> array[int]:
+    rng, large = Random(_SEED + 1), count(_FIRST_LARGE_KEY)
+    return array("I", (next(large) if rng.random() < 0.02 else key for key in zipf))
+
+
+def _with_large_keys(zipf: array[int]) -> array[int]:
+    return array("I", (key + _FIRST_LARGE_KEY if key % 20 == 19 else key for key in zipf))
+
+
+def _with_size_shifts(zipf: array[int]) -> array[int]:
+    """Ten phases, which request the large keys and the small keys in turn."""
+    phase = len(zipf) // 10
+    return array("I", (key if at // phase % 2 else key + _FIRST_LARGE_KEY for at, key in enumerate(zipf)))
+
+
+def _small_or_large_bytes(key: int) -> int:
+    return _LARGE_BYTES if key >= _FIRST_LARGE_KEY else _SMALL_BYTES
 
 
 def mixed_bytes(key: int) -> int:

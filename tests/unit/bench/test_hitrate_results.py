@@ -8,6 +8,7 @@ from rich.console import Console
 
 from pycluster.bench.hitrate import command
 from pycluster.bench.hitrate.command import main
+from pycluster.bench.hitrate.replay import Served
 from pycluster.bench.hitrate.results import Replayed, table
 
 
@@ -28,6 +29,17 @@ def test_a_picture_that_cannot_be_drawn_is_refused_before_anything_is_replayed()
     done = CliRunner().invoke(main, ["--picture", "rates.txt"])
     assert done.exit_code == 2
     assert "--picture is an .svg or a .png file" in done.output
+
+
+def test_trace_option_selects_traces_and_rejects_unknown_names(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Served, "hits", lambda *_: 1)
+    monkeypatch.setattr(command, "_QUICK_SCALE", 0.01)
+    options = ["--quick", "--only", "allkeys-s3fifo", "--trace"]
+    _, *rows = CliRunner().invoke(main, [*options, "small-new"]).output.splitlines()
+    assert [row.split()[0] for row in rows] == ["small-new", "mean"]
+    rejected = CliRunner().invoke(main, [*options, "small"])
+    assert rejected.exit_code == 2
+    assert "unknown trace 'small'; choose from zipf-0.7" in rejected.output
 
 
 @pytest.mark.parametrize("part", ["s3fifo", "s3-fifo"])
