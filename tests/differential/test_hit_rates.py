@@ -87,6 +87,21 @@ def test_large_values_that_nobody_reads_do_not_push_out_small_ones_that_are_read
     assert misses < 200
 
 
+@pytest.mark.parametrize("policy", ["allkeys-s3fifo", "allkeys-wtinylfu"])
+def test_new_small_keys_survive_in_a_cache_full_of_large_values(
+    subject: Server, cache: Connection, policy: str
+) -> None:
+    empty(cache)
+    limit(cache, subject.port, 16 << 20, policy)
+    sessions = [f"session:{number}" for number in range(2_000)]
+    with redis.Redis(port=subject.port) as client:
+        for number in range(700):
+            client.set(f"page:{number}", b"p" * 30_000)
+        for key in sessions:
+            client.set(key, b"s" * 200)
+        assert client.exists(*sessions) >= 1_900
+
+
 def test_wtinylfu_hits_as_often_as_caffeine(
     subject: Server, cache: Connection, traces: list[Trace], room_bytes: int
 ) -> None:

@@ -42,8 +42,6 @@ pub struct Influx {
     balance_bytes: i64,
     /// Size of the largest value that was added or freed recently.
     largest_bytes: u64,
-    /// Whether the cache has held keys that were not counted, such as those stored under another policy.
-    missed_keys: bool,
 }
 
 impl Influx {
@@ -155,15 +153,13 @@ impl Influx {
         if capacity_bytes == 0 {
             return by_keys;
         }
-        self.missed_keys |= self.now.keys < keys;
-        // If all keys were counted but the cache holds more bytes, they grew before the first eviction.
-        let counted_bytes =
-            if self.missed_keys { capacity_bytes } else { capacity_bytes.min(self.now.bytes) };
-        let start_bytes = self.now.bytes.checked_sub((counted_bytes as f64 * share) as u64);
+        let start_bytes = self.now.bytes.checked_sub((capacity_bytes as f64 * share) as u64);
         match start_bytes.and_then(|bytes| self.keys_at(bytes)) {
             Some(before) => (self.now.keys - before).max(1).min(LENGTH_PER_KEY_MAX * keys),
-            // The counted keys do not fill the queue yet.
-            None => self.now.keys.clamp(by_keys, keys),
+            // Some keys predate the policy, and the newer ones do not fill the queue yet.
+            None if self.now.keys < keys => self.now.keys.max(by_keys),
+            // The keys have grown since they were counted.
+            None => by_keys,
         }
     }
 
