@@ -234,9 +234,10 @@ pub fn make_room(
     let reached_bytes = server.pressure.reached_bytes;
     let start_us = monotonic_us();
     let goal_bytes = limit_bytes - (limit_bytes >> AHEAD_SHIFT).min(AHEAD_BYTES_MAX);
+    let transient_bytes = transient_bytes(server);
     let mut steps = 0;
     let result = loop {
-        let used_bytes = charged_bytes(keyspace, server);
+        let used_bytes = keyspace.used_bytes().saturating_sub(transient_bytes);
         let counted_bytes = used_bytes.saturating_sub(outgoing_bytes(keyspace, server));
         if counted_bytes <= if steps == 0 { limit_bytes } else { goal_bytes } {
             break Ok(Room::Enough);
@@ -269,12 +270,17 @@ pub fn make_room(
 
 /// Whether the excess over the limit is small and has arisen without a write. The next write evicts for it.
 fn tolerate_read_overhead(keyspace: &Keyspace, server: &mut Server) -> bool {
+    server.pressure.read_overhead_bytes = 0;
+    if server.pressure.kept_at_dirty != Some(keyspace.stats.dirty) {
+        return false;
+    }
     let limit_bytes = server.config.maxmemory;
     let counted_bytes = keyspace.used_bytes().saturating_sub(uncounted_bytes(keyspace, server));
     let excess_bytes = counted_bytes.saturating_sub(limit_bytes);
-    let is_tolerated = server.pressure.kept_at_dirty == Some(keyspace.stats.dirty)
-        && excess_bytes <= (limit_bytes >> READ_OVERHEAD_SHIFT).min(READ_OVERHEAD_BYTES_MAX);
-    server.pressure.read_overhead_bytes = if is_tolerated { excess_bytes } else { 0 };
+    let is_tolerated = excess_bytes <= (limit_bytes >> READ_OVERHEAD_SHIFT).min(READ_OVERHEAD_BYTES_MAX);
+    if is_tolerated {
+        server.pressure.read_overhead_bytes = excess_bytes;
+    }
     is_tolerated
 }
 

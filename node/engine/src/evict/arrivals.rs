@@ -14,7 +14,8 @@ use crate::slot::{SLOT_COUNT, SlotIndex};
 const PIECE: usize = 64;
 /// Keys that are due are kept up to one part in so many of the queue's length.
 const DUE_PART: usize = 8;
-/// How many keys ahead the table's cells are asked for, and the entry, when they have come.
+/// How many keys ahead the slot's table, its cells and the entry are prefetched. Each stage reads what the previous one loaded.
+const TABLE_AHEAD: usize = 9;
 const CELLS_AHEAD: usize = 6;
 const ENTRY_AHEAD: usize = 3;
 /// Keys that are tried for one eviction. Those that were deleted meanwhile may be many.
@@ -151,6 +152,9 @@ pub struct Leaver<'a> {
 pub fn take_oldest<'a>(keyspace: &mut Keyspace, scope: Scope, name: &'a mut Vec<u8>) -> Option<Leaver<'a>> {
     let oldest = keyspace.access_clock.arrivals.pop()?;
     let clock = &keyspace.access_clock;
+    if let Some(later) = clock.arrivals.get(TABLE_AHEAD) {
+        keyspace.database(later.db()).prefetch_table(later.key().slot);
+    }
     if let Some(later) = clock.arrivals.get(CELLS_AHEAD) {
         keyspace.database(later.db()).prefetch(&later.key());
         clock.prefetch(later.key().hash);

@@ -11,15 +11,17 @@ use crate::keyspace::Keyspace;
 const SAMPLE_KEYS: usize = 32;
 /// The estimate is a moving average over this many samples. Until it has them, every eviction takes one.
 const SAMPLES: u32 = 64;
-/// Evictions between later samples.
-const EVICTIONS_PER_SAMPLE: u32 = 256;
+/// Evictions between later samples. Within these bounds, the average spans one turnover of the keys.
+const EVICTIONS_PER_SAMPLE_MIN: u64 = 256;
+const EVICTIONS_PER_SAMPLE_MAX: u64 = 2_048;
 
 /// A moving average of the sampled total. It stays valid when the mix of sizes changes, unlike the mean size of a key.
 #[derive(Debug, Default)]
 pub struct Capacity {
     bytes: f64,
     samples: u32,
-    evictions: u32,
+    /// Evictions until the next sample.
+    evictions_left: u64,
     /// The `maxmemory` under which the samples were taken.
     limit_bytes: u64,
 }
@@ -32,9 +34,11 @@ impl Capacity {
         if limit_bytes != self.limit_bytes {
             *self = Self { limit_bytes, ..Self::default() };
         }
-        self.evictions += 1;
-        if self.samples < SAMPLES || self.evictions >= EVICTIONS_PER_SAMPLE {
-            (self.samples, self.evictions) = (SAMPLES.min(self.samples + 1), 0);
+        self.evictions_left = self.evictions_left.saturating_sub(1);
+        if self.samples < SAMPLES || self.evictions_left == 0 {
+            self.samples = SAMPLES.min(self.samples + 1);
+            self.evictions_left = (scope.len(keyspace) / u64::from(SAMPLES))
+                .clamp(EVICTIONS_PER_SAMPLE_MIN, EVICTIONS_PER_SAMPLE_MAX);
             if limit_bytes > 0 {
                 self.bytes += (sample(keyspace, scope, rng) - self.bytes) / f64::from(self.samples);
             }

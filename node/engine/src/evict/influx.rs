@@ -16,6 +16,17 @@ const TOLERANCE_PART: u64 = 64;
 const LARGEST_DECAY: u64 = 4;
 /// Deleted keys keep their position in the queue, so it may be longer than the cache has keys, by up to this factor.
 const LENGTH_PER_KEY_MAX: u64 = 2;
+/// A computed length is reused until about this fraction of the queue has been replaced.
+const REUSE_PART: u64 = 256;
+
+/// A result of [`Influx::length`], and how long it may be reused.
+#[derive(Clone, Copy, Debug, Default)]
+struct CachedLength {
+    keys: u64,
+    share: f64,
+    uses_left: u64,
+    until: Totals,
+}
 
 /// Totals of everything that has joined the queue.
 #[derive(Clone, Copy, Debug, Default)]
@@ -42,6 +53,7 @@ pub struct Influx {
     balance_bytes: i64,
     /// Size of the largest value that was added or freed recently.
     largest_bytes: u64,
+    cached: CachedLength,
 }
 
 impl Influx {
@@ -50,6 +62,7 @@ impl Influx {
         let before_bytes = if self.limit_bytes == 0 { self.now.bytes } else { self.limit_bytes };
         if limit_bytes != self.limit_bytes {
             self.limit_bytes = limit_bytes;
+            self.cached = CachedLength::default();
             self.checkpoint();
             if limit_bytes > 0 {
                 // Evictions caused by a lower limit are not growth.
@@ -149,6 +162,21 @@ impl Influx {
     /// If the capacity is unknown (0), all keys are assumed to have the same size.
     #[inline]
     pub fn length(&mut self, share: f64, keys: u64, capacity_bytes: u64) -> u64 {
+        let CachedLength { uses_left, until, .. } = self.cached;
+        let is_recent = uses_left > 0 && self.now.keys < until.keys && self.now.bytes < until.bytes;
+        if is_recent && self.cached.share == share {
+            self.cached.uses_left -= 1;
+            return self.cached.keys;
+        }
+        let length = self.compute_length(share, keys, capacity_bytes);
+        let uses_left = length.min(keys) / REUSE_PART;
+        let bytes = self.now.bytes + (capacity_bytes as f64 * share) as u64 / REUSE_PART;
+        let until = Totals { bytes, keys: self.now.keys + uses_left };
+        self.cached = CachedLength { keys: length, share, uses_left, until };
+        length
+    }
+
+    fn compute_length(&mut self, share: f64, keys: u64, capacity_bytes: u64) -> u64 {
         let by_keys = (keys as f64 * share) as u64;
         if capacity_bytes == 0 {
             return by_keys;

@@ -10,7 +10,7 @@ const MEASURED_MEMBERS_MAX: usize = 16_384;
 const MEMBER_BYTES: u64 = 64;
 
 /// Approximate bytes of a stored key.
-#[inline]
+#[inline(always)]
 pub fn weight(entry: EntryRef<'_>) -> u64 {
     let value_bytes = match (entry.object(), entry.value()) {
         (Some(object), _) => object_bytes(object),
@@ -31,6 +31,7 @@ pub fn new_weight(key: &[u8], value: &NewValue<'_>) -> u64 {
     OVERHEAD_BYTES + key.len() as u64 + value_bytes
 }
 
+#[inline(never)]
 fn object_bytes(object: &Object) -> u64 {
     match object.len() {
         ..=MEASURED_MEMBERS_MAX => object.memory_bytes() as u64,
