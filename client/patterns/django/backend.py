@@ -14,7 +14,7 @@ from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError
 from pycluster.client.patterns.django.clients import CLIENTS, Site
-from pycluster.client.patterns.django.key_pattern import escaped
+from pycluster.client.patterns.django.key_pattern import KeyPattern, escaped
 from pycluster.client.patterns.django.plain_values import PlainValues
 from pycluster.client.patterns.steps.outages import AnyCluster, Outage, is_there
 from pycluster.client.patterns.steps.steps import Steps
@@ -135,11 +135,15 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             async for name in shell.client.scan_iter(pattern, count=itersize or BATCH, type=type):
                 yield name
 
-    def _delete_matching(self, pattern: str, itersize: int | None = None, type: str | None = None) -> int:
+    def _delete_matching(
+        self, pattern: str | KeyPattern, itersize: int | None = None, type: str | None = None
+    ) -> int:
+        pattern = KeyPattern(pattern) if isinstance(pattern, str) else pattern
         deleted, keys = 0, []
         with self._ignoring():
-            for key in self._scan(pattern, itersize, type):
-                keys.append(key)
+            for key in self._scan(pattern.glob, itersize, type):
+                if pattern.matches(key):
+                    keys.append(key)
                 if len(keys) == BATCH:
                     deleted += _count(self._client.unlink(*keys), keys)
                     keys = []
@@ -147,12 +151,14 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         return deleted
 
     async def _adelete_matching(
-        self, pattern: str, itersize: int | None = None, type: str | None = None
+        self, pattern: str | KeyPattern, itersize: int | None = None, type: str | None = None
     ) -> int:
+        pattern = KeyPattern(pattern) if isinstance(pattern, str) else pattern
         deleted, keys = 0, []
         with self._ignoring():
-            async for key in self._ascan(pattern, itersize, type):
-                keys.append(key)
+            async for key in self._ascan(pattern.glob, itersize, type):
+                if pattern.matches(key):
+                    keys.append(key)
                 if len(keys) == BATCH:
                     deleted += _count(await self._aclient.unlink(*keys), keys)
                     keys = []

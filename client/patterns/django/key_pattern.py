@@ -1,35 +1,68 @@
-"""Derives the glob pattern of a Django cache's keys from its key function."""
+"""Derives the form of a Django cache's keys from its key function."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from os.path import commonprefix
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 _KEY_MARKER: Final = "pyclusterkeymarker"
 _VERSION_MARKER: Final = 918_273_645
-_SAMPLE_KEYS: Final = (*"0123456789", "a key:with.separators", "k" * 2_000)
-"""Includes the keys that key functions often hash or rewrite: long ones, and those with whitespace."""
+_KEY_ENDINGS: Final = ("", " key:with.separators", "k" * 2_000)
+"""One for each kind of key that key functions treat differently: short, with whitespace, and long."""
+_HEX_DIGEST: Final = re.compile("[0-9a-f]{16,}")
 
 
-def key_pattern(make_key: Callable[[str, Any], str], version: Any) -> str:
-    """Return a glob pattern that matches a cache's keys in all versions, including the parts of large values.
+class KeyPattern(NamedTuple):
+    """Recognises a cache's keys in all versions, including the parts of large values.
 
-    If the key function embeds key and version unchanged, wildcards replace them. Otherwise, as when it hashes
-    keys, the pattern is the common prefix of its results, which may be empty.
+    Attributes:
+        glob: A pattern for SCAN, which may match other keys as well.
+        regex: Matches the cache's keys among the results. None matches all of them.
+    """
+
+    glob: str
+    regex: re.Pattern[str] | None = None
+
+    def matches(self, key: bytes | str) -> bool:
+        """Whether a key that SCAN has returned belongs to the cache."""
+        text = key if isinstance(key, str) else key.decode("utf-8", "surrogateescape")
+        return self.regex is None or self.regex.fullmatch(text) is not None
+
+
+def key_pattern(make_key: Callable[[str, Any], str], version: Any) -> KeyPattern:
+    """Run the key function on sample keys, and generalise its results.
+
+    Where the function embeds key and version unchanged, wildcards replace them. Keys that it hashes or
+    rewrites are recognised by their common prefix, or as bare hexadecimal digests. If neither exists, the
+    pattern matches every key.
 
     Args:
         make_key: Returns the full key for a key and a version.
         version: The cache's default version.
     """
-    other_version = str(_VERSION_MARKER) if isinstance(version, str) else _VERSION_MARKER
-    samples = [make_key(key, one) for key in _SAMPLE_KEYS for one in (version, other_version)]
-    literals = re.split(f"{_KEY_MARKER}|{_VERSION_MARKER}", make_key(_KEY_MARKER, other_version))
-    template = re.compile(".*".join(map(re.escape, literals)), re.DOTALL)
-    if not all(map(template.fullmatch, samples)):
-        literals = [commonprefix(samples)]  # noqa: RUF071  these are keys, not paths
-    return "*".join(map(escaped, literals)) + "*"
+    kind = str if isinstance(version, str) else int
+    versions = (version, kind(1), kind(_VERSION_MARKER))
+    pieces = re.split(f"({_KEY_MARKER}|{_VERSION_MARKER})", make_key(_KEY_MARKER, kind(_VERSION_MARKER)))
+    wildcards = {_KEY_MARKER: ".*", str(_VERSION_MARKER): r"-?\d+" if isinstance(version, int) else ".*"}
+    template = "".join(wildcards.get(piece) or re.escape(piece) for piece in pieces)
+    forms, samples = set(), []
+    for ending in _KEY_ENDINGS:
+        keys = [make_key(f"{digit}{ending}", one) for digit in range(10) for one in versions]
+        is_embedded = all(re.fullmatch(template, key, re.DOTALL) for key in keys)
+        forms.add(f"{template}(?::part:.*)?" if is_embedded else _rewritten_form(keys))
+        samples += keys
+    glob = escaped(commonprefix(samples)) + "*"  # noqa: RUF071  these are keys, not paths
+    return KeyPattern(glob, re.compile("|".join(sorted(forms)), re.DOTALL))
+
+
+def _rewritten_form(keys: Sequence[str]) -> str:
+    """A regular expression for keys that do not contain the original key and version."""
+    prefix = commonprefix(keys)  # noqa: RUF071  these are keys, not paths
+    if not prefix and all(_HEX_DIGEST.fullmatch(key) and len(key) == len(keys[0]) for key in keys):
+        return f"[0-9a-f]{{{len(keys[0])}}}(?::part:.*)?"
+    return f"{re.escape(prefix)}.*"
 
 
 def escaped(text: str) -> str:

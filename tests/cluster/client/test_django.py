@@ -125,11 +125,12 @@ KEY_FUNCTIONS = {
     "long keys hashed": lambda key, prefix, version: (
         f"{prefix}={version}={key}" if len(key) < 200 else f"{prefix}={digest(f'{version}{key}')}"
     ),
-}
-UNRECOGNIZABLE_KEY_FUNCTIONS = {
-    "identity": lambda key, prefix, version: key,
+    "long keys hashed without the prefix": lambda key, prefix, version: (
+        f"{prefix}:{version}:{key}" if len(key) < 60 else f"h:{digest(f'{version}{key}')}"
+    ),
     "all hashed": lambda key, prefix, version: digest(f"{prefix}:{version}:{key}"),
 }
+UNRECOGNIZABLE_KEY_FUNCTIONS = {"identity": lambda key, prefix, version: key}
 
 
 @pytest.fixture(scope="module")
@@ -155,6 +156,7 @@ def test_clear_deletes_only_the_keys_of_the_cache(
         client.rpush("celery", "job")
         if function in KEY_FUNCTIONS:
             client.set("rq:result:7", "done")
+            client.set(f"{prefix}:admin:1:a", "of a cache with a longer prefix")
         foreign = set(client.keys())
         for clear in (cache.clear, lambda: asyncio.run(cache.aclear())):
             cache.set_many(
