@@ -180,12 +180,19 @@ def _problem_of_node(after: ClusterConfig, plan: NodePlan, pid: int, names: Sequ
         present = int(str(fields_of(known[names.index(MAXCLIENTS)])[MAXCLIENTS]))
         if wanted > present and (room := room_for_clients(pid, wanted)) < wanted:
             return f"no room for {wanted} clients, as too few files may be open: try with {room}"
-    settings, used_bytes = settings_of(after, plan), int(info_fields(info).get("used_memory", "0"))
+    settings, memory = settings_of(after, plan), info_fields(info)
+    used_bytes = int(memory.get("used_memory", "0")) - int(memory.get("mem_not_counted_for_evict", "0"))
     limit_bytes = size_of(settings.get("maxmemory", "0"))
-    if "maxmemory" in names and 0 < limit_bytes < used_bytes and _keeps_all(settings):
+    # A node that is full already must not block a change that leaves it no worse off.
+    is_unharmed = (
+        memory.get("maxmemory_policy") == "noeviction" and 0 < int(memory["maxmemory"]) <= limit_bytes
+    )
+    if "maxmemory" in names and 0 < limit_bytes < used_bytes and _keeps_all(settings) and not is_unharmed:
+        evicts = memory.get("maxmemory_policy", "noeviction") != "noeviction"
+        hint = " (the policy would become noeviction; --maxmemory-policy keeps another)" if evicts else ""
         return (
             f"{used_bytes / 2**20:.1f} MiB are used, and nothing is evicted: with {settings['maxmemory']}, "
-            "writes would be refused"
+            f"writes would be refused{hint}"
         )
     return ""
 

@@ -33,8 +33,8 @@ def notes_on_memcached(config: ClusterConfig) -> list[str]:
     if not ports or DEFAULT_USER in open_users({**config.settings, "protected-mode": "no"}):
         return []
     return [
-        f"memcached's clients at {listed(ports)} have to log in: on each connection, the first request is a "
-        "`set` of the key `login` to USER PASSWORD, such as `default secret`"
+        f"memcached's clients at {listed(ports)} have to log in: binary clients with SASL, and text clients "
+        "with a first request that is a `set` of the key `login` to USER PASSWORD, such as `default secret`"
     ]
 
 

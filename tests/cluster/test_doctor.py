@@ -147,5 +147,9 @@ def test_remedies_make_full_nodes_accept_writes(command_line: CommandLine) -> No
     command_line.succeed("up", "--cache", "64mb", "--maxmemory-policy", "noeviction")
     assert "up --cache " in fill_and_remedy(port)
     assert f"up --plain-port {plain_port},maxmemory=" in fill_and_remedy(plain_port)
+    with redis.Redis(port=plain_port) as client, pytest.raises(redis.OutOfMemoryError):
+        fill(client)
+    # The full plain port has its own limit, and must not block the change.
     command_line.succeed("config", "set", "maxmemory", "60mb")
+    apply_remedy(command_line, "refuses writes")
     assert "config set maxmemory " in fill_and_remedy(port)
