@@ -231,7 +231,9 @@ class DeadlyBackup:
 
     def __init__(self, backup: Backup, cluster: LocalCluster) -> None:
         self._backup, self._cluster, self._is_over = backup, cluster, False
-        self.manifest = backup.manifest
+        self.manifest, self.warnings = backup.manifest, backup.warnings
+
+    records = Backup.records
 
     def pieces(self, name: str) -> Iterator[bytes]:
         yield from self._backup.pieces(name)

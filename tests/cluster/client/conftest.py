@@ -1,6 +1,7 @@
 from collections.abc import Iterator
 
 import pytest
+import redis
 from client_servers.shells import SHELLS
 from client_servers.valkey import ValkeyCluster, ask
 
@@ -13,6 +14,14 @@ def valkey_cluster() -> Iterator[ValkeyCluster]:
     cluster = ValkeyCluster()
     yield cluster
     cluster.stop()
+
+
+@pytest.fixture(scope="module", autouse=True)
+def empty_clusters(valkey_cluster: ValkeyCluster, pycluster_cluster: LocalCluster) -> None:
+    """Delete the keys of earlier files: which files share a worker differs from run to run."""
+    for cluster in (valkey_cluster, pycluster_cluster):
+        with redis.RedisCluster(*cluster.address) as client:
+            client.flushall()
 
 
 @pytest.fixture(params=["valkey", "pycluster"])

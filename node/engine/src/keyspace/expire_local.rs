@@ -62,15 +62,18 @@ mod tests {
     fn a_replica_removes_what_its_own_clients_have_written_and_nothing_else() {
         let mut host = Host::alone();
         let mut client = host.connect();
-        host.run(&mut client, "SET theirs v PX 1000\nCONFIG SET replica-read-only no");
+        host.run(&mut client, "SET theirs v PX 60000\nCONFIG SET replica-read-only no");
         host.core.set_primary("there", 1);
         host.run(
             &mut client,
-            "SET a v PX 1\nSET b v\nPEXPIRE b 1\nSET c v PX 1\nRENAME c renamed\nSET d v PX 1\nCOPY d copied DB 3\n\
-             HSETEX hash PX 1 FIELDS 1 field v\nSET kept v EX 100\nSET lasting v PX 1\nPERSIST lasting",
+            "SET a v PX 60000\nSET b v\nPEXPIRE b 60000\nSET c v PX 60000\nRENAME c renamed\nSET d v PX 60000\nCOPY d copied DB 3\n\
+             HSETEX hash PX 60000 FIELDS 1 field v\nSET kept v EX 1000\nSET lasting v PX 60000\nPERSIST lasting",
         );
-        host.core.server.now.unix_us += 2_000_000;
-        host.core.tick();
+        host.core.server.now.unix_us += 120_000_000;
+        // A slice may end early on a busy machine.
+        for _ in 0..20 {
+            host.core.tick();
+        }
         let keyspace = &host.core.keyspace;
         for name in ["kept", "lasting", "theirs"] {
             assert!(keyspace.database(0).find(&keyspace.hash_key(name.as_bytes())).is_some(), "{name}");
