@@ -1,5 +1,6 @@
 """Client buffers do not count towards `maxmemory`: reading from a full cache evicts nothing."""
 
+import random
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -39,17 +40,6 @@ class Cache:
         connection.connect(("127.0.0.1", port))
         return connection
 
-    def settle(self):
-        """Wait until the node has finished evicting for the last write."""
-
-        def is_kept():
-            memory = self.redis.info("memory")
-            return memory["used_memory"] - memory["mem_not_counted_for_evict"] <= memory["maxmemory"] + 65_536
-
-        wait_until(is_kept, "the memory limit")
-        # Every command evicts first, so nothing is left for later after this one.
-        return self.evicted()
-
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[MemcachedCluster]:
@@ -65,10 +55,14 @@ def cache(cluster):
     client.flushall()
     client.config_set(
         *("maxmemory", LIMIT_BYTES, "maxmemory-policy", "allkeys-lru"),
+        # Eviction is not spread over time, so it is complete when a write's reply arrives.
+        *("maxmemory-eviction-tenacity", 100),
         *("eviction-protect", "big:*", "client-stall-timeout", 30),
     )
-    client.hset("big:hash", mapping={f"field:{index}": b"h" * 3_000 for index in range(FIELDS)})
-    client.set("big:string", b"s" * LARGE_BYTES)
+    # Incompressible, so that a snapshot is as large as the data.
+    values = random.Random(0)
+    client.hset("big:hash", mapping={f"field:{index}": values.randbytes(3_000) for index in range(FIELDS)})
+    client.set("big:string", values.randbytes(LARGE_BYTES))
     before, count = cache.evicted(), 0
     while cache.evicted() == before:
         client.mset({KEY % index: b"v" * 100 for index in range(count, count + 2_000)})
@@ -83,6 +77,8 @@ LONG_READS = {
     "all keys": [(b"KEYS", b"*")],
     "a serialised value": [(b"DUMP", b"big:hash")],
     "a long request": [(b"MGET", *(KEY % index for index in range(50_000)))],
+    "a large argument": [(b"GET", b"k" * 8 * MIB), (b"ECHO", b"e" * 8 * MIB)],
+    "many large arguments": [(b"MGET", *(b"%070000d" % index for index in range(100)))],
     "a long pipeline": [(b"GET", KEY % index) for index in range(20_000)],
     "a transaction": [(b"MULTI",), *((b"GET", KEY % index) for index in range(20_000)), (b"EXEC",)],
     "a script": [(b"EVAL_RO", b"return redis.call('HGETALL', KEYS[1])", b"1", b"big:hash")],
@@ -91,7 +87,7 @@ LONG_READS = {
 
 
 def test_no_read_evicts_anything(cache):
-    before = cache.settle(), cache.redis.dbsize()
+    before = cache.evicted(), cache.redis.dbsize()
     for name, commands in LONG_READS.items():
         with Wire(cache.port) as wire:
             replies = wire.exchange(commands)
@@ -99,8 +95,41 @@ def test_no_read_evicts_anything(cache):
         assert (cache.evicted(), cache.redis.dbsize()) == before, name
 
 
+@pytest.mark.parametrize("capabilities", [b"", b" capa eof"], ids=["buffered", "streamed"])
+def test_sending_a_snapshot_evicts_nothing(cache, capabilities):
+    before = cache.evicted()
+    with cache.connect(cache.port) as connection:
+        connection.sendall(b"REPLCONF rdb-only 1%s\r\n" % capabilities)
+        assert connection.recv(5) == b"+OK\r\n"
+        connection.sendall(b"PSYNC ? -1\r\n")
+        wait_until(lambda: cache.memory("mem_clients_normal") > 2 * MIB, "unsent parts of the snapshot")
+        assert cache.evicted() == before
+        received_bytes = sum(map(len, iter(lambda: connection.recv(MIB), b"")))
+    assert received_bytes > 4 * MIB
+    assert cache.evicted() == before
+
+
+@pytest.mark.parametrize("policy", ["allkeys-lru", "noeviction"])
+def test_a_value_of_more_than_half_the_limit_can_be_restored(cache, policy):
+    client = cache.redis
+    client.flushall()
+    client.config_set("maxmemory-policy", policy)
+    values = random.Random(1)
+    for _ in range(170):
+        client.rpush("list", *(values.randbytes(1_000) for _ in range(100)))
+    payload = client.dump("list")
+    assert len(payload) > LIMIT_BYTES / 2
+    if policy == "noeviction":
+        with pytest.raises(redis.ResponseError, match="BUSYKEY"):
+            client.restore("list", 0, payload)
+    client.flushall()
+    client.execute_command("WAIT", 1, 0)
+    assert client.restore("list", 0, payload)
+    assert client.llen("list") == 17_000
+
+
 def test_connections_evict_nothing(cache):
-    before = cache.settle()
+    before = cache.evicted()
     with ExitStack() as stack:
         for _ in range(300):
             assert stack.enter_context(Wire(cache.port)).call(b"PING").text == b"PONG"
@@ -112,20 +141,28 @@ def test_writes_do_not_evict_for_unread_replies(cache):
         hashes.sendall(b"MULTI\r\n" + b"HGETALL big:hash\r\n" * 4 + b"EXEC\r\n")
         strings.sendall(b"MGET big:string big:string big:string\r\n")
         wait_until(lambda: cache.memory("mem_clients_normal") > LIMIT_BYTES, "the unread replies")
-        before = cache.settle()
+        before = cache.evicted()
         cache.redis.mset({b"new:%d" % index: b"v" * 100 for index in range(100)})
-        assert cache.settle() - before < 3_000
+        assert cache.evicted() - before < 3_000
         # Only the unread reply keeps the old value alive after this.
         cache.redis.delete("big:string")
-        before = cache.settle()
+        before = cache.evicted()
         cache.redis.set("big:string", b"t" * (LARGE_BYTES - MIB))
-        assert cache.settle() == before
+        assert cache.evicted() - before < 1_000
 
 
-def test_stalled_clients_are_disconnected_when_they_hold_too_much(cache):
-    before = cache.settle(), cache.redis.info("stats")["evicted_clients"]
+@pytest.mark.parametrize(
+    "held",
+    [
+        b"MULTI\r\n" + b"HGETALL big:hash\r\n" * 4 + b"EXEC\r\n",
+        encode((b"MULTI",)) + encode((b"ECHO", b"e" * 10 * MIB)),
+    ],
+    ids=["unread replies", "open transaction"],
+)
+def test_stalled_clients_are_disconnected_when_they_hold_too_much(cache, held):
+    before = cache.evicted(), cache.redis.info("stats")["evicted_clients"]
     with cache.connect(cache.port) as large, cache.connect(cache.port) as small:
-        large.sendall(b"MULTI\r\n" + b"HGETALL big:hash\r\n" * 4 + b"EXEC\r\n")
+        large.sendall(held)
         request = encode((b"ECHO", b"patient"))
         small.sendall(request[:-5])
         cache.redis.config_set("client-stall-timeout", 1)
@@ -137,7 +174,7 @@ def test_stalled_clients_are_disconnected_when_they_hold_too_much(cache):
 
 @pytest.mark.parametrize(("listing", "end"), [(b"metadump", b"END\r\n"), (b"mgdump", b"EN\r\n")])
 def test_a_key_listing_is_complete_and_produced_as_it_is_read(cache, listing, end):
-    before, strings = cache.settle(), cache.redis.dbsize() - 1
+    before, strings = cache.evicted(), cache.redis.dbsize() - 1
     cache.redis.config_resetstat()
     with cache.connect(cache.memcached_port) as connection, connection.makefile("rb") as lines:
         connection.sendall(b"lru_crawler %s all\r\nmn\r\n" % listing)

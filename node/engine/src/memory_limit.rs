@@ -74,6 +74,18 @@ impl Pressure {
         &mut self.spent_us
     }
 
+    /// Record that the writes so far have kept the limit, so that later growth is the overhead of reads.
+    #[inline]
+    pub fn begin_read_overhead(&mut self, keyspace: &Keyspace) {
+        self.kept_at_dirty = Some(keyspace.stats.dirty);
+    }
+
+    /// Stop tolerating memory above the limit.
+    #[inline]
+    pub fn end_read_overhead(&mut self) {
+        (self.kept_at_dirty, self.read_overhead_bytes) = (None, 0);
+    }
+
     /// Whether making room has taken long in the last batch in which there was need to.
     #[inline]
     pub fn was_high(&self) -> bool {
@@ -90,13 +102,13 @@ impl Pressure {
 /// Record that the limit is kept, or is not this node's to enforce.
 pub fn note_limit_kept(keyspace: &Keyspace, server: &mut Server) {
     (server.pressure.reached_bytes, server.pressure.spent_us) = (charged_bytes(keyspace, server), 0);
-    server.pressure.kept_at_dirty = Some(keyspace.stats.dirty);
+    server.pressure.begin_read_overhead(keyspace);
 }
 
 /// Record that the limit may have been lowered. The memory that is in use now may be freed in slices.
 pub fn note_limit_changed(keyspace: &Keyspace, server: &mut Server) {
     server.clients.count_buffers(server.config.maxmemory > 0);
-    (server.pressure.kept_at_dirty, server.pressure.read_overhead_bytes) = (None, 0);
+    server.pressure.end_read_overhead();
     (server.pressure.reached_bytes, server.pressure.spent_us) = (charged_bytes(keyspace, server), 0);
 }
 

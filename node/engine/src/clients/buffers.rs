@@ -1,13 +1,12 @@
 //! Memory in client buffers, which does not count towards `maxmemory`.
 //!
 //! Evicting keys does not shrink a buffer, and a buffer is freed as soon as its client has read it. Only input that is about to
-//! become data is left to `maxmemory`: large arguments and long writes that are being received, and queued transactions
-//! that write.
+//! become data is left to `maxmemory`: writes that are being received, and queued transactions that write.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::{Client, Session, SessionFlags};
+use super::{Client, Session};
 use crate::command_table::Flags;
 use crate::resp::Reply;
 
@@ -25,7 +24,7 @@ pub struct BufferCount {
 pub struct BufferTotal {
     is_enabled: bool,
     owned_bytes: u64,
-    /// Large values that only unsent replies keep alive, as of the last [`BufferTotal::measure_orphans`].
+    /// Large values and snapshot chunks that only unsent replies keep alive, as of the last [`BufferTotal::measure_orphans`].
     orphan_bytes: u64,
     /// A reply has referred to a large value since the last measurement.
     may_have_orphans: bool,
@@ -53,9 +52,11 @@ impl BufferTotal {
     #[inline]
     pub fn count(&mut self, client: &mut Client) {
         if self.is_enabled {
-            let bytes = size_of::<Client>()
-                + if client.is_sending_data { 0 } else { client.input.capacity() }
+            let input_bytes = client.input.capacity()
                 + client.backlog.memory_bytes()
+                + client.parser.large_capacity_bytes();
+            let bytes = size_of::<Client>()
+                + if client.is_sending_data() { 0 } else { input_bytes }
                 + client.parser.index_bytes()
                 + client.transport.memory_bytes();
             self.replace(&mut client.session.buffers.connection_bytes, bytes);
@@ -69,19 +70,16 @@ impl BufferTotal {
         if !self.is_enabled {
             return;
         }
-        // The output to a replica is accounted for by the snapshot and the replication log that it comes from.
-        let reply_bytes = if session.flags.contains(SessionFlags::REPLICA) {
-            0
-        } else {
-            self.may_have_orphans |= reply.queue.chunk_count() > 0;
-            reply.queue.owned_bytes()
-        };
+        self.may_have_orphans |= reply.queue.chunk_count() > 0;
         let queued_bytes = session
             .transaction
             .as_deref()
             .filter(|transaction| !transaction.flags().intersects(Flags::WRITE | Flags::DENYOOM))
             .map_or(0, |transaction| transaction.memory_bytes());
-        self.replace(&mut session.buffers.request_bytes, reply_bytes + queued_bytes + extra_bytes);
+        self.replace(
+            &mut session.buffers.request_bytes,
+            reply.queue.owned_bytes() + queued_bytes + extra_bytes,
+        );
     }
 
     /// Remove a client from the total.

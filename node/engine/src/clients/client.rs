@@ -4,6 +4,7 @@ use std::os::fd::OwnedFd;
 
 use super::backlog::Backlog;
 use super::{Session, SessionFlags};
+use crate::command_table::Flags;
 use crate::resp::{Parser, Protocol, Reply};
 use crate::tls::Transport;
 
@@ -43,8 +44,8 @@ pub struct Client {
     pub parser: Parser,
     /// The command in `input` is whole and waits to be run; it takes this many bytes.
     pub ready: Option<usize>,
-    /// `input` is the beginning of a long command that adds data, and therefore counts towards `maxmemory`.
-    pub is_sending_data: bool,
+    /// For an incomplete request that is long: whether it may store its arguments.
+    pub long_request_stores: Option<bool>,
     pub reply: Reply,
     pub session: Session,
     /// What epoll watches for.
@@ -83,7 +84,7 @@ impl Client {
             backlog: Backlog::default(),
             parser: Parser::default(),
             ready: None,
-            is_sending_data: false,
+            long_request_stores: None,
             reply: Reply::new(Protocol::Resp2),
             session,
             watched: Watched { read: true, write: false },
@@ -102,6 +103,14 @@ impl Client {
     #[inline]
     pub fn input_bytes(&self) -> usize {
         self.input.len() + self.backlog.len_bytes()
+    }
+
+    /// Whether the client's input is about to become data. Short requests are assumed to be like the previous one.
+    #[inline]
+    pub fn is_sending_data(&self) -> bool {
+        self.long_request_stores.unwrap_or_else(|| {
+            self.session.last_command.is_some_and(|spec| spec.flags.contains(Flags::DENYOOM))
+        })
     }
 
     /// Whether all replies have left, as far as this process can know. A deferred empty reply may still become an error.

@@ -121,8 +121,7 @@ impl Clients {
     /// Add the values that only unsent replies keep alive to [`Clients::buffers`]. `running` belongs to the running client.
     pub fn measure_orphans(&mut self, running: Option<&Reply>) {
         let clients = self.places.iter().filter_map(Option::as_deref);
-        let readers = clients.filter(|client| !client.session.flags.contains(SessionFlags::REPLICA));
-        self.buffers.measure_orphans(readers.map(|client| &client.reply).chain(running));
+        self.buffers.measure_orphans(clients.map(|client| &client.reply).chain(running));
     }
 
     /// Mark a client to be closed, and free its unsent replies at once.

@@ -147,9 +147,10 @@ impl Transaction {
         self.args.len_bytes() + self.commands.len() * size_of::<QueuedCommand>() + self.watches_bytes
     }
 
-    /// Bytes allocated for the queued commands and the watched keys, without large arguments.
+    /// Bytes allocated for the queued commands and the watched keys.
     pub fn memory_bytes(&self) -> usize {
         self.args.capacity_bytes()
+            + self.args.owned_bytes()
             + self.commands.capacity() * size_of::<QueuedCommand>()
             + self.watches_bytes
     }

@@ -34,8 +34,13 @@ pub(super) fn make_room(
 pub fn make_room_for_input(core: &mut Core, client: &mut Client) {
     if is_over_limit(core) {
         core.server.clients.buffers.count(client);
+        if client.is_sending_data() {
+            core.server.pressure.end_read_overhead();
+        }
         // Without flags there is no error: a request is refused when it is complete.
         let _ = evict(core, &client.reply, Flags::empty());
+    } else {
+        core.server.pressure.begin_read_overhead(&core.keyspace);
     }
 }
 
@@ -56,6 +61,7 @@ fn evict(core: &mut Core, reply: &Reply, flags: Flags) -> Result<(), CommandErro
         }
     }
     if !memory_limit::is_exceeded(&core.keyspace, &core.server) {
+        core.server.pressure.begin_read_overhead(&core.keyspace);
         return Ok(());
     }
     let Core { keyspace, server, evictor } = core;

@@ -82,9 +82,13 @@ impl Images {
         }
     }
 
-    /// Bytes of images that wait for the disk.
+    /// Bytes of snapshots that wait for the disk, or are buffered for replicas.
     pub fn pending_bytes(&self) -> u64 {
-        self.disk.pending_bytes()
+        let buffered_bytes = match self.running.as_ref().map(|running| &running.sink) {
+            Some(Sink::Replicas(replicas)) => replicas.buffered_bytes(),
+            Some(Sink::File(_)) | None => 0,
+        };
+        self.disk.pending_bytes() + buffered_bytes
     }
 
     /// Let a client wait until a large value has come out.

@@ -38,12 +38,22 @@ pub enum Framing {
 pub struct BufferedImage {
     pieces: Vec<Arc<Vec<u8>>>,
     bytes: usize,
+    /// Memory of the pieces that are not shared with the keyspace.
+    allocated_bytes: usize,
 }
 
 impl ReplicaSink {
     /// Whether the walk has to wait for a socket.
     pub fn is_full(&self, clients: &Clients) -> bool {
         self.connected(clients).any(|client| client.reply.queue.len() >= AHEAD_BYTES_MAX)
+    }
+
+    /// Bytes of the snapshot that are held back until its length is known.
+    pub fn buffered_bytes(&self) -> u64 {
+        match &self.framing {
+            Framing::Mark(_) => 0,
+            Framing::Length(buffered) => buffered.allocated_bytes as u64,
+        }
     }
 
     /// Those that are still connected and want it.
@@ -57,6 +67,9 @@ impl ReplicaSink {
     /// No replica is left, or the image is too large to be buffered.
     pub fn write(&mut self, clients: &mut Clients, pieces: Vec<Piece>) -> io::Result<()> {
         for piece in pieces {
+            if let (Piece::Bytes(chunk), Framing::Length(buffered)) = (&piece, &mut self.framing) {
+                buffered.allocated_bytes += chunk.bytes.capacity();
+            }
             match piece {
                 Piece::Bytes(chunk) => self.send(clients, &Arc::new(chunk.bytes)),
                 Piece::Shared(string) => {

@@ -46,18 +46,24 @@ fn kept_bytes_max(core: &Core, client: &Client, bytes: &[u8]) -> u64 {
     if core.server.config.maxmemory == 0 || client.session.flags.contains(SessionFlags::SLOT_IMPORT) {
         return u64::MAX;
     }
-    let input_bytes = if client.is_sending_data { bytes.len() } else { 0 };
-    let received_bytes = (client.parser.received_bytes() + input_bytes) as u64;
+    let received_bytes =
+        if client.is_sending_data() { (client.parser.received_bytes() + bytes.len()) as u64 } else { 0 };
     let queued_bytes = client.session.kept_bytes() as u64;
     memory_limit::request_bytes_max(&core.keyspace, &core.server, received_bytes, queued_bytes)
 }
 
-/// Whether the incomplete request at the start of `bytes` is a command that adds data.
+/// Whether the arguments of the incomplete request at the start of `bytes` may become data.
 #[cold]
-fn adds_data(core: &Core, client: &Client, bytes: &[u8]) -> bool {
+fn may_store_arguments(core: &Core, client: &Client, bytes: &[u8]) -> bool {
+    if client.reply.protocol.is_memcached() {
+        return client.parser.large_capacity_bytes() > 0;
+    }
     let name = client.parser.args(bytes).iter_from(0).next();
-    name.and_then(|name| core.server.command(&client.session, name))
-        .is_some_and(|entry| entry.spec.flags.contains(Flags::DENYOOM))
+    let Some(entry) = name.and_then(|name| core.server.command(&client.session, name)) else { return false };
+    let flags = entry.spec.flags;
+    let is_writing_script = flags.contains(Flags::NO_MANDATORY_KEYS) && !flags.contains(Flags::READONLY);
+    // The payload of RESTORE is decoded and then freed. Charging it as well would halve the largest value that can be restored.
+    (flags.contains(Flags::DENYOOM) && entry.spec.name != "restore") || is_writing_script
 }
 
 impl Lookahead {
@@ -86,7 +92,9 @@ impl Lookahead {
                     at += consumed;
                 }
                 Ok(Progress::Incomplete { keep }) => {
-                    client.is_sending_data = keep >= READ_BYTES && adds_data(core, client, &bytes[at..]);
+                    let is_long = keep >= READ_BYTES || client.parser.large_capacity_bytes() > 0;
+                    client.long_request_stores =
+                        is_long.then(|| may_store_arguments(core, client, &bytes[at..]));
                     return self.prepare::<D>(core, client, bytes, Rest::Partial(at..at + keep));
                 }
                 Err(error) => return self.prepare::<D>(core, client, bytes, Rest::Error(error)),

@@ -62,6 +62,11 @@ impl ArgStore {
         self.bytes.len() + self.owned_bytes + self.args.len() * size_of::<Arg>()
     }
 
+    /// Bytes of the arguments that have allocations of their own.
+    pub fn owned_bytes(&self) -> usize {
+        self.owned_bytes
+    }
+
     /// Bytes allocated for arguments, those in allocations of their own left out.
     pub fn capacity_bytes(&self) -> usize {
         self.bytes.capacity() + self.args.capacity() * size_of::<Arg>()

@@ -172,6 +172,12 @@ impl Parser {
         self.large_bytes + self.large.as_ref().map_or(0, Vec::len)
     }
 
+    /// Bytes allocated for the arguments that are received into place.
+    #[inline]
+    pub fn large_capacity_bytes(&self) -> usize {
+        self.large_bytes + self.large.as_ref().map_or(0, Vec::capacity)
+    }
+
     /// Bytes allocated for the positions of the arguments.
     #[inline]
     pub fn index_bytes(&self) -> usize {

@@ -1,6 +1,6 @@
 //! Disconnecting clients that hold buffers without making progress (`client-stall-timeout`).
 
-use crate::clients::{Client, Waiting};
+use crate::clients::{Client, SessionFlags, Waiting};
 use crate::log_lines;
 use crate::server::Server;
 
@@ -45,8 +45,9 @@ impl Server {
     }
 }
 
-/// Whether the node is waiting for the client to read its replies or to send the rest of a request.
+/// Whether the node is waiting for the client to read its replies or to send the rest of a request or transaction.
 fn is_awaited(client: &Client) -> bool {
-    let has_partial_request = client.input_bytes() + client.parser.received_bytes() > 0;
+    let has_partial_request = client.input_bytes() + client.parser.received_bytes() > 0
+        || client.session.flags.contains(SessionFlags::MULTI);
     client.sendable_bytes() > 0 || (client.session.waiting == Waiting::No && has_partial_request)
 }
