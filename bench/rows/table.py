@@ -158,6 +158,19 @@ def _full_cache(policy: str) -> FullCache:
     )
 
 
+def _evicting(policy: str) -> ClosedLoop:
+    """A full cache under a closed-loop load, which `--guard` can compare between commits."""
+    return attrs.evolve(
+        _closed("set", (100, "100"), 16),
+        name=f"evicting-{policy}",
+        title=f"SET of new keys, 100 B, pipeline 16, 50 clients, 16 MB with allkeys-{policy}",
+        extra=True,
+        key_range=100_000_000,
+        fill=False,
+        options=("--maxmemory", "16mb", "--maxmemory-policy", f"allkeys-{policy}"),
+    )
+
+
 def _plain(command: Literal["get", "set"]) -> PlainPort:
     return PlainPort(
         name=f"plain-{command}",
@@ -299,6 +312,7 @@ WORKS: tuple[AnyWork, ...] = (
         extra=True,
     ),
     *(_full_cache(policy) for policy in ("lru", "lfu", "s3fifo", "wtinylfu")),
+    *(_evicting(policy) for policy in ("lru", "s3fifo", "wtinylfu")),
     Advice(
         name="advice",
         title="what a full cache says another policy would find, by what that finds",

@@ -71,7 +71,7 @@ def cache(cluster):
     client.close()
 
 
-LONG_READS = {
+LONG_READS: dict[str, list[tuple[bytes, ...]]] = {
     "a large collection": [(b"HGETALL", b"big:hash")] * 3,
     "a large string": [(b"GET", b"big:string"), (b"GETRANGE", b"big:string", b"1", b"-1")] * 3,
     "all keys": [(b"KEYS", b"*")],
