@@ -218,3 +218,25 @@ fn the_password_is_asked_of_clients_that_come_while_it_is_set() {
     node.expect(&mut client, "PING\r\n", "-NOAUTH Authentication required.\r\n");
     node.expect(&mut client, "AUTH secret\r\nPING\r\n", "+OK\r\n+PONG\r\n");
 }
+
+#[test]
+fn a_large_value_that_arrives_across_a_wait_keeps_its_byte_order() {
+    let value: String = (0..8_000).map(|number| format!("{number:05}")).collect();
+    // The rest of the value arrives after each possible number of turns.
+    for turns in 1..5 {
+        let mut node = Node::new(&[]);
+        let (mut client, mut other) = (node.connect(), node.connect());
+        client.set_nodelay(true).unwrap();
+        let head = format!("BLPOP list 0\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$40000\r\n{}", &value[..20_000]);
+        for piece in [head.as_str(), &value[20_000..21_000]] {
+            client.write_all(piece.as_bytes()).unwrap();
+            (0..5).for_each(|_| node.serve());
+        }
+        other.write_all(b"RPUSH list x\r\n").unwrap();
+        (0..turns).for_each(|_| node.serve());
+        let rest = format!("{}\r\nGET k\r\n", &value[21_000..]);
+        let expected = format!("*2\r\n$4\r\nlist\r\n$1\r\nx\r\n+OK\r\n$40000\r\n{value}\r\n");
+        client.write_all(rest.as_bytes()).unwrap();
+        assert!(node.receive(&mut client, expected.len()) == expected, "after {turns} turns");
+    }
+}

@@ -45,7 +45,9 @@ impl Reactor {
             // The socket tells again in the next batch. Until then, others are served who need less.
             return Ok(());
         }
-        let waits = client.session.waiting != Waiting::No && client.input.len() >= INPUT_STEP_BYTES;
+        // A waiting client's buffer may hold unparsed bytes of a large argument, which must not be overtaken.
+        let must_queue = client.input.len() >= INPUT_STEP_BYTES || client.parser.is_receiving();
+        let waits = client.session.waiting != Waiting::No && must_queue;
         if waits || !client.backlog.is_empty() {
             return self.read_ahead(core, client);
         }
