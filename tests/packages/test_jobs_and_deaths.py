@@ -10,6 +10,7 @@ import redis
 from celery import Celery
 from celery.contrib.testing.worker import start_worker
 from dramatiq.brokers.redis import RedisBroker
+from kombu.transport.redis import Transport
 from packages import jobs
 from redis.backoff import ConstantBackoff
 from redis.retry import Retry
@@ -63,7 +64,11 @@ def kill_owners(server, noted, send):
     producer.join()
 
 
-def test_celery_does_them_all_but_what_it_was_being_handed(server, url, client, noted):
+def test_celery_does_them_all_but_what_it_was_being_handed(server, url, client, noted, monkeypatch):
+    # redis-py reloads a missing script only once. A failover between its SCRIPT LOAD and its EVALSHA
+    # would stop the worker for good, so the worker reconnects after that error too.
+    errors = (*Transport.connection_errors, redis.exceptions.NoScriptError)
+    monkeypatch.setattr(Transport, "connection_errors", errors)
     app = Celery("shop", broker=url)
     app.conf.update(task_acks_late=True, worker_prefetch_multiplier=1, task_ignore_result=True)
     note = app.task(shared=False)(jobs.note)
