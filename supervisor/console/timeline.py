@@ -16,7 +16,7 @@ POINTS_MAX = 3_600 // STEP_S
 
 @attrs.frozen(kw_only=True)
 class Point:
-    """What all primaries did together in the time before; None where nobody has said it.
+    """Totals of all primaries for one interval; a field is None if no node reported it.
 
     `maxmemory_bytes` is also None if any primary has no limit.
     """

@@ -28,7 +28,7 @@ class Finding:
         kind: Its category, for machines.
         where: The node, file or slots that it is about.
         problem: What is wrong there.
-        remedy: What the user has to do about it.
+        remedy: The action that resolves it.
         closes: The change that solves it without harm, if there is one.
         is_note: Somebody may want it so, and it harms nobody.
     """

@@ -17,7 +17,7 @@ Words = Callable[[str], str]
 
 @attrs.frozen
 class Remedy:
-    """What the user has to do about a finding.
+    """The action that resolves a finding.
 
     Attributes:
         action: An imperative sentence; never empty.

@@ -2,7 +2,7 @@
 //!
 //! The limit applies to everything that the engine has allocated, except memory that eviction cannot reclaim and that is
 //! released by itself: client buffers, the heaps of scripts, and output that is waiting for replicas or the append-only file.
-//! A read therefore never causes an eviction.
+//! State that outlives a command, such as subscriptions, watched keys and cached scripts, does count.
 //!
 //! Evicting takes time, during which nobody is served. What is above the limit because it was lowered is therefore freed
 //! in slices. What commands and clients have added since is freed before the next command runs, however long that takes,

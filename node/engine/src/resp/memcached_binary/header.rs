@@ -3,7 +3,7 @@
 use super::{HEADER_BYTES, REQUEST_MAGIC, RequestId};
 use crate::resp::memcached::KEY_BYTES_MAX;
 
-/// What an opcode does, regardless of whether it is quiet.
+/// The operation of an opcode; the quiet and the normal variant share one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     Get,
