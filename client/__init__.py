@@ -1,4 +1,4 @@
-"""The client for clusters and single servers: blocking and async, over one core without I/O."""
+"""Blocking and async clients for clusters and standalone servers, built on a shared sans-I/O core."""
 
 from __future__ import annotations
 
@@ -73,8 +73,11 @@ _HOMES: Final = {
     "Transaction": "pipelines.transaction",
     "key_slot": "slots",
 }
-"""The modules of what is not an error. Each is loaded when it is first used: a blocking program needs nothing
-of the async client, which takes longer to load than many a command line to run."""
+"""The submodule that defines each exported name; names not listed here come from ``errors``.
+
+Submodules are imported on first use. A blocking program does not need the async client, and importing it
+takes longer than many CLI commands take to run.
+"""
 
 
 def __getattr__(name: str) -> Any:

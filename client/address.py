@@ -1,4 +1,4 @@
-"""The address of a node for clients."""
+"""The address at which clients reach a node."""
 
 from __future__ import annotations
 
@@ -8,25 +8,26 @@ HOST_DEFAULT = "127.0.0.1"
 PORT_DEFAULT = 6379
 
 UNKNOWN_HOST = "?"
-"""The host that servers show for a node without a known address."""
+"""The placeholder host that servers report for a node whose address is unknown."""
 
 
 class Address(NamedTuple):
-    """Host and port of one node. A plain tuple, because every command looks its pool up by it."""
+    """A node's host and port. This is a tuple for speed: every command uses it as a key to find its pool."""
 
     host: str
     port: int
 
     @classmethod
     def parse(cls, text: str, *, host_default: str = "") -> Address:
-        """Read ``host:port``, ``host``, ``[v6]:port`` or the ``:port`` that a server may name in a redirect.
+        """Parse ``host:port``, ``host``, ``[v6]:port``, or the ``:port`` form that servers may use in
+        redirects.
 
         Args:
-            text: what stands in a URL, a seed list, or a MOVED or ASK error.
-            host_default: the host when ``text`` has none: the server that answered.
+            text: An address from a URL, a seed list, or a MOVED or ASK error.
+            host_default: The host to use if ``text`` has none, such as the server that sent the redirect.
 
         Raises:
-            ValueError: the port is no number from 1 to 65535, or there is no host at all.
+            ValueError: The port is not a number from 1 to 65535, or the host is missing.
         """
         if text.startswith("["):
             host, bracket, rest = text[1:].partition("]")

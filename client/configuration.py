@@ -1,4 +1,4 @@
-"""Turns the arguments of a client into addresses and options: our own names, and redis-py's."""
+"""Converts a client's constructor arguments, including redis-py's names, to seed addresses and options."""
 
 from __future__ import annotations
 
@@ -17,14 +17,17 @@ OTHER_NAMES: Final = {
     "max_connections": "pool_size_max",
     "db": "database",
 }
-"""Our names for redis-py's settings."""
+"""Maps redis-py's setting names to ours."""
 
 _NAMES: Final = frozenset(field.name for field in attrs.fields(ClientOptions) if field.init)
 
 
 def _node(node: Any) -> Address:
-    """A seed as an address: from a pair of host and port, or from any object with both, like redis-py's
-    ClusterNode."""
+    """Convert a seed to an address.
+
+    Accepts a ``(host, port)`` pair, or any mapping or object with a host and a port, such as redis-py's
+    ``ClusterNode``.
+    """
     if isinstance(node, Mapping):
         return Address(node["host"], int(node["port"]))
     if hasattr(node, "host") and hasattr(node, "port"):
@@ -33,10 +36,12 @@ def _node(node: Any) -> Address:
 
 
 def _checked(node: Address) -> Address:
-    """A seed with a valid host; raises UsageError, as an error of name resolution would say little."""
+    """Validate a seed's host and return the seed. Raises ``UsageError``, which is clearer than a DNS
+    error.
+    """
     if not isinstance(node.host, str):
         raise UsageError(f"a host has to be a str, not {type(node.host).__name__}")
-    if "://" in node.host or "@" in node.host:  # there may be a password in it
+    if "://" in node.host or "@" in node.host:  # do not echo it: it may contain a password
         raise UsageError("a URL is no host: it is for from_url(), or the argument url")
     _name, _, port = node.host.partition(":")
     if port.isdecimal():
@@ -47,27 +52,27 @@ def _checked(node: Address) -> Address:
 def configure(
     host: str | None, port: int, seeds: Iterable[Any], settings: dict[str, Any], *, defaults: tuple[str, int]
 ) -> tuple[tuple[Address, ...], ClientOptions]:
-    """Read the arguments of a client.
+    """Parse the constructor arguments of a client.
 
     Args:
-        host: The first node; the default one is left out if others are named.
-        port: Its port.
-        seeds: Further nodes.
+        host: The first seed. The default host is ignored if other seeds are given.
+        port: The port of the first seed.
+        seeds: Additional seeds.
         settings: All other arguments.
-        defaults: The host and port that mean that none was named.
+        defaults: The default host and port, which indicate that the caller passed none.
 
     Returns:
-        The nodes to ask first, and the options.
+        The seed addresses and the client options.
 
     Raises:
-        UsageError: a setting is given twice, or a host is not valid.
-        TypeError: there is no such setting.
+        UsageError: A setting is given twice, or a host is invalid.
+        TypeError: A setting is unknown.
     """
     nodes = [_node(seed) for seed in seeds]
     nodes += [_node(node) for node in settings.pop("startup_nodes", None) or ()]
     url = settings.pop("url", None)
     if url is not None:
-        from pycluster.client.url import parse_urls  # most programs name a host
+        from pycluster.client.url import parse_urls  # lazy import: most programs pass a host
 
         parsed = parse_urls(url)
         nodes += parsed.seeds
@@ -79,12 +84,12 @@ def configure(
 
 
 def _translated(settings: dict[str, Any]) -> dict[str, Any]:
-    """The settings by our names; those that are None in redis-py keep their defaults."""
+    """Translate redis-py's setting names to ours. A redis-py setting that is None keeps our default."""
     options: dict[str, Any] = {}
     tls = {name[4:]: settings.pop(name) for name in tuple(settings) if name.startswith("ssl_")}
     context = tls.pop("context", None)
     if settings.pop("ssl", any(value is not None for value in tls.values())) and context is None:
-        from pycluster.client.connections.tls import make_context  # as OpenSSL takes long to load
+        from pycluster.client.connections.tls import make_context  # lazy import: OpenSSL is slow to load
 
         try:
             context = make_context(**tls)

@@ -1,32 +1,32 @@
-"""The errors of the client, one class for each thing that the caller can do about it.
+"""The client's exceptions. Errors that callers handle differently have different classes.
 
 ::
 
     ClusterError
-    ├── UsageError                  the caller's mistake; nothing was sent
-    │   ├── ArgumentError           a value that has no form on the wire (also a TypeError)
-    │   ├── InvalidCallError        arguments that do not fit a command's method (also a TypeError)
+    ├── UsageError                  invalid use of the client; nothing was sent
+    │   ├── ArgumentError           a value that cannot be encoded (also a TypeError)
+    │   ├── InvalidCallError        arguments that do not match the method (also a TypeError)
     │   ├── UnsupportedCommandError a command that would change the state of a pooled connection
-    │   ├── PipelineFullError       more commands queued than allowed
-    │   ├── NotExecutedError        a queued command's result was asked for too early
-    │   └── ClosedError             the client was closed
-    ├── ResponseError               the server's refusal, with ``code`` and ``message``
+    │   ├── PipelineFullError       too many queued commands
+    │   ├── NotExecutedError        a queued command's result was read before execution
+    │   └── ClosedError             the client is closed
+    ├── ResponseError               an error reply from the server, with ``code`` and ``message``
     │   ├── WrongTypeError, OutOfMemoryError, CrossSlotError, ReadOnlyError, NoScriptError, ...
-    │   ├── NoAckError              a write is unconfirmed; says whether the command may have been executed
+    │   ├── NoAckError              replicas did not acknowledge a write; see ``maybe_executed``
     │   ├── AuthenticationError, NoPermissionError
-    │   ├── RedirectError           MovedError, AskError: answered by the client itself
+    │   ├── RedirectError           MovedError, AskError: handled by the client
     │   └── ClusterDownError, TryAgainError, LoadingError, MasterDownError: retried until the deadline
-    ├── WatchError                  a transaction was not executed, as a watched key has changed
+    ├── WatchError                  a transaction was aborted because a watched key changed
     ├── TooManyRedirectsError
     ├── SlotNotCoveredError
-    ├── NodeError                   with the ``address`` it is about
-    │   ├── ConnectionFailedError   nothing was executed; TlsError: the certificate is not right
+    ├── NodeError                   communication failed with the node at ``address``
+    │   ├── ConnectionFailedError   nothing was executed; TlsError: the certificate was rejected
     │   ├── ConnectionLostError     the command may have been executed
-    │   └── ProtocolError           the peer does not speak RESP
-    ├── UnexpectedReplyError        a reply of another shape than the command's
+    │   └── ProtocolError           the peer sent invalid RESP
+    ├── UnexpectedReplyError        a reply has the wrong shape for its command
     ├── NoNodeReachableError
-    ├── DeadlineExceededError       also a TimeoutError; says whether the command may have been executed
-    ├── UnansweredError             a queued command whose ``execute`` broke off; it may have been executed
+    ├── DeadlineExceededError       also a TimeoutError; see ``maybe_executed``
+    ├── UnansweredError             ``execute`` was interrupted; the queued command may have been executed
     └── PipelineError               the first error of a pipeline, with all its results
 """
 
@@ -38,14 +38,14 @@ from typing import Any, Final
 from pycluster.client.address import UNKNOWN_HOST, Address
 
 FREE_CONNECTION: Final = "a free connection"
-"""What a command waited for if all connections of the pool were in use."""
+"""The value of ``DeadlineExceededError.waited_for`` when the connection pool was exhausted."""
 
 
 class ClusterError(Exception):
-    """Base of all errors of this package; they can be pickled, and so leave a worker process."""
+    """Base class of all client errors. They are picklable, so worker processes can pass them on."""
 
     def __reduce__(self) -> tuple[Callable[..., ClusterError], tuple[Any, ...], dict[str, Any]]:
-        # Python would call the class with the text alone, but most of these have other arguments.
+        # Default unpickling calls the class with the message only, but most subclasses take other arguments.
         return _remade, (type(self), self.args), self.__dict__
 
 
@@ -56,11 +56,11 @@ def _remade(kind: type[ClusterError], args: tuple[Any, ...]) -> ClusterError:
 
 
 class UsageError(ClusterError, ValueError):
-    """The caller asked for something that cannot be sent; nothing reached a server."""
+    """The call is invalid and cannot be sent. Nothing reached a server."""
 
 
 class ArgumentError(UsageError, TypeError):
-    """A command's argument is neither bytes, str, int nor float."""
+    """A command argument is not bytes, str, int or float."""
 
     def __init__(self, position: int, value: object) -> None:
         kind = type(value).__name__
@@ -70,19 +70,19 @@ class ArgumentError(UsageError, TypeError):
 
 
 class InvalidCallError(UsageError, TypeError):
-    """The arguments of a command's method do not fit its signature, such as a list instead of a mapping."""
+    """The arguments do not match the command method's signature, such as a list instead of a mapping."""
 
 
 class UnencodableError(UsageError, UnicodeEncodeError):
-    """A command's argument is a str that UTF-8 has no bytes for: it has half of a surrogate pair."""
+    """A ``str`` argument cannot be encoded as UTF-8 because it contains a lone surrogate."""
 
     def __reduce__(self) -> tuple[Callable[..., ClusterError], tuple[Any, ...], dict[str, Any]]:
-        # Its text is made of fields that only its constructor sets.
+        # The message is built from fields that only the constructor sets.
         return type(self), self.args, self.__dict__
 
 
 class UnsupportedCommandError(UsageError):
-    """The command would change the state of its connection, which is shared."""
+    """The command would change the state of a shared connection."""
 
     def __init__(self, command: str) -> None:
         super().__init__(f"{command} changes the state of its connection and cannot go through the pools")
@@ -90,7 +90,7 @@ class UnsupportedCommandError(UsageError):
 
 
 class PipelineFullError(UsageError):
-    """A pipeline has as many commands as it may have; execute it first."""
+    """The pipeline has reached its maximum number of commands. Execute it before queueing more."""
 
     def __init__(self, depth_max: int) -> None:
         super().__init__(f"the pipeline already holds {depth_max} commands")
@@ -98,19 +98,19 @@ class PipelineFullError(UsageError):
 
 
 class NotExecutedError(UsageError):
-    """The result of a queued command was asked for before its pipeline was executed."""
+    """The result of a queued command was read before its pipeline was executed."""
 
 
 class ClosedError(UsageError):
-    """The client was closed; ``connect()`` or a new ``with`` block reopens it."""
+    """The client is closed. ``connect()`` or a new ``with`` block reopens it."""
 
 
 class ResponseError(ClusterError):
-    """The server answered with an error.
+    """The server replied with an error.
 
     Attributes:
-        code: its first word, such as ``WRONGTYPE``.
-        message: the whole text as it came.
+        code: The first word of the error, such as ``WRONGTYPE``.
+        message: The complete error text.
     """
 
     def __init__(self, message: str) -> None:
@@ -120,68 +120,68 @@ class ResponseError(ClusterError):
 
 
 class WrongTypeError(ResponseError):
-    """The key holds another data type than the command works on."""
+    """The command does not apply to the data type stored at the key."""
 
 
 class OutOfMemoryError(ResponseError):
-    """The server is at its memory limit and its policy does not let it evict enough."""
+    """The server is at its memory limit, and its eviction policy cannot free enough memory."""
 
 
 class CrossSlotError(ResponseError):
-    """The keys of one command lie in different hash slots; give them a common hash tag."""
+    """The keys of a command are in different hash slots. Give them a common hash tag."""
 
 
 class ReadOnlyError(ResponseError):
-    """A write reached a replica that is not in a cluster."""
+    """A write was sent to a replica that is not in cluster mode."""
 
 
 class NoScriptError(ResponseError):
-    """The script's digest is unknown to the server; send the script itself."""
+    """The server has no script with this digest. Send the script's source instead."""
 
 
 class NoReplicasError(ResponseError):
-    """Fewer replicas are connected to the primary than a write needs."""
+    """The primary has fewer connected replicas than a write requires."""
 
 
 class NoAckError(ResponseError):
-    """In acknowledged mode, replicas have not confirmed a write that the command made or would reveal."""
+    """In acknowledged mode, replicas did not acknowledge a write that the command made or would expose."""
 
     @property
     def maybe_executed(self) -> bool:
-        """True if the command's own write is unconfirmed; false if the command has changed nothing."""
+        """True if the command's own write is unacknowledged, False if the command changed nothing."""
         return not self.message.startswith("NOACK the reply depends on")
 
 
 class AuthenticationError(ResponseError):
-    """User name and password are missing or wrong."""
+    """The username or password is missing or wrong."""
 
 
 class NoPermissionError(ResponseError):
-    """The user may not run this command or touch this key."""
+    """The user is not allowed to run this command or access this key."""
 
 
 class ClusterDownError(ResponseError):
-    """The cluster does not serve this slot now; the command was not executed."""
+    """The cluster is not currently serving this slot. The command was not executed."""
 
 
 class TryAgainError(ResponseError):
-    """The keys of a command are split over two nodes while their slot moves; it was not executed."""
+    """The command's keys are split between two nodes during a slot migration. It was not executed."""
 
 
 class LoadingError(ResponseError):
-    """The server is still loading its data from disk; the command was not executed."""
+    """The server is still loading its data from disk. The command was not executed."""
 
 
 class MasterDownError(ResponseError):
-    """A replica has lost its primary and does not answer from old data."""
+    """A replica has lost the link to its primary and refuses to serve stale data."""
 
 
 class RedirectError(ResponseError):
-    """Another node has the slot. The caller sees this only inside :class:`TooManyRedirectsError`.
+    """Another node serves the slot. The client follows redirects; see :class:`TooManyRedirectsError`.
 
     Attributes:
-        slot: the hash slot, 0 to 16383.
-        endpoint: ``host:port`` as the server wrote it; an empty host means the server that answered.
+        slot: The hash slot, 0 to 16383.
+        endpoint: ``host:port`` as sent by the server. An empty host means that server's own host.
     """
 
     def __init__(self, message: str) -> None:
@@ -192,29 +192,29 @@ class RedirectError(ResponseError):
         self.slot, self.endpoint = int(words[1]), words[2]
 
     def address(self, asked: Address) -> Address | None:
-        """The node to ask next, after a redirect from ``asked``; None if the server does not know its host.
+        """Return the target of a redirect sent by ``asked``, or None if the server does not know its host.
 
         Raises:
-            ValueError: the endpoint is malformed.
+            ValueError: The endpoint is malformed.
         """
         address = Address.parse(self.endpoint, host_default=asked.host)
         return None if address.host == UNKNOWN_HOST else address
 
 
 class MovedError(RedirectError):
-    """The slot belongs to another node from now on."""
+    """The slot has moved permanently to another node."""
 
 
 class AskError(RedirectError):
-    """The slot is being moved to another node, which has this command's key already."""
+    """The slot is being migrated, and this command must be sent to the target node."""
 
 
 class WatchError(ClusterError):
-    """A key that a transaction watches was changed before it was executed: nothing was."""
+    """A watched key changed before the transaction ran, so none of its commands were executed."""
 
 
 class TooManyRedirectsError(ClusterError):
-    """A command was still redirected after the last allowed hop; the slot table is probably in flux."""
+    """A command exceeded the redirect limit, probably because slot ownership is changing."""
 
     def __init__(self, slot: int, hops: tuple[str, ...]) -> None:
         super().__init__(f"slot {slot} redirected {len(hops)} times: {' -> '.join(hops)}")
@@ -222,7 +222,7 @@ class TooManyRedirectsError(ClusterError):
 
 
 class SlotNotCoveredError(ClusterError):
-    """No node is known to serve the slot, also after asking the cluster again."""
+    """No known node serves the slot, even after refreshing the slot table."""
 
     def __init__(self, slot: int) -> None:
         super().__init__(f"no node serves slot {slot}")
@@ -230,11 +230,11 @@ class SlotNotCoveredError(ClusterError):
 
 
 class NodeError(ClusterError):
-    """An error between the client and one node.
+    """Communication with one node failed.
 
     Attributes:
-        address: the node.
-        reason: what the system or the parser said.
+        address: The node's address.
+        reason: The error reported by the operating system or the parser.
     """
 
     def __init__(self, address: Address, reason: str) -> None:
@@ -243,27 +243,27 @@ class NodeError(ClusterError):
 
 
 class ConnectionFailedError(NodeError):
-    """No connection, or one that broke before a whole command was sent: nothing was executed."""
+    """The connection failed, or broke before a complete command was sent. Nothing was executed."""
 
 
 class TlsError(ConnectionFailedError):
-    """The server's certificate is not accepted, or it does not speak TLS. Trying again would not help."""
+    """The server's certificate was rejected, or the server does not use TLS. Retrying will not help."""
 
 
 class ConnectionLostError(NodeError):
-    """The connection broke after the command was sent: it may or may not have been executed."""
+    """The connection broke after the command was sent. The command may or may not have been executed."""
 
 
 class ProtocolError(NodeError):
-    """The peer sent something that is not RESP, or a reply that exceeds the client's limits."""
+    """The peer sent invalid RESP, or a reply that exceeds the client's limits."""
 
 
 class UnexpectedReplyError(ClusterError):
-    """A reply has another shape than the command promises; the server may be of another make.
+    """A reply has the wrong shape for its command. The server may be a different implementation.
 
     Attributes:
-        command: the command's name.
-        detail: what was wrong with the reply.
+        command: The command's name.
+        detail: A description of the mismatch.
     """
 
     def __init__(self, command: str, detail: str) -> None:
@@ -272,26 +272,26 @@ class UnexpectedReplyError(ClusterError):
 
 
 class NoNodeReachableError(ClusterError):
-    """None of the nodes that were tried has answered which node serves which slot.
+    """The slot table could not be fetched from any of the nodes that were tried.
 
     Attributes:
-        causes: the address and the error of each try.
+        causes: The address and the error of each attempt.
     """
 
     def __init__(self, causes: Sequence[tuple[Address, Exception]]) -> None:
-        # Most errors name their node already; for the others it is added in front.
+        # A NodeError already includes the address; prefix it to other errors.
         said = [str(exc) if isinstance(exc, NodeError) else f"{address}: {exc}" for address, exc in causes]
         super().__init__("no node of the cluster can be reached: " + ("; ".join(said) or "none is known"))
         self.causes = tuple(causes)
 
 
 class DeadlineExceededError(ClusterError, TimeoutError):
-    """The time allowed for a command ran out.
+    """A command timed out.
 
     Attributes:
-        waited_for: what was being waited for.
-        address: the node it was waited for at, if it was one.
-        maybe_executed: whether the command had been sent.
+        waited_for: A description of the step that timed out, such as "the reply".
+        address: The node involved, if any.
+        maybe_executed: Whether the command had been sent, and so may have been executed.
     """
 
     def __init__(self, waited_for: str, address: Address | None, *, maybe_executed: bool) -> None:
@@ -300,17 +300,17 @@ class DeadlineExceededError(ClusterError, TimeoutError):
 
 
 class UnansweredError(ClusterError):
-    """``execute`` was cancelled or broke off before this command had its reply: it may have been executed."""
+    """``execute`` was cancelled or interrupted before this command's reply. It may have been executed."""
 
 
 class PipelineError(ClusterError):
-    """A command of a pipeline failed; the others were executed all the same.
+    """A command in a pipeline failed. The other commands were still executed.
 
     Attributes:
-        index: position of the first failed command.
-        command: its name.
-        error: what it failed with (also ``__cause__``).
-        results: results of all commands in their order, errors in their places.
+        index: The position of the first failed command.
+        command: The name of that command.
+        error: Its exception, which is also ``__cause__``.
+        results: The results of all commands in order, with exceptions in place of failed commands.
     """
 
     def __init__(self, index: int, command: str, error: Exception, results: list[Any]) -> None:
@@ -333,8 +333,7 @@ _NOT_EXECUTED = (
 
 
 def maybe_executed(error: BaseException) -> bool:
-    """Whether a command that ended with this error may have been executed, in this attempt or an earlier
-    one."""
+    """Return whether a command that failed with ``error`` may have been executed, in any attempt."""
     if isinstance(error.__cause__, ConnectionLostError):
         return True
     if isinstance(error, DeadlineExceededError):
@@ -363,9 +362,9 @@ _BY_CODE: dict[str, type[ResponseError]] = {
 
 
 def error_from_reply(message: str) -> ResponseError:
-    """The exception for an error reply; its class follows from the code, the first word."""
+    """Build the exception for an error reply. The error code, its first word, selects the class."""
     kind = _BY_CODE.get(message.partition(" ")[0], ResponseError)
     try:
         return kind(message)
-    except ValueError:  # "MOVED" with other words after it is no redirect that can be followed
+    except ValueError:  # a malformed MOVED or ASK cannot be followed
         return ResponseError(message)

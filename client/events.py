@@ -1,4 +1,4 @@
-"""The events of a client: redirects, repeated commands, and new connections after lost ones."""
+"""Events passed to the ``on_event`` callback: redirects, retries and reconnections."""
 
 from __future__ import annotations
 
@@ -15,11 +15,10 @@ class Redirected:
 
     Attributes:
         slot: The hash slot.
-        source: The node that redirected it.
-        target: The node that it is sent to now.
-        asking: Whether only this command is redirected (ASK), as the slot is being moved; otherwise the whole
-            slot is
-            (MOVED).
+        source: The node that sent the redirect.
+        target: The node that the command is sent to next.
+        asking: True for ASK, which redirects only this command during a slot migration. False for MOVED,
+            which redirects the entire slot.
     """
 
     slot: int
@@ -30,12 +29,12 @@ class Redirected:
 
 @attrs.frozen
 class Retried:
-    """A command is sent again after a pause.
+    """A command will be retried after a delay.
 
     Attributes:
-        address: The node that was asked; None if there was none.
+        address: The node of the failed attempt, or None if no node was available.
         error: The error of that attempt.
-        delay_ms: The pause.
+        delay_ms: The delay before the retry.
     """
 
     address: Address | None
@@ -45,7 +44,7 @@ class Retried:
 
 @attrs.frozen
 class Reconnected:
-    """A node is connected again after a connection to it was lost."""
+    """The client reconnected to a node after losing a connection to it."""
 
     address: Address
 

@@ -1,4 +1,4 @@
-"""The repr of a client, and its pickling."""
+"""``repr`` and pickle support for clients."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ _GIVEN: Final = tuple(field.name for field in attrs.fields(ClientOptions) if fie
 
 
 class Identity:
-    """Base of both clients.
+    """Base class that gives both clients their ``repr`` and makes them picklable.
 
-    A pickled client consists of its settings, password included, and the copy makes its own connections. So
-    clients can be passed to processes that are started anew rather than forked.
+    A pickled client contains only its seeds and settings, including the password. The unpickled copy opens
+    its own connections, so a client can be passed to processes that are spawned rather than forked.
     """
 
     options: ClientOptions

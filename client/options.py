@@ -1,4 +1,4 @@
-"""The settings of a client."""
+"""Client settings."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ if TYPE_CHECKING:
 
 
 class ReadFrom(enum.Enum):
-    """The nodes of a shard that answer commands which only read."""
+    """Selects which nodes of a shard serve read-only commands."""
 
     PRIMARY = "primary"
-    """The primary: a read sees every write that was acknowledged before it."""
+    """Read from the primary. A read sees every write that was acknowledged before it."""
     REPLICA = "replica"
-    """A random replica, or the primary if there is none; may be behind by the replication delay."""
+    """Read from a random replica, or the primary if there is none. Replication lag can cause stale reads."""
     ANY = "any"
-    """The primary or a replica, at random."""
+    """Read from a random node of the shard, primary or replica."""
 
 
 class OtherSettings(TypedDict, total=False):
-    """redis-py's names for some settings, and for the address."""
+    """Keyword arguments accepted for compatibility with redis-py: setting aliases and server addresses."""
 
     startup_nodes: Sequence[Any]
     url: str
@@ -51,7 +51,7 @@ class OtherSettings(TypedDict, total=False):
 
 
 class Settings(OtherSettings, total=False):
-    """The keyword arguments of a client, for type checkers; :class:`ClientOptions` explains them."""
+    """The keyword arguments of a client, for type checkers. :class:`ClientOptions` documents them."""
 
     username: str | None
     password: str | None
@@ -72,31 +72,32 @@ class Settings(OtherSettings, total=False):
 
 @attrs.frozen(kw_only=True)
 class ClientOptions:
-    """The settings of a client; made once, shared by everything in it.
+    """The immutable settings of a client, shared by all its components.
 
     Attributes:
-        username: The ACL user; None with a password means ``default``.
-        password: None: no login.
-        database: 0 in a cluster; a single server may have more.
-        client_name: Shown by CLIENT LIST.
-        protocol: 3 (RESP3, or RESP2 for servers that know only that) or 2.
-        timeout_s: The time limit of a command, a pipeline or the wait for a connection, redirects and retries
-            included.
-        connect_timeout_s: The time limit for opening one connection, with its handshake.
-        pool_size_max: Connections for each node; if all are in use, callers wait for one, up to their time
-            limit.
-        retries_max: How often a command is repeated when a node is unreachable, loading, or the cluster is
+        username: The ACL user. If None and a password is set, the ``default`` user is used.
+        password: The password, or None to skip authentication.
+        database: The database number. A cluster has only database 0; a standalone server may have more.
+        client_name: The connection name shown by CLIENT LIST.
+        protocol: The RESP version, 2 or 3. Version 3 falls back to RESP2 if the server lacks RESP3.
+        timeout_s: The timeout for a command, a pipeline or the wait for a connection, including redirects and
+            retries.
+        connect_timeout_s: The timeout for opening one connection, including its handshake.
+        pool_size_max: The maximum number of connections per node. If all are in use, callers wait for a free
+            one until their timeout expires.
+        retries_max: The maximum number of retries when a node is unreachable or loading, or the cluster is
             down.
-        retry_lost_writes: Also repeat writes whose reply was lost and that a repetition could change (INCR,
-            LPUSH, ...). Reads and idempotent writes are always repeated.
-        read_from: The nodes that answer reads.
-        pipeline_depth_max: How many commands one pipeline may have.
-        ssl_context: For TLS; None: without TLS.
-        unix_sockets: Whether nodes on this machine are reached over their Unix sockets, where they have some.
-        on_event: Called with redirects, repeated commands and new connections after lost ones.
-        decode_responses: Return replies as str (UTF-8, undecodable bytes as surrogates) instead of bytes.
-        timeout_ms: ``timeout_s`` in whole milliseconds, at least one.
-        known_sockets: Those that nodes have named.
+        retry_lost_writes: Also retry non-idempotent writes (INCR, LPUSH, ...) whose reply was lost. Reads and
+            idempotent writes are always retried.
+        read_from: Which nodes serve reads.
+        pipeline_depth_max: The maximum number of commands in one pipeline.
+        ssl_context: The TLS context, or None for plaintext connections.
+        unix_sockets: Connect to nodes on this machine over their Unix sockets, if they have any.
+        on_event: A callback for redirects, retries and reconnections.
+        decode_responses: Return strings as ``str`` instead of ``bytes``. They are decoded as UTF-8, and
+            undecodable bytes become surrogates.
+        timeout_ms: ``timeout_s`` in whole milliseconds, at least 1.
+        known_sockets: The Unix sockets that nodes have advertised.
     """
 
     username: str | None = None
@@ -115,7 +116,7 @@ class ClientOptions:
     unix_sockets: bool = True
     on_event: Callable[[Event], Any] | None = None
     decode_responses: bool = False
-    # Computed once, as every command needs it.
+    # Precomputed, because every command needs it.
     timeout_ms: int = attrs.field(init=False)
     known_sockets: UnixSockets = attrs.field(init=False, factory=UnixSockets, eq=False, repr=False)
 
@@ -124,18 +125,18 @@ class ClientOptions:
         return max(1, round(self.timeout_s * 1_000))
 
     def tell(self, event: Event) -> None:
-        """Call the listener with an event, if there is one."""
+        """Pass an event to the ``on_event`` callback, if one is set."""
         if self.on_event is not None:
             self.on_event(event)
 
     def limit_ms(self, timeout_s: float | None, *, held_ms: int = 0) -> int:
-        """``timeout_s`` in whole milliseconds, at least one.
+        """Convert ``timeout_s`` to whole milliseconds, at least 1.
 
-        For None, it is :attr:`timeout_ms` and the time for which the server may block.
+        If it is None, return :attr:`timeout_ms` plus ``held_ms``, the time for which the server may block.
         """
         return self.timeout_ms + held_ms if timeout_s is None else max(1, round(timeout_s * 1_000))
 
     @property
     def connect_timeout_ms(self) -> int:
-        """``connect_timeout_s`` in whole milliseconds, at least one."""
+        """``connect_timeout_s`` in whole milliseconds, at least 1."""
         return max(1, round(self.connect_timeout_s * 1_000))

@@ -28,17 +28,20 @@ def key_slot(key: bytes) -> int:
         end = key.find(b"}", start + 1)
         if end > start + 1:
             key = key[start + 1 : end]
-    # crc_hqx with a zero start is CRC16-XMODEM, in C, and in every Python: it takes 0.1 us for a short key.
+    # crc_hqx with an initial value of 0 is CRC16-XMODEM. It is in the standard library, is implemented in C
+    # and takes 0.1 us for a short key.
     return crc_hqx(key, 0) & (SLOT_COUNT - 1)
 
 
 def key_slots(keys: Iterable[bytes]) -> list[int]:
-    """:func:`key_slot` for many keys; for those without braces it takes half the time."""
-    # Searching for a number is fast; searching for bytes costs an exception first.
+    """Return the hash slot of each key. For keys without braces, this is twice as fast as
+    :func:`key_slot`.
+    """
+    # `int in bytes` is fast, whereas `bytes in bytes` first raises and catches an exception internally.
     return [key_slot(key) if _BRACE in key else crc_hqx(key, 0) & (SLOT_COUNT - 1) for key in keys]
 
 
 @lru_cache(maxsize=1_024)
 def tag_of_slot(slot: int) -> int:
-    """A number that hashes to the slot, as a hash tag for keys that have to be there."""
+    """Return a number that hashes to ``slot``, for use as the hash tag of keys that must be in that slot."""
     return next(number for number in range(10**7) if key_slot(b"%d" % number) == slot)

@@ -1,7 +1,8 @@
-"""Unix sockets of nodes on this machine, over which a command costs less than over TCP.
+"""Discovers the Unix sockets of nodes on this machine, which are cheaper per command than TCP.
 
-A client hears of a node's socket by TCP. Its path may lead elsewhere, as in a container, or to nobody. So the
-client looks who listens there before it logs in, and has the node name itself before it says anything else.
+A node advertises its socket path over TCP. For the client, that path may not exist or may lead to another
+process, for example in a container. The client therefore checks the listener's user ID before it
+authenticates, and verifies the node's identity before it sends any other command.
 """
 
 from __future__ import annotations
@@ -15,8 +16,9 @@ from pycluster.client.address import Address
 from pycluster.client.errors import ConnectionFailedError
 
 QUESTION: Final = ("CLIENT", "UNIXSOCKET")
-"""A node answers with the path, the number of the user who listens there, its run id, and the address that it
-sees us at. Other servers do not know the command."""
+"""The discovery command. A node replies with its socket path, the user ID of the listener, its run ID and the
+client's address as the node sees it. Other servers do not implement this command.
+"""
 
 _CREDENTIALS: Final = struct.Struct("3i")
 
@@ -28,13 +30,13 @@ class _Place(NamedTuple):
 
 
 class UnixSockets:
-    """The sockets that a client knows of. Thread-safe."""
+    """The Unix sockets that nodes have advertised to one client. Thread-safe."""
 
     def __init__(self) -> None:
         self._places: dict[Address, _Place] = {}
 
     def connect(self, address: Address) -> socket.socket | None:
-        """Connect to the socket of the node at ``address``, without waiting; None: only TCP leads there."""
+        """Connect to the Unix socket of the node at ``address`` without blocking. Returns None to use TCP."""
         place = self._places.get(address)
         if place is None:
             return None
@@ -47,13 +49,15 @@ class UnixSockets:
         return None
 
     def hear(self, address: Address, reply: Any, own_address: str) -> None:
-        """Take in a node's answer to :data:`QUESTION`.
+        """Process a node's reply to :data:`QUESTION`: record its socket, or verify it if already connected to
+        it.
 
-        Whoever stands between us and the node, such as a proxy, is not passed over: the node then sees
-        another address than ``own_address``.
+        The socket is recorded only if the node sees the client at ``own_address``, so that an intermediary
+        such as a proxy is never bypassed.
 
         Raises:
-            ConnectionFailedError: this came over a Unix socket, and not from the node that has named it.
+            ConnectionFailedError: The reply arrived over a Unix socket, but not from the node that advertised
+                it.
         """
         place, seen_address = _read(reply)
         if own_address.startswith("/"):
@@ -63,15 +67,18 @@ class UnixSockets:
             self._places[address] = place
 
     def forget(self, address: Address) -> None:
-        """Reach this node by TCP, until it names its socket again."""
+        """Use TCP for this node until it advertises its socket again."""
         self._places.pop(address, None)
 
 
 def own_address(sock: socket.socket) -> str:
-    """Our address on a connection within this machine, which is a path for a Unix socket; else empty."""
+    """Return the client's address on a same-machine connection, or an empty string for any other connection.
+
+    For a Unix socket, the address is the socket's path.
+    """
     try:
         here, there = sock.getsockname(), sock.getpeername()
-    except OSError:  # the other end has closed it already
+    except OSError:  # the peer has already closed the connection
         return ""
     if sock.family == socket.AF_UNIX:
         return str(there)
@@ -85,7 +92,9 @@ def _listening_user(sock: socket.socket) -> str:
 
 
 def _read(reply: Any) -> tuple[_Place | None, str]:
-    """The place that an answer names, and our address; None if it is an error, or names none."""
+    """Parse a reply to the advertised socket and the client's address. The socket is None for any other
+    reply.
+    """
     elements = reply if isinstance(reply, list) else []
     match [os.fsdecode(each) if isinstance(each, bytes) else str(each) for each in elements]:
         case [path, user, run_id, seen_address, *_]:

@@ -1,4 +1,4 @@
-"""Reads ``redis://`` URLs: the address of a cluster, and settings for the client."""
+"""Parses ``redis://`` URLs into seed addresses and client settings."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ class ParsedUrl:
     """The contents of one or more URLs.
 
     Attributes:
-        seeds: Nodes to ask first, in the order in which they were given.
+        seeds: The seed addresses, in the order given.
         settings: Keyword arguments for :class:`~pycluster.client.options.ClientOptions`.
     """
 
@@ -67,13 +67,14 @@ class ParsedUrl:
 
 
 def parse_url(url: str) -> ParsedUrl:
-    """Read ``redis[s]://[[user]:password@]host[:port][,host[:port]...][/database][?setting=value&...]``.
+    """Parse ``redis[s]://[[user]:password@]host[:port][,host[:port]...][/database][?setting=value&...]``.
 
-    User and password may be percent-encoded; the settings are those of ``ClientOptions`` by their names.
+    The user and password may be percent-encoded. Query parameters use the names of the ``ClientOptions``
+    settings.
 
     Raises:
-        UsageError: the URL has another scheme, a bad port, or a setting that does not exist. The text shows
-            nothing that may be a part of a password.
+        UsageError: The URL has an unsupported scheme, an invalid port or an unknown setting. The message
+            never includes text that could be part of a password.
     """
     scheme, separator, rest = url.strip().partition("://")
     if separator and scheme in ("unix", "redis+unix"):
@@ -98,7 +99,7 @@ def parse_url(url: str) -> ParsedUrl:
         settings.update(_query_settings(query))
     except ValueError as exc:
         if "@" in path + query:
-            # What was taken for the port, the database or a setting may be a part of a password.
+            # Hide the cause: the text parsed as a port, database or setting may be part of a password.
             raise UsageError(
                 "malformed URL: only host, database and settings may follow the last @; "
                 "a / or ? in a password has to be written as %2F or %3F"
@@ -108,7 +109,7 @@ def parse_url(url: str) -> ParsedUrl:
 
 
 def _seeds(hosts: str) -> tuple[Address, ...]:
-    # The messages quote nothing: without its `@host`, or after a misplaced `&`, the text is a password.
+    # Never quote the input in errors: if `@host` is missing or an `&` is misplaced, it contains a password.
     try:
         return tuple(Address.parse(host.strip()) for host in hosts.split(","))
     except ValueError:
@@ -135,8 +136,10 @@ def _query_settings(query: str) -> dict[str, Any]:
 
 
 def parse_urls(urls: str | Iterable[str]) -> ParsedUrl:
-    """Read one URL or several, in a list or with commas between them: the seeds of all, and each setting
-    from the first URL that has it."""
+    """Parse one or more URLs, given as an iterable or as a comma-separated string.
+
+    The result has the seeds of all URLs. Each setting comes from the first URL that specifies it.
+    """
     parsed = [parse_url(url) for url in (BETWEEN_URLS.split(urls) if isinstance(urls, str) else urls)]
     if not parsed:
         raise UsageError("at least one URL is needed")

@@ -1,1 +1,1 @@
-"""Typed commands, one file for each family. Each is written once for all clients: ``protocol/request.py``."""
+"""Typed commands, one module per family. All clients share one definition: see ``protocol/request.py``."""

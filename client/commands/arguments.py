@@ -1,4 +1,4 @@
-"""How arguments of typed commands become words of a command."""
+"""Helpers that convert the parameters of typed command methods to command arguments."""
 
 from __future__ import annotations
 
@@ -10,74 +10,79 @@ from pycluster.client.errors import UsageError
 from pycluster.client.protocol.resp import Argument
 
 Some: TypeAlias = Argument | Iterable[Argument]
-"""One argument, or several."""
+"""A single argument or an iterable of arguments."""
 
 Span: TypeAlias = int | datetime.timedelta
-"""A length of time; a number counts in the command's unit."""
+"""A duration. An integer is interpreted in the command's unit (seconds or milliseconds)."""
 Moment: TypeAlias = int | datetime.datetime
-"""A point in time; a number is Unix time in the command's unit."""
+"""A point in time. An integer is a Unix timestamp in the command's unit (seconds or milliseconds)."""
 
 ExpireCondition = Literal["NX", "XX", "GT", "LT"]
-"""Set the expiry only if the key has none (NX), has one (XX), or the new one is later (GT) or sooner (LT)."""
+"""Set the expiry only if the key has none (NX), has one (XX), or the new one is later (GT) or earlier
+(LT).
+"""
 
 Words: TypeAlias = tuple[Argument, ...]
 
 
 def listed(first: Some, others: Iterable[Argument] = ()) -> Words:
-    """All arguments in one tuple: ``f("a", "b")`` and ``f(["a", "b"])`` mean the same, ``f("ab")`` is one."""
+    """Flatten the arguments into one tuple, so that ``f("a", "b")`` and ``f(["a", "b"])`` are equivalent.
+
+    A string such as ``"ab"`` counts as one argument.
+    """
     if isinstance(first, (str, bytes, bytearray, memoryview, int, float)):
         return (first, *others)
     return (*first, *others)
 
 
 def one_by_one(args: Words) -> Words:
-    """A command whose name and subcommand may stand in one argument, as in redis-py: ``"CONFIG GET"``."""
+    """Split a first argument that holds both command and subcommand, such as redis-py's ``"CONFIG GET"``."""
     if args and isinstance(args[0], str):
         return (*args[0].split(), *args[1:])
     return args
 
 
 def flags(**given: bool) -> Words:
-    """The names of those that are true, in capitals."""
+    """Return the upper-case names of the keyword arguments that are true."""
     return tuple(name.upper() for name, value in given.items() if value)
 
 
 def options(**given: Argument | None) -> Words:
-    """Name and value of those that are not None."""
+    """Return the upper-case name and the value of each keyword argument that is not None, as a flat tuple."""
     return tuple(word for name, value in given.items() if value is not None for word in (name.upper(), value))
 
 
 def one_of(**given: Any) -> None:
-    """Refuse options that exclude each other; raises UsageError."""
+    """Raise ``UsageError`` if more than one of these mutually exclusive options is set."""
     names = [name for name, value in given.items() if value is not None and value is not False]
     if len(names) > 1:
         raise UsageError(f"{' and '.join(names)} exclude each other")
 
 
 def seconds(span: Span) -> int:
-    """A span in whole seconds."""
+    """Convert a duration to whole seconds."""
     return int(span.total_seconds()) if isinstance(span, datetime.timedelta) else span
 
 
 def milliseconds(span: Span) -> int:
-    """A span in whole milliseconds."""
+    """Convert a duration to whole milliseconds."""
     return span // datetime.timedelta(milliseconds=1) if isinstance(span, datetime.timedelta) else span
 
 
 def unix_seconds(moment: Moment) -> int:
-    """A moment as Unix time in seconds."""
+    """Convert a point in time to a Unix timestamp in seconds."""
     return int(moment.timestamp()) if isinstance(moment, datetime.datetime) else moment
 
 
 def unix_milliseconds(moment: Moment) -> int:
-    """A moment as Unix time in milliseconds."""
+    """Convert a point in time to a Unix timestamp in milliseconds."""
     return int(moment.timestamp() * 1_000) if isinstance(moment, datetime.datetime) else moment
 
 
 def expiry(
     ex: Span | None = None, px: Span | None = None, exat: Moment | None = None, pxat: Moment | None = None
 ) -> Words:
-    """The words that say when a value expires; raises UsageError for more than one."""
+    """Return the EX, PX, EXAT or PXAT arguments. Raises ``UsageError`` if more than one is set."""
     given: list[Words] = []
     if ex is not None:
         given.append(("EX", seconds(ex)))
@@ -93,5 +98,5 @@ def expiry(
 
 
 def pairs(mapping: Mapping[Any, Argument]) -> Words:
-    """Keys and values in turns."""
+    """Flatten a mapping into alternating keys and values."""
     return tuple(word for pair in mapping.items() for word in pair)

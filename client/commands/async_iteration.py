@@ -1,4 +1,4 @@
-"""Iterates over keys, and over the contents of large keys, page by page."""
+"""Iterators that page through the keyspace and through large hashes, sets and sorted sets."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ from pycluster.client.protocol.resp import Argument
 
 
 class AsyncIteration(ABC, Generic[V]):
-    """The iterators of the async client. Whatever exists all the time is returned at least once."""
+    """The SCAN-based iterators of the async client.
+
+    An element that exists for the entire iteration is returned at least once.
+    """
 
     hscan: Any
     sscan: Any
@@ -23,15 +26,15 @@ class AsyncIteration(ABC, Generic[V]):
     @property
     @abstractmethod
     def primaries(self) -> tuple[Address, ...]:
-        """The known primaries."""
+        """The addresses of the known primaries."""
 
     @abstractmethod
     async def _ensure_loaded(self) -> None:
-        """Load the slot table if there is none yet."""
+        """Load the slot table unless it is already loaded."""
 
     @abstractmethod
     async def execute(self, *args: Argument, node: Address | tuple[str, int] | None = None) -> Any:
-        """Execute any command."""
+        """Execute an arbitrary command."""
 
     async def scan_iter(
         self,
@@ -41,16 +44,16 @@ class AsyncIteration(ABC, Generic[V]):
         *,
         type: str | None = None,
     ) -> AsyncIterator[V]:
-        """Iterate over all keys, primary by primary, in no order.
+        """Iterate over all keys with SCAN, one primary at a time, in no particular order.
 
-        A key that exists from beginning to end is returned at least once, and sometimes twice. One that comes
-        or goes meanwhile may or may not be returned, and so may keys of slots that move.
+        A key that exists for the entire iteration is returned at least once, and may be returned twice. Keys
+        that are added or deleted during the iteration, and keys in migrating slots, may be missed.
 
         Args:
-            match: A glob pattern.
-            count: About how many keys a server looks at in each call.
-            type: Only keys of this data type.
-            _type: redis-py's name for ``type``.
+            match: Return only keys that match this glob pattern.
+            count: A hint for how many keys the server examines per call.
+            type: Return only keys of this data type.
+            _type: Alias of ``type``, for compatibility with redis-py.
         """
         await self._ensure_loaded()
         for node in self.primaries:
@@ -73,13 +76,15 @@ class AsyncIteration(ABC, Generic[V]):
         count: int | None = None,
         no_values: bool | None = None,
     ) -> AsyncIterator[Any]:
-        """Iterate over the fields and values of a hash, as pairs; with ``no_values`` only over fields."""
+        """Iterate over the ``(field, value)`` pairs of a hash, or only over its fields if ``no_values`` is
+        set.
+        """
         return self._pages(self.hscan, name, match=match, count=count, no_values=no_values)
 
     def sscan_iter(
         self, name: Argument, match: Argument | None = None, count: int | None = None
     ) -> AsyncIterator[V]:
-        """Iterate over the members of a set."""
+        """Iterate over the members of a set with SSCAN."""
         return self._pages(self.sscan, name, match=match, count=count)
 
     def zscan_iter(
@@ -89,5 +94,5 @@ class AsyncIteration(ABC, Generic[V]):
         count: int | None = None,
         score_cast_func: Cast = float,
     ) -> AsyncIterator[tuple[V, Any]]:
-        """Iterate over the members of a sorted set with their scores."""
+        """Iterate over the ``(member, score)`` pairs of a sorted set with ZSCAN."""
         return self._pages(self.zscan, name, match=match, count=count, score_cast_func=score_cast_func)

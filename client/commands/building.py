@@ -1,4 +1,4 @@
-"""Requests made of words alone: the command table knows where the key stands and what a repeat would do."""
+"""Builds requests from command arguments. The command table supplies the key position and retry safety."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ _BUILT_IN: Final = CommandTable()
 
 
 def request(*words: Argument, decode: Callable[[Any], Any] | None = None) -> Request[Any]:
-    """The request for a command that the table knows."""
+    """Build the request for a command in the built-in command table."""
     spec = _BUILT_IN.find(words)
     assert spec is not None, f"{words[0]!r} is not in the command table"
     return Request(words, spec.first_key(words), spec.access, decode)
 
 
 def blocking(*words: Argument, decode: Callable[[Any], Any] | None = None) -> Request[Any]:
-    """The same for one that may wait in the server."""
+    """Build the request for a blocking command, and record how long it may block on the server."""
     made = request(*words, decode=decode)
     made.block_ms = block_ms(str(words[0]), words)
     return made

@@ -25,37 +25,39 @@ from pycluster.client.protocol.resp import Argument
 def _expire(
     name: str, key: Argument, when: int, condition: ExpireCondition | bool | None, **given: bool
 ) -> Request[bool]:
-    if condition is True:  # as redis-py's first condition
+    if condition is True:  # redis-py has ``nx`` in this position
         given["nx"] = True
     words = flags(**given) + ((condition,) if isinstance(condition, str) else ())
     if not words:
-        # An expiry in the past deletes the key, and a repeat would then find none.
+        # An expiry in the past deletes the key, so a retry would report that the key does not exist.
         access = Access.IDEMPOTENT if when > 0 and not name.endswith("AT") else WRITE
         return Request((name, key, when), key, access, replies.done)
     return Request((name, key, when, *words), key, WRITE, replies.done)
 
 
 class GenericCommands(CommandSet[V]):
-    """Keys: existence, expiry, names."""
+    """Commands for deleting, expiring, renaming and inspecting keys."""
 
     @command
     def delete(self, *keys: Argument) -> SplitRequest[int]:
-        """Delete keys, one DEL per hash slot; returns how many there were."""
+        """Delete keys and return the number deleted. Sends one DEL per hash slot."""
         return SplitRequest("DEL", [(key,) for key in keys], WRITE, replies.total)
 
     @command
     def unlink(self, *keys: Argument) -> SplitRequest[int]:
-        """As :meth:`delete`; large values are freed later."""
+        """Delete keys like :meth:`delete`, but free large values in the background. Returns the number
+        deleted.
+        """
         return SplitRequest("UNLINK", [(key,) for key in keys], WRITE, replies.total)
 
     @command
     def exists(self, *keys: Argument) -> SplitRequest[int]:
-        """How many of the keys exist; a key given twice counts twice."""
+        """Return how many of the keys exist. A key that is passed twice is counted twice."""
         return SplitRequest("EXISTS", [(key,) for key in keys], READ, replies.total)
 
     @command
     def touch(self, *keys: Argument) -> SplitRequest[int]:
-        """Mark keys as used just now; returns how many there are."""
+        """Update the last access time of the keys and return how many of them exist."""
         return SplitRequest("TOUCH", [(key,) for key in keys], READ, replies.total)
 
     @command
@@ -71,16 +73,19 @@ class GenericCommands(CommandSet[V]):
         *,
         nx: bool = False,
     ) -> Request[bool]:
-        """Let a key expire after so many seconds; False if there is no such key or the condition fails.
+        """Set a key's time to live in seconds.
 
         Args:
-            key: the key.
-            seconds: when.
-            condition: ``"NX"``, ``"XX"``, ``"GT"`` or ``"LT"``; True means NX.
-            xx: only if the key has an expiry.
-            gt: only if that is sooner.
-            lt: only if that is later.
-            nx: only if it has none.
+            key: The key to expire.
+            seconds: The time to live, as an integer or a ``timedelta``.
+            condition: ``"NX"``, ``"XX"``, ``"GT"`` or ``"LT"``. True means NX.
+            xx: Set the expiry only if the key already has one.
+            gt: Set the expiry only if it is later than the current one.
+            lt: Set the expiry only if it is earlier than the current one.
+            nx: Set the expiry only if the key has none.
+
+        Returns:
+            True if the expiry was set, False if the key does not exist or the condition is not met.
         """
         return _expire("EXPIRE", key, _seconds(seconds), condition, nx=nx, xx=xx, gt=gt, lt=lt)
 
@@ -97,7 +102,7 @@ class GenericCommands(CommandSet[V]):
         *,
         nx: bool = False,
     ) -> Request[bool]:
-        """As :meth:`expire`, in milliseconds."""
+        """Set a key's time to live in milliseconds. Options and return value are as for :meth:`expire`."""
         return _expire("PEXPIRE", key, _milliseconds(milliseconds), condition, nx=nx, xx=xx, gt=gt, lt=lt)
 
     @command
@@ -113,7 +118,7 @@ class GenericCommands(CommandSet[V]):
         *,
         nx: bool = False,
     ) -> Request[bool]:
-        """Let a key expire at a Unix time in seconds; returns as :meth:`expire`."""
+        """Expire a key at a Unix time in seconds. Options and return value are as for :meth:`expire`."""
         return _expire("EXPIREAT", key, unix_seconds(unix_s), condition, nx=nx, xx=xx, gt=gt, lt=lt)
 
     @command
@@ -129,52 +134,62 @@ class GenericCommands(CommandSet[V]):
         *,
         nx: bool = False,
     ) -> Request[bool]:
-        """As :meth:`expireat`, in milliseconds."""
+        """Expire a key at a Unix time in milliseconds. Options and return value are as for :meth:`expire`."""
         return _expire("PEXPIREAT", key, unix_milliseconds(unix_ms), condition, nx=nx, xx=xx, gt=gt, lt=lt)
 
     @command
     @renamed(name="key")
     def persist(self, key: Argument) -> Request[bool]:
-        """Take a key's expiry away; False if it had none."""
+        """Remove a key's expiry. Returns False if the key has no expiry or does not exist."""
         return Request(("PERSIST", key), key, WRITE, replies.done)
 
     @command
     @renamed(name="key")
     def ttl(self, key: Argument) -> Request[int]:
-        """Seconds until a key expires, rounded; -1: never; -2: there is no such key."""
+        """Return a key's time to live, rounded to seconds: -1 if it has no expiry, -2 if it does not
+        exist.
+        """
         return Request(("TTL", key), key, READ, replies.integer)
 
     @command
     @renamed(name="key")
     def pttl(self, key: Argument) -> Request[int]:
-        """Milliseconds until a key expires; -1: never; -2: there is no such key."""
+        """Return a key's time to live in milliseconds: -1 if it has no expiry, -2 if it does not exist."""
         return Request(("PTTL", key), key, READ, replies.integer)
 
     @command
     def expiretime(self, key: Argument) -> Request[int]:
-        """Unix time in seconds at which a key expires; -1: never; -2: there is no such key."""
+        """Return a key's expiry as a Unix time in seconds: -1 if it has none, -2 if the key does not
+        exist.
+        """
         return Request(("EXPIRETIME", key), key, READ, replies.integer)
 
     @command
     def pexpiretime(self, key: Argument) -> Request[int]:
-        """As :meth:`expiretime`, in milliseconds."""
+        """Return a key's expiry as a Unix time in milliseconds: -1 if it has none, -2 if the key does not
+        exist.
+        """
         return Request(("PEXPIRETIME", key), key, READ, replies.integer)
 
     @command
     @renamed(name="key")
     def type(self, key: Argument) -> Request[str]:
-        """The data type of a key, such as ``string``; ``none``: there is no such key."""
+        """Return a key's data type, such as ``"string"``, or ``"none"`` if the key does not exist."""
         return Request(("TYPE", key), key, READ, replies.text)
 
     @command
     @renamed(src="key", dst="new_key")
     def rename(self, key: Argument, new_key: Argument) -> Request[None]:
-        """Rename a key within its hash slot, over what had that name; raises ResponseError without a key."""
+        """Rename a key, overwriting ``new_key`` if it exists. Both names must be in the same hash slot.
+
+        Raises:
+            ResponseError: ``key`` does not exist.
+        """
         return Request(("RENAME", key, new_key), key, WRITE, replies.nothing)
 
     @command
     def renamenx(self, src: Argument, dst: Argument) -> Request[bool]:
-        """Rename a key within its hash slot, unless the name is taken."""
+        """Rename ``src`` to ``dst`` in the same hash slot. Returns False if ``dst`` already exists."""
         return request("RENAMENX", src, dst, decode=replies.done)
 
     @command
@@ -185,24 +200,29 @@ class GenericCommands(CommandSet[V]):
         destination_db: int | None = None,
         replace: bool = False,
     ) -> Request[bool]:
-        """Copy a key within its hash slot; False if there is no source, or a destination to keep."""
+        """Copy a key to another key in the same hash slot.
+
+        Returns False if ``source`` does not exist, or if ``destination`` exists and ``replace`` is not set.
+        """
         words: Words = options(db=destination_db) + flags(replace=replace)
         return Request(("COPY", source, destination, *words), source, WRITE, replies.done)
 
     @command
     def object_encoding(self, key: Argument) -> Request[str | None]:
-        """How a key's value is laid out in memory, such as ``embstr``; None: there is no such key."""
+        """Return the internal encoding of a key's value, such as ``"embstr"``, or None if the key is
+        missing.
+        """
         return Request(("OBJECT", "ENCODING", key), key, READ, replies.text_or_none)
 
     @command
     def memory_usage(self, key: Argument, samples: int | None = None) -> Request[int | None]:
-        """About how many bytes a key takes; None: there is no such key."""
+        """Return the approximate memory usage of a key in bytes, or None if the key does not exist."""
         return request("MEMORY", "USAGE", key, *options(samples=samples))
 
     @command
     @renamed(name="key")
     def dump(self, key: Argument) -> Request[bytes | None]:
-        """A key's value as RESTORE takes it, always bytes; None: there is no such key."""
+        """Serialize a key's value for :meth:`restore`. Returns bytes, or None if the key does not exist."""
         return Request(("DUMP", key), key, READ, binary=True)
 
     @command
@@ -216,11 +236,14 @@ class GenericCommands(CommandSet[V]):
         idletime: int | None = None,
         frequency: int | None = None,
     ) -> Request[V]:
-        """Make a key of what :meth:`dump` returned; it expires after ``ttl`` ms, 0: never. Returns OK."""
+        """Create a key from the output of :meth:`dump` and return OK.
+
+        ``ttl`` is the time to live in milliseconds; 0 means no expiry.
+        """
         one_of(idletime=idletime, frequency=frequency)
         words: Words = flags(replace=replace, absttl=absttl) + options(idletime=idletime, freq=frequency)
         return request("RESTORE", name, ttl, value, *words)
 
 
-# Where parameters have these names.
+# Aliases for use in methods whose parameters shadow these names.
 _seconds, _milliseconds = seconds, milliseconds

@@ -1,4 +1,4 @@
-"""Commands on places: sorted sets whose scores are positions."""
+"""Geospatial commands. A geospatial index is a sorted set whose scores encode coordinates."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def _within(
     store: Argument | None,
     store_dist: Argument | None,
 ) -> tuple[Words, Callable[[Any], Any] | None]:
-    """What GEORADIUS and GEORADIUSBYMEMBER have behind the centre, and how to read the reply."""
+    """Return the GEORADIUS or GEORADIUSBYMEMBER arguments that follow the centre, and the reply decoder."""
     one_of(store=store, store_dist=store_dist)
     stored = options(store=store, storedist=store_dist)
     words = (radius, unit or "m", *flags(withcoord=coord, withdist=dist, withhash=hash_), *more, *stored)
@@ -52,7 +52,7 @@ def _area(
     height: float | None,
     unit: str,
 ) -> tuple[Argument, ...]:
-    """From where to search, and how far."""
+    """Return the GEOSEARCH arguments for the centre and the shape of the search area."""
     if member is not None and longitude is None and latitude is None:
         centre: tuple[Argument, ...] = ("FROMMEMBER", member)
     elif member is None and longitude is not None and latitude is not None:
@@ -67,13 +67,16 @@ def _area(
 
 
 class GeoCommands(CommandSet[V]):
-    """Places by longitude and latitude."""
+    """Commands for storing and searching locations by longitude and latitude."""
 
     @command
     def geoadd(
         self, name: Argument, values: Sequence[Argument], nx: bool = False, xx: bool = False, ch: bool = False
     ) -> Request[int]:
-        """Add places, given as longitude, latitude and name in turns; returns how many are new."""
+        """Add members to a geospatial index and return the number added.
+
+        ``values`` is a flat sequence of longitude, latitude and member name, repeated for each member.
+        """
         one_of(nx=nx, xx=xx)
         if len(values) % 3:
             raise UsageError("values are longitude, latitude and name in turns")
@@ -83,18 +86,21 @@ class GeoCommands(CommandSet[V]):
     def geodist(
         self, name: Argument, place1: Argument, place2: Argument, unit: str | None = None
     ) -> Request[float | None]:
-        """The distance of two places in metres, or in ``unit``: km, mi, ft."""
+        """Return the distance between two members, or None if either is missing.
+
+        The distance is in metres unless ``unit`` is ``"km"``, ``"mi"`` or ``"ft"``.
+        """
         words = () if unit is None else (unit,)
         return request("GEODIST", name, place1, place2, *words, decode=replies.number_or_none)
 
     @command
     def geohash(self, name: Argument, *values: Argument) -> Request[list[str | None]]:
-        """Places as geohashes."""
+        """Return the geohash string of each member, or None for a missing member."""
         return request("GEOHASH", name, *values, decode=replies.texts)
 
     @command
     def geopos(self, name: Argument, *values: Argument) -> Request[list[tuple[float, float] | None]]:
-        """Longitude and latitude of places."""
+        """Return the ``(longitude, latitude)`` of each member, or None for a missing member."""
         return request("GEOPOS", name, *values, decode=replies.positions)
 
     @command
@@ -115,10 +121,11 @@ class GeoCommands(CommandSet[V]):
         withdist: bool = False,
         withhash: bool = False,
     ) -> Request[list[Any]]:
-        """Places within a radius or box around a member or a position.
+        """Find the members within a radius or box, centred on a member or on a longitude and latitude.
 
         Returns:
-            names; or lists of name, distance, hash and position, of these what is asked for.
+            A list of member names. With ``withdist``, ``withhash`` or ``withcoord``, each item is instead a
+            list of the name followed by the requested distance, hash and coordinates, in that order.
         """
         words = _area(member, longitude, latitude, radius, width, height, unit)
         words += _sorted(sort) + _count(count, any)
@@ -143,7 +150,10 @@ class GeoCommands(CommandSet[V]):
         any: bool = False,
         storedist: bool = False,
     ) -> Request[int]:
-        """Store what :meth:`geosearch` finds, with ``storedist`` by distance; returns how many there are."""
+        """Search like :meth:`geosearch`, store the matches in ``dest`` and return their number.
+
+        With ``storedist``, each member's score is its distance from the centre.
+        """
         words = _area(member, longitude, latitude, radius, width, height, unit)
         words += _sorted(sort) + _count(count, any) + flags(storedist=storedist)
         return request("GEOSEARCHSTORE", dest, name, *words)
@@ -165,7 +175,7 @@ class GeoCommands(CommandSet[V]):
         store_dist: Argument | None = None,
         any: bool = False,
     ) -> Request[Any]:
-        """The older form of :meth:`geosearch` around a position."""
+        """Find the members within ``radius`` of a longitude and latitude. Superseded by :meth:`geosearch`."""
         words, decode = _within(
             radius,
             unit,
@@ -194,7 +204,7 @@ class GeoCommands(CommandSet[V]):
         store_dist: Argument | None = None,
         any: bool = False,
     ) -> Request[Any]:
-        """The older form of :meth:`geosearch` around a member."""
+        """Find the members within ``radius`` of another member. Superseded by :meth:`geosearch`."""
         words, decode = _within(
             radius,
             unit,

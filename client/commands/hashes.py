@@ -31,7 +31,7 @@ from pycluster.client.protocol.resp import Argument
 def _fields(
     key: Argument | None, value: Argument | None, mapping: Mapping[Any, Argument] | None, items: Some | None
 ) -> tuple[Argument, ...]:
-    """Fields and values, given in any of redis-py's ways."""
+    """Flatten fields and values, passed in any of the forms that redis-py accepts, into command arguments."""
     words = (() if items is None else listed(items)) + (() if key is None else (key, _given(value)))
     words += pairs(mapping) if mapping else ()
     if not words:
@@ -51,11 +51,11 @@ def _expire(command_name: str, name: Argument, when: int, fields: Words, **given
 
 
 class HashCommands(CommandSet[V]):
-    """Hashes: fields and values under one key."""
+    """Commands on hashes, which map fields to values under one key."""
 
     @command
     def hget(self, name: Argument, key: Argument) -> Request[V | None]:
-        """The value of a field; None if there is none."""
+        """Return the value of the field ``key`` in the hash ``name``, or None if the field does not exist."""
         return request("HGET", name, key)
 
     @command
@@ -67,75 +67,83 @@ class HashCommands(CommandSet[V]):
         mapping: Mapping[Any, Argument] | None = None,
         items: Iterable[Argument] | None = None,
     ) -> Request[int]:
-        """Set a field, all of ``mapping``, or ``items`` (fields and values in turns); returns how many are
-        new."""
+        """Set fields in a hash and return the number of fields that were newly added.
+
+        Pass one field as ``key`` and ``value``, or several as ``mapping`` or as ``items`` (alternating fields
+        and values).
+        """
         return request("HSET", name, *_fields(key, value, mapping, items))
 
     @command
     def hsetnx(self, name: Argument, key: Argument, value: Argument) -> Request[int]:
-        """Set a field that does not exist; 0 if it does."""
+        """Set a field only if it does not exist. Returns 1 if the field was set, otherwise 0."""
         return request("HSETNX", name, key, value)
 
     @command
     def hmset(self, name: Argument, mapping: Mapping[Any, Argument]) -> Request[bool]:
-        """Set all fields of ``mapping``; :meth:`hset` also says how many are new."""
+        """Set the fields in ``mapping`` and return True. Use :meth:`hset` to get the number of new fields."""
         return request("HMSET", name, *_fields(None, None, mapping, None), decode=replies.done)
 
     @command
     def hmget(self, name: Argument, keys: Some, *args: Argument) -> Request[list[V | None]]:
-        """The values of several fields, None where there is none."""
+        """Return the values of the given fields, with None for each missing field."""
         return request("HMGET", name, *listed(keys, args))
 
     @command
     def hgetall(self, name: Argument) -> Request[dict[V, V]]:
-        """All fields and values."""
+        """Return all fields and values of a hash as a dict."""
         return request("HGETALL", name, decode=replies.as_dict)
 
     @command
     def hkeys(self, name: Argument) -> Request[list[V]]:
-        """All fields."""
+        """Return all field names of a hash."""
         return request("HKEYS", name)
 
     @command
     def hvals(self, name: Argument) -> Request[list[V]]:
-        """All values."""
+        """Return all values of a hash."""
         return request("HVALS", name)
 
     @command
     def hlen(self, name: Argument) -> Request[int]:
-        """The number of fields."""
+        """Return the number of fields in a hash."""
         return request("HLEN", name)
 
     @command
     def hstrlen(self, name: Argument, key: Argument) -> Request[int]:
-        """The length of a field's value in bytes."""
+        """Return the length of a field's value in bytes, or 0 if the field does not exist."""
         return request("HSTRLEN", name, key)
 
     @command
     def hexists(self, name: Argument, key: Argument) -> Request[bool]:
-        """Whether a field exists."""
+        """Return whether the field ``key`` exists in the hash ``name``."""
         return request("HEXISTS", name, key, decode=replies.done)
 
     @command
     def hdel(self, name: Argument, *keys: Argument) -> Request[int]:
-        """Delete fields; returns how many there were."""
+        """Delete fields from a hash and return the number deleted."""
         return request("HDEL", name, *keys)
 
     @command
     def hincrby(self, name: Argument, key: Argument, amount: int = 1) -> Request[int]:
-        """Add to an integer field, which starts as 0; returns the sum."""
+        """Increment a field by the integer ``amount`` and return the new value. A missing field counts
+        as 0.
+        """
         return request("HINCRBY", name, key, amount)
 
     @command
     def hincrbyfloat(self, name: Argument, key: Argument, amount: float = 1.0) -> Request[float]:
-        """Add to a decimal field, which starts as 0; returns the sum."""
+        """Increment a field by the float ``amount`` and return the new value. A missing field counts as 0."""
         return request("HINCRBYFLOAT", name, key, amount, decode=replies.number)
 
     @command
     def hrandfield(
         self, key: Argument, count: int | None = None, withvalues: bool = False
     ) -> Request[V | list[V] | None]:
-        """A field at random; with ``count`` a list, with ``withvalues`` fields and values in turns."""
+        """Return a random field of a hash, or a list of random fields if ``count`` is given.
+
+        With ``count`` and ``withvalues``, the list alternates between fields and values.
+        """
         if count is None:
             return request("HRANDFIELD", key)
         return request("HRANDFIELD", key, count, *flags(withvalues=withvalues), decode=replies.flat)
@@ -149,14 +157,17 @@ class HashCommands(CommandSet[V]):
         count: int | None = None,
         no_values: bool | None = None,
     ) -> Request[tuple[int, Any]]:
-        """A cursor for the next call (0: all was seen), and some fields with their values."""
+        """Scan one page of a hash. Returns the next cursor (0 when done) and a dict of fields and values.
+
+        With ``no_values``, the page is a list of fields instead.
+        """
         words = options(match=match, count=count) + flags(novalues=bool(no_values))
         read = list if no_values else replies.as_dict
         return request("HSCAN", name, cursor, *words, decode=replies.scanned(read))
 
     @command
     def hgetdel(self, name: Argument, *keys: Argument) -> Request[list[V | None]]:
-        """The values of fields, which are deleted."""
+        """Delete fields from a hash and return their values, with None for each missing field."""
         return request("HGETDEL", name, "FIELDS", len(keys), *keys)
 
     @command
@@ -170,7 +181,7 @@ class HashCommands(CommandSet[V]):
         pxat: Moment | None = None,
         persist: bool = False,
     ) -> Request[list[V | None]]:
-        """The values of fields, whose expiry is set or taken away."""
+        """Return the values of the given fields, and set their expiry or remove it (``persist``)."""
         words = expiry(ex, px, exat, pxat) + flags(persist=persist)
         return request("HGETEX", name, *words, "FIELDS", len(keys), *keys)
 
@@ -189,9 +200,13 @@ class HashCommands(CommandSet[V]):
         data_persist_option: Literal["FNX", "FXX"] | None = None,
         keepttl: bool = False,
     ) -> Request[int]:
-        """Set fields with an expiry; FNX: only if none of them exists, FXX: only if all do. 0: not set."""
+        """Set fields in a hash together with their expiry. Returns 1 if they were set, otherwise 0.
+
+        With ``data_persist_option="FNX"``, the fields are set only if none of them exists; with ``"FXX"``,
+        only if all of them exist.
+        """
         fields = _fields(key, value, mapping, items)
-        # redis-py has an enumeration for the option.
+        # Also accept the enum that redis-py uses for this option.
         option = getattr(data_persist_option, "value", data_persist_option)
         words: Words = () if option is None else (option,)
         words += expiry(ex, px, exat, pxat) + flags(keepttl=keepttl)
@@ -208,9 +223,11 @@ class HashCommands(CommandSet[V]):
         gt: bool = False,
         lt: bool = False,
     ) -> Request[list[int]]:
-        """Let fields expire after so many seconds.
+        """Set the time to live of hash fields, in seconds.
 
-        Per field: 1: done, 0: the condition fails, 2: deleted, as the time is over, -2: there is none.
+        Returns:
+            One code per field: 1 if the expiry was set, 0 if the condition was not met, 2 if the field was
+            deleted because the time has already passed, or -2 if the field does not exist.
         """
         return _expire("HEXPIRE", name, _seconds(seconds), fields, nx=nx, xx=xx, gt=gt, lt=lt)
 
@@ -225,7 +242,7 @@ class HashCommands(CommandSet[V]):
         gt: bool = False,
         lt: bool = False,
     ) -> Request[list[int]]:
-        """As :meth:`hexpire`, in milliseconds."""
+        """Set the time to live of hash fields, in milliseconds. Returns the same codes as :meth:`hexpire`."""
         return _expire("HPEXPIRE", name, _milliseconds(milliseconds), fields, nx=nx, xx=xx, gt=gt, lt=lt)
 
     @command
@@ -239,7 +256,7 @@ class HashCommands(CommandSet[V]):
         gt: bool = False,
         lt: bool = False,
     ) -> Request[list[int]]:
-        """As :meth:`hexpire`, at a Unix time in seconds."""
+        """Expire hash fields at a Unix time in seconds. Returns the same codes as :meth:`hexpire`."""
         return _expire("HEXPIREAT", name, unix_seconds(unix_time_seconds), fields, nx=nx, xx=xx, gt=gt, lt=lt)
 
     @command
@@ -253,35 +270,44 @@ class HashCommands(CommandSet[V]):
         gt: bool = False,
         lt: bool = False,
     ) -> Request[list[int]]:
-        """As :meth:`hexpire`, at a Unix time in milliseconds."""
+        """Expire hash fields at a Unix time in milliseconds. Returns the same codes as :meth:`hexpire`."""
         when = unix_milliseconds(unix_time_milliseconds)
         return _expire("HPEXPIREAT", name, when, fields, nx=nx, xx=xx, gt=gt, lt=lt)
 
     @command
     def hpersist(self, name: Argument, *fields: Argument) -> Request[list[int]]:
-        """Take the expiry of fields away. Per field: 1: done, -1: it had none, -2: there is none."""
+        """Remove the expiry of hash fields.
+
+        Returns:
+            One code per field: 1 if the expiry was removed, -1 if the field had none, or -2 if the field does
+            not exist.
+        """
         return request("HPERSIST", name, "FIELDS", len(fields), *fields)
 
     @command
     def httl(self, key: Argument, *fields: Argument) -> Request[list[int]]:
-        """Seconds until fields expire; -1: never; -2: there is no such field."""
+        """Return each field's time to live in seconds: -1 if it has no expiry, -2 if it does not exist."""
         return request("HTTL", key, "FIELDS", len(fields), *fields)
 
     @command
     def hpttl(self, key: Argument, *fields: Argument) -> Request[list[int]]:
-        """As :meth:`httl`, in milliseconds."""
+        """Return each field's time to live in milliseconds: -1 if it has no expiry, -2 if it does not
+        exist.
+        """
         return request("HPTTL", key, "FIELDS", len(fields), *fields)
 
     @command
     def hexpiretime(self, key: Argument, *fields: Argument) -> Request[list[int]]:
-        """Unix times in seconds at which fields expire; -1: never; -2: there is no such field."""
+        """Return each field's expiry as a Unix time in seconds: -1 if it has none, -2 if it is missing."""
         return request("HEXPIRETIME", key, "FIELDS", len(fields), *fields)
 
     @command
     def hpexpiretime(self, key: Argument, *fields: Argument) -> Request[list[int]]:
-        """As :meth:`hexpiretime`, in milliseconds."""
+        """Return each field's expiry as a Unix time in milliseconds: -1 if it has none, -2 if it is
+        missing.
+        """
         return request("HPEXPIRETIME", key, "FIELDS", len(fields), *fields)
 
 
-# Where parameters have these names.
+# Aliases for use in methods whose parameters shadow these names.
 _seconds, _milliseconds = seconds, milliseconds

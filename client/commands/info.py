@@ -1,4 +1,4 @@
-"""What INFO answers, as a dict."""
+"""Parser for INFO replies."""
 
 from __future__ import annotations
 
@@ -6,9 +6,12 @@ from typing import Any
 
 
 def parse(reply: Any) -> dict[str, Any]:
-    """Values by their names: numbers, text, and dicts for lines such as ``db0:keys=1,expires=0``."""
+    """Parse an INFO reply into a dict of numbers and strings.
+
+    A line such as ``db0:keys=1,expires=0`` becomes a nested dict.
+    """
     text = reply.decode("utf-8", "replace") if isinstance(reply, bytes) else str(reply)
-    # Not splitlines(), which also cuts at characters that the names of errors may have.
+    # Avoid splitlines(): it also splits on characters that can occur in error names.
     ended = text.replace("\r\n", "\n").split("\n")
     lines = (line.partition(":") for line in ended if line and not line.startswith("#"))
     return {name: _value(value) for name, _colon, value in lines}

@@ -27,71 +27,85 @@ def _sort_words(
 
 
 class ListCommands(CommandSet[V]):
-    """Lists, and SORT."""
+    """List commands and SORT."""
 
     @command
     def lpush(self, name: Argument, *values: Argument) -> Request[int]:
-        """Put values before a list, one after the other; returns its length."""
+        """Push values onto the head of a list, one at a time, and return the list's new length."""
         return request("LPUSH", name, *values)
 
     @command
     def rpush(self, name: Argument, *values: Argument) -> Request[int]:
-        """Append values to a list; returns its length."""
+        """Append values to the tail of a list and return the list's new length."""
         return request("RPUSH", name, *values)
 
     @command
     def lpushx(self, name: Argument, *values: Argument) -> Request[int]:
-        """As :meth:`lpush`, if there is such a list."""
+        """Push values onto the head of an existing list. Returns the new length, or 0 if there is no list."""
         return request("LPUSHX", name, *values)
 
     @command
     def rpushx(self, name: Argument, *values: Argument) -> Request[int]:
-        """As :meth:`rpush`, if there is such a list."""
+        """Append values to an existing list. Returns the new length, or 0 if there is no list."""
         return request("RPUSHX", name, *values)
 
     @command
     def lpop(self, name: Argument, count: int | None = None) -> Request[V | list[V] | None]:
-        """Remove and return the first element, or a list of the first ``count``."""
+        """Remove and return the first element, or a list of the first ``count`` elements.
+
+        Returns None if the list does not exist.
+        """
         return request("LPOP", name) if count is None else request("LPOP", name, count)
 
     @command
     def rpop(self, name: Argument, count: int | None = None) -> Request[V | list[V] | None]:
-        """Remove and return the last element, or a list of the last ``count``."""
+        """Remove and return the last element, or a list of the last ``count`` elements.
+
+        Returns None if the list does not exist.
+        """
         return request("RPOP", name) if count is None else request("RPOP", name, count)
 
     @command
     def llen(self, name: Argument) -> Request[int]:
-        """The length of a list."""
+        """Return the length of a list, or 0 if it does not exist."""
         return request("LLEN", name)
 
     @command
     def lindex(self, name: Argument, index: int) -> Request[V | None]:
-        """An element by its position; negative ones count from the end."""
+        """Return the element at ``index``, or None if it is out of range. Negative indexes count from the
+        end.
+        """
         return request("LINDEX", name, index)
 
     @command
     def lrange(self, name: Argument, start: int, end: int) -> Request[list[V]]:
-        """Elements ``start`` to ``end``, both included; negative positions count from the end."""
+        """Return the elements from ``start`` to ``end``, inclusive. Negative indexes count from the end."""
         return request("LRANGE", name, start, end)
 
     @command
     def lset(self, name: Argument, index: int, value: Argument) -> Request[bool]:
-        """Set an element by its position; raises ResponseError where there is none."""
+        """Replace the element at ``index`` and return True. Raises ``ResponseError`` if it does not exist."""
         return request("LSET", name, index, value, decode=replies.done)
 
     @command
     def linsert(self, name: Argument, where: str, refvalue: Argument, value: Argument) -> Request[int]:
-        """Insert BEFORE or AFTER the first ``refvalue``; returns the length, -1 if there is none."""
+        """Insert ``value`` next to the first occurrence of ``refvalue``; ``where`` is BEFORE or AFTER.
+
+        Returns the list's new length, or -1 if ``refvalue`` was not found.
+        """
         return request("LINSERT", name, where, refvalue, value)
 
     @command
     def lrem(self, name: Argument, count: int, value: Argument) -> Request[int]:
-        """Remove the first ``count`` elements of this value, the last ones if negative, all if 0."""
+        """Remove up to ``count`` occurrences of ``value`` and return the number removed.
+
+        A positive ``count`` searches from the head, a negative one from the tail, and 0 removes all.
+        """
         return request("LREM", name, count, value)
 
     @command
     def ltrim(self, name: Argument, start: int, end: int) -> Request[bool]:
-        """Keep only elements ``start`` to ``end``."""
+        """Trim a list to the elements from ``start`` to ``end``, inclusive, and return True."""
         return request("LTRIM", name, start, end, decode=replies.done)
 
     @command
@@ -103,37 +117,51 @@ class ListCommands(CommandSet[V]):
         count: int | None = None,
         maxlen: int | None = None,
     ) -> Request[int | list[int] | None]:
-        """The position of a value, of its ``rank``-th occurrence, or with ``count`` a list of positions."""
+        """Return the index of ``value`` in a list, or None if it is not found.
+
+        ``rank`` selects the n-th occurrence. With ``count``, a list of indexes is returned.
+        """
         return request("LPOS", name, value, *options(rank=rank, count=count, maxlen=maxlen))
 
     @command
     def lmove(
         self, first_list: Argument, second_list: Argument, src: str = "LEFT", dest: str = "RIGHT"
     ) -> Request[V | None]:
-        """Move an element from one end of a list to an end of another in the same slot."""
+        """Pop an element from the ``src`` end of one list and push it onto the ``dest`` end of another.
+
+        Returns the element, or None if ``first_list`` is empty. Both keys must be in the same slot.
+        """
         return request("LMOVE", first_list, second_list, src, dest)
 
     @command
     def rpoplpush(self, src: Argument, dst: Argument) -> Request[V | None]:
-        """Move the last element of a list before another in the same slot."""
+        """Move the last element of ``src`` to the head of ``dst``.
+
+        Returns the element, or None if ``src`` is empty. Both keys must be in the same slot.
+        """
         return request("RPOPLPUSH", src, dst)
 
     @command
     def lmpop(
         self, num_keys: int, *args: Argument, direction: str, count: int | None = 1
     ) -> Request[list[Any] | None]:
-        """Pop from the first list that has elements: its key, and what was popped."""
+        """Pop up to ``count`` elements from the first non-empty list. Returns ``[key, elements]`` or None."""
         return request("LMPOP", num_keys, *args, direction, *options(count=count))
 
     @command
     def blpop(self, keys: Some, timeout: float | None = 0) -> Request[tuple[V, V] | None]:
-        """Pop the first element of the first list that has any; waits for one for ``timeout`` seconds (0: for
-        ever), which the client's own time limit comes on top of. Returns key and element."""
+        """Pop the first element of the first non-empty list, blocking until one is available.
+
+        Waits for up to ``timeout`` seconds (0 waits indefinitely). The client's own timeout is added to that.
+
+        Returns:
+            ``(key, element)``, or None on timeout.
+        """
         return blocking("BLPOP", *listed(keys), timeout or 0, decode=replies.as_tuple)
 
     @command
     def brpop(self, keys: Some, timeout: float | None = 0) -> Request[tuple[V, V] | None]:
-        """As :meth:`blpop`, from the end."""
+        """Like :meth:`blpop`, but pop the last element. Returns ``(key, element)``, or None on timeout."""
         return blocking("BRPOP", *listed(keys), timeout or 0, decode=replies.as_tuple)
 
     @command
@@ -145,19 +173,19 @@ class ListCommands(CommandSet[V]):
         src: str = "LEFT",
         dest: str = "RIGHT",
     ) -> Request[V | None]:
-        """As :meth:`lmove`; waits for an element."""
+        """Like :meth:`lmove`, but block for up to ``timeout`` seconds. Returns None on timeout."""
         return blocking("BLMOVE", first_list, second_list, src, dest, timeout)
 
     @command
     def brpoplpush(self, src: Argument, dst: Argument, timeout: float | None = 0) -> Request[V | None]:
-        """As :meth:`rpoplpush`; waits for an element."""
+        """Like :meth:`rpoplpush`, but block for up to ``timeout`` seconds. Returns None on timeout."""
         return blocking("BRPOPLPUSH", src, dst, timeout or 0)
 
     @command
     def blmpop(
         self, timeout: float, numkeys: int, *args: Argument, direction: str, count: int | None = 1
     ) -> Request[list[Any] | None]:
-        """As :meth:`lmpop`; waits for an element."""
+        """Like :meth:`lmpop`, but block for up to ``timeout`` seconds. Returns None on timeout."""
         return blocking("BLMPOP", timeout, numkeys, *args, direction, *options(count=count))
 
     @command
@@ -173,9 +201,10 @@ class ListCommands(CommandSet[V]):
         store: Argument | None = None,
         groups: bool = False,
     ) -> Request[Any]:
-        """The elements of a list, set or sorted set in order; with ``store`` their number, stored there.
+        """Return the sorted elements of a list, set or sorted set.
 
-        ``groups``: what several ``get`` patterns found, in tuples.
+        With ``store``, save the result under that key and return its length instead. With ``groups``, return
+        the values of several ``get`` patterns as one tuple per element.
         """
         size = 0 if get is None else len(listed(get))
         if groups and (size < 2 or isinstance(get, (str, bytes))):
@@ -194,5 +223,5 @@ class ListCommands(CommandSet[V]):
         desc: bool = False,
         alpha: bool = False,
     ) -> Request[list[Any]]:
-        """As :meth:`sort`; replicas answer too."""
+        """Return sorted elements like :meth:`sort`. This variant is read-only, so replicas can serve it."""
         return request("SORT_RO", key, *_sort_words(start, num, by, get, desc=desc, alpha=alpha))

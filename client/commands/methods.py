@@ -1,6 +1,7 @@
-"""All commands, as the base class of every client.
+"""The base class that gives every client its command methods.
 
-The classes are one and the same. For type checkers and editors ``methods.pyi`` tells them apart.
+At runtime the three names refer to one class. ``methods.pyi`` distinguishes them for type checkers and
+editors.
 """
 
 from pycluster.client.commands.generic import GenericCommands
@@ -28,7 +29,7 @@ class BlockingCommands(
     ScriptCommands[V],
     ServerCommands[V],
 ):
-    """All families."""
+    """The command methods of all families."""
 
 
 AsyncCommands = QueuedCommands = BlockingCommands

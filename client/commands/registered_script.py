@@ -1,4 +1,4 @@
-"""A Lua script that is sent to each node once, and called by its digest after that."""
+"""A Lua script that is sent to each node once and then called by its SHA-1 digest."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from pycluster.client.protocol.resp import Argument
 
 @attrs.frozen
 class Script:
-    """A Lua script from ``register_script``, which can be called. For an async client, await the call.
+    """A callable Lua script, returned by ``register_script``. With an async client, await the call.
 
     Attributes:
-        client: Executes it.
-        script: Its source.
+        client: The client that runs the script by default.
+        script: The Lua source.
     """
 
     client: Target
@@ -27,12 +27,12 @@ class Script:
     def __call__(
         self, keys: Sequence[Argument] = (), args: Sequence[Argument] = (), client: Target | None = None
     ) -> Any:
-        """Run the script; its keys have to be in one slot.
+        """Run the script and return its result. All keys must be in one slot.
 
         Args:
-            keys: KEYS in the script.
-            args: ARGV in the script.
-            client: Another client, or a pipeline.
+            keys: The script's ``KEYS``.
+            args: The script's ``ARGV``.
+            client: A client or pipeline to use instead of the default client.
         """
-        # An empty pipeline is false.
+        # Compare with None, because an empty pipeline is falsy.
         return (self.client if client is None else client).run(by_digest(self.script, keys, args))

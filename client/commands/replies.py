@@ -1,7 +1,7 @@
-"""What replies mean: functions from a reply, or several, to a result.
+"""Reply decoders: functions that convert one or more raw replies to a command's result.
 
-Servers say some things differently in RESP2 and RESP3. Results are the same with both: those that redis-py
-gives.
+Some replies have different shapes in RESP2 and RESP3. The decoders return the same result for both, which
+matches the result that redis-py returns.
 """
 
 from __future__ import annotations
@@ -10,73 +10,73 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, TypeAlias
 
 Answered: TypeAlias = Sequence[tuple[Sequence[int], Any]]
-"""Per part of a split command: the positions of its items, and its reply."""
+"""For each part of a split command, the indexes of its items and its reply."""
 
 Cast: TypeAlias = Callable[[Any], Any]
-"""Makes of a score what the caller wants; ``float``, or a function that takes the score as text."""
+"""Converts a score to the caller's type: either ``float``, or a function that takes the score as text."""
 
 
 def done(reply: Any) -> bool:
-    """True for a command that answered OK or 1, False for null or 0: a condition was not met."""
+    """Return True for an OK or 1 reply, and False for null or 0 (a condition was not met)."""
     return bool(reply)
 
 
 def nothing(reply: Any) -> None:
-    """For a command that can only answer OK."""
+    """Discard the reply of a command whose only successful reply is OK."""
 
 
 def integer(reply: Any) -> int:
-    """An integer."""
+    """Decode an integer reply."""
     return int(reply)
 
 
 def number(reply: Any) -> float:
-    """A number that RESP2 sends as text."""
+    """Decode a float, which RESP2 sends as text."""
     return float(reply)
 
 
 def number_or_none(reply: Any) -> float | None:
-    """A number, or None where there is nothing."""
+    """Decode a float, or return None for a null reply."""
     return None if reply is None else float(reply)
 
 
 def numbers(reply: Any) -> list[float | None]:
-    """A list of numbers, None where there is nothing."""
+    """Decode a list of floats, with None for each null."""
     return [number_or_none(one) for one in reply]
 
 
 def text(reply: Any) -> str:
-    """A word of the protocol, which is str to every client."""
+    """Decode a protocol string, such as a type name, to ``str`` regardless of ``decode_responses``."""
     return reply.decode() if isinstance(reply, bytes) else str(reply)
 
 
 def text_or_none(reply: Any) -> str | None:
-    """A word of the protocol, or None where there is no such key."""
+    """Decode a protocol string, or return None for a null reply."""
     return None if reply is None else text(reply)
 
 
 def texts(reply: Any) -> list[str | None]:
-    """Words of the protocol, None where there is nothing."""
+    """Decode a list of protocol strings, with None for each null."""
     return [text_or_none(one) for one in reply]
 
 
 def truths(reply: Any) -> list[bool]:
-    """A list of 1 and 0."""
+    """Decode a list of 1s and 0s to booleans."""
     return [bool(one) for one in reply]
 
 
 def as_set(reply: Any) -> set[Any]:
-    """Members in no order."""
+    """Decode a list of members to a set."""
     return set(reply)
 
 
 def as_tuple(reply: Any) -> tuple[Any, ...] | None:
-    """A key and what was popped from it; None: the time was over."""
+    """Decode the reply of a blocking pop to ``(key, element)``, or None on timeout."""
     return tuple(reply) if reply else None
 
 
 def as_dict(reply: Any) -> dict[Any, Any]:
-    """Fields and values: a map in RESP3, a list of both in turns in RESP2."""
+    """Decode a RESP3 map, or a RESP2 list of alternating fields and values, to a dict."""
     if isinstance(reply, dict):
         return reply
     turns = iter(reply or ())
@@ -84,31 +84,31 @@ def as_dict(reply: Any) -> dict[Any, Any]:
 
 
 def facts(reply: Any) -> dict[str, Any]:
-    """A map whose keys are words of the protocol."""
+    """Decode a map to a dict with ``str`` keys."""
     return {text(name): value for name, value in as_dict(reply).items()}
 
 
 def lists_of_facts(reply: Any) -> list[dict[str, Any]]:
-    """Several such maps."""
+    """Decode a list of maps to dicts with ``str`` keys."""
     return [facts(one) for one in reply]
 
 
 def flat(reply: Any) -> Any:
-    """Pairs, which only RESP3 keeps together, in turns."""
+    """Flatten RESP3's list of pairs into the alternating list that RESP2 returns."""
     if reply and isinstance(reply[0], list):
         return [word for pair in reply for word in pair]
     return reply
 
 
 def maps_in_turns(reply: Any) -> Any:
-    """Maps, at any depth, as lists of names and values in turns."""
+    """Recursively convert maps to lists of alternating keys and values, as in RESP2."""
     if isinstance(reply, dict):
         return [maps_in_turns(word) for pair in reply.items() for word in pair]
     return [maps_in_turns(one) for one in reply] if isinstance(reply, list) else reply
 
 
 def score_text(score: Any) -> bytes | str:
-    """A score as RESP2 writes it."""
+    """Format a score as RESP2 does."""
     if isinstance(score, (bytes, str)):
         return score
     return (repr(int(score)) if score.is_integer() and abs(score) < 1e17 else repr(score)).encode()
@@ -124,7 +124,9 @@ def _cast(score: Any, cast: Cast, model: Any = None) -> Any:
 
 
 def _pairs(reply: Any) -> Iterator[tuple[Any, Any]]:
-    """Members and scores: pairs in RESP3, in turns in RESP2 and for a single one."""
+    """Iterate over ``(member, score)`` pairs. The reply is nested in RESP3, but flat in RESP2 or for one
+    pair.
+    """
     if reply and isinstance(reply[0], list):
         return ((member, score) for member, score in reply)
     turns = iter(reply or ())
@@ -132,39 +134,39 @@ def _pairs(reply: Any) -> Iterator[tuple[Any, Any]]:
 
 
 def scored(cast: Cast = float) -> Callable[[Any], list[tuple[Any, Any]]]:
-    """Members with their scores."""
+    """Return a decoder for a list of ``(member, score)`` pairs."""
     return lambda reply: [(member, _cast(score, cast, member)) for member, score in _pairs(reply)]
 
 
 def raw_scored(reply: Any) -> list[Any]:
-    """Members and scores in turns, scores as text."""
+    """Decode to a flat list of alternating members and scores, with the scores as text."""
     return [word for member, score in _pairs(reply) for word in (member, _like(member, score_text(score)))]
 
 
 def popped_scored(reply: Any) -> list[Any] | None:
-    """A key and pairs of members and scores, scores as text."""
+    """Decode a ZMPOP reply to ``[key, [[member, score], ...]]``, with the scores as text."""
     if not reply:
         return None
     return [reply[0], [[member, _like(member, score_text(score))] for member, score in reply[1]]]
 
 
 def _like(model: Any, word: bytes | str) -> bytes | str:
-    """``word`` as str if ``model`` is one."""
+    """Decode ``word`` to ``str`` if ``model`` is a ``str``."""
     return word.decode() if isinstance(model, str) and isinstance(word, bytes) else word
 
 
 def ranked(cast: Cast) -> Callable[[Any], list[Any] | None]:
-    """A rank with its score."""
+    """Return a decoder for a ``[rank, score]`` reply."""
     return lambda reply: None if reply is None else [reply[0], _cast(reply[1], cast)]
 
 
 def key_member_score(reply: Any) -> tuple[Any, Any, float] | None:
-    """What a blocking pop of a sorted set answers."""
+    """Decode a BZPOPMIN or BZPOPMAX reply to ``(key, member, score)``, or None on timeout."""
     return (reply[0], reply[1], float(reply[2])) if reply else None
 
 
 def entries(reply: Any) -> list[tuple[Any, dict[Any, Any] | None]]:
-    """Entries of a stream; what was deleted meanwhile has no fields."""
+    """Decode stream entries to ``(id, fields)`` pairs. An entry that has been deleted has no fields."""
     return [_entry(one) for one in reply or ()]
 
 
@@ -173,31 +175,31 @@ def _entry(entry: Any) -> tuple[Any, Any]:
 
 
 def streams(reply: Any) -> list[list[Any]]:
-    """Streams with their new entries."""
+    """Decode an XREAD or XREADGROUP reply to a list of ``[stream, entries]``."""
     rows = reply.items() if isinstance(reply, Mapping) else reply or ()
     return [[name, entries(found)] for name, found in rows]
 
 
 def autoclaimed(reply: Any) -> list[Any]:
-    """Where to go on, the entries, and the ids of those that are deleted."""
+    """Decode an XAUTOCLAIM reply: the next cursor, the claimed entries and the IDs of deleted entries."""
     return [reply[0], entries(reply[1]), *reply[2:]]
 
 
 def pending(reply: Any) -> dict[str, Any]:
-    """How many entries of a group are pending, and whose."""
+    """Decode an XPENDING summary: the number of pending entries, in total and per consumer."""
     count, first, last, consumers = reply
     rows = [{"name": name, "pending": int(number)} for name, number in consumers or ()]
     return {"pending": count, "min": first, "max": last, "consumers": rows}
 
 
 def pending_entries(reply: Any) -> list[dict[str, Any]]:
-    """Pending entries one by one."""
+    """Decode an extended XPENDING reply to one dict per pending entry."""
     names = ("message_id", "consumer", "time_since_delivered", "times_delivered")
     return [dict(zip(names, row, strict=True)) for row in reply]
 
 
 def stream_facts(reply: Any) -> dict[str, Any]:
-    """XINFO STREAM."""
+    """Decode an XINFO STREAM reply."""
     found = facts(reply)
     for name in ("first-entry", "last-entry"):
         found[name] = found[name] and _entry(found[name])
@@ -205,7 +207,7 @@ def stream_facts(reply: Any) -> dict[str, Any]:
 
 
 def full_stream_facts(reply: Any) -> dict[str, Any]:
-    """XINFO STREAM with FULL."""
+    """Decode an XINFO STREAM FULL reply."""
     found = facts(reply)
     found["entries"] = dict(entries(found["entries"]))
     found["groups"] = lists_of_facts(found["groups"])
@@ -215,12 +217,12 @@ def full_stream_facts(reply: Any) -> dict[str, Any]:
 
 
 def positions(reply: Any) -> list[tuple[float, float] | None]:
-    """Longitudes and latitudes."""
+    """Decode a GEOPOS reply to ``(longitude, latitude)`` pairs, with None for each missing member."""
     return [one and (float(one[0]), float(one[1])) for one in reply]
 
 
 def places(*, dist: bool, hash_: bool, coord: bool) -> Callable[[Any], list[Any]]:
-    """What a search found: members, or lists of member and what was asked for with it."""
+    """Return a decoder for geo search results: member names, or lists of a name and the requested details."""
     casts: list[Cast] = [lambda member: member]
     casts += [float] * dist + [int] * hash_ + [lambda point: (float(point[0]), float(point[1]))] * coord
     if len(casts) == 1:
@@ -229,20 +231,20 @@ def places(*, dist: bool, hash_: bool, coord: bool) -> Callable[[Any], list[Any]
 
 
 def scanned(read: Callable[[Any], Any]) -> Callable[[Any], tuple[int, Any]]:
-    """A cursor and what a scan found."""
+    """Return a decoder for a scan reply, which yields the next cursor and the decoded page."""
     return lambda reply: (int(reply[0]), read(reply[1]))
 
 
 def grouped(size: int) -> Callable[[Any], list[tuple[Any, ...]]]:
-    """Values in tuples of ``size``."""
+    """Return a decoder that groups a flat list into tuples of ``size`` values."""
     return lambda reply: list(zip(*([iter(reply)] * size), strict=True))
 
 
 def in_order(count: int, answered: Answered) -> list[Any]:
-    """The lists that the parts answered, put back into the order of the items."""
+    """Merge the list replies of a split command, restoring the original order of its items."""
     values: list[Any] = [None] * count
     for positions, reply in answered:
-        if len(positions) == 1:  # as nearly always with keys of many slots
+        if len(positions) == 1:  # the common case when keys span many slots
             (values[positions[0]],) = reply
             continue
         for position, value in zip(positions, reply, strict=True):
@@ -251,24 +253,24 @@ def in_order(count: int, answered: Answered) -> list[Any]:
 
 
 def total(count: int, answered: Answered) -> int:
-    """The sum of the integers that the parts answered."""
+    """Sum the integer replies of a split command."""
     return sum(reply for _, reply in answered)
 
 
 def all_done(count: int, answered: Answered) -> None:
-    """For a split command whose parts can only answer OK."""
+    """Discard the replies of a split command whose only successful reply is OK."""
 
 
 def each_done(count: int, answered: Answered) -> list[bool]:
-    """The same, with True for each part."""
+    """Return True for each part of a split command whose only successful reply is OK."""
     return [True for _ in answered]
 
 
 def every(answers: Sequence[Any]) -> bool:
-    """For a command to all primaries: they have all done it."""
+    """Return True for a broadcast command. The replies are merged only if every node succeeded."""
     return True
 
 
 def first(answers: Sequence[Any]) -> Any:
-    """For a command to all primaries that answer the same."""
+    """Return the first reply to a broadcast command for which all primaries give the same reply."""
     return answers[0]

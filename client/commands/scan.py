@@ -12,12 +12,12 @@ from pycluster.client.protocol.resp import Argument
 
 @attrs.define
 class ScanCursor:
-    """The position of an iteration with SCAN.
+    """The state of a SCAN iteration over one node.
 
     Attributes:
-        match: Only keys that match this glob pattern.
-        count: About how many keys the server looks at in each call.
-        type: Only keys of this data type.
+        match: Return only keys that match this glob pattern.
+        count: A hint for how many keys the server examines per call.
+        type: Return only keys of this data type.
     """
 
     match: Argument | None = None
@@ -26,7 +26,7 @@ class ScanCursor:
     _cursor: Argument | None = attrs.field(default="0", init=False)
 
     def next_command(self) -> tuple[Argument, ...] | None:
-        """The next command for the node; None when all keys were returned."""
+        """Return the next SCAN command to send, or None if the iteration is complete."""
         if self._cursor is None:
             return None
         args: tuple[Argument, ...] = ("SCAN", self._cursor)
@@ -36,19 +36,19 @@ class ScanCursor:
         return args
 
     def take(self, reply: Any) -> list[Any]:
-        """Take the reply to the command; returns its keys."""
+        """Advance the cursor from a SCAN reply and return the reply's keys."""
         cursor, keys = reply
         self._cursor = None if cursor in (b"0", "0") else cursor
         return list(keys)
 
 
 def key_cursor(match: Argument | None, count: int | None, type: str | None, _type: str | None) -> ScanCursor:
-    """The cursor at the beginning of an iteration over keys; ``_type`` is redis-py's name for ``type``."""
+    """Create the cursor for a new key scan. ``_type`` is redis-py's name for ``type``."""
     if type is not None and _type is not None:
         raise UsageError("type and _type mean the same: give one")
     return ScanCursor(match, count, type or _type)
 
 
 def items_of(page: Any) -> Any:
-    """The items on a page of HSCAN, SSCAN or ZSCAN, one after the other."""
+    """Return the items of one HSCAN, SSCAN or ZSCAN page as an iterable."""
     return page.items() if isinstance(page, dict) else page

@@ -1,4 +1,4 @@
-"""Scripts and functions, which run inside the server. Their keys have to share a slot."""
+"""Commands for server-side Lua scripts and functions. All keys of a call must be in the same slot."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ from pycluster.client.protocol.request import BroadcastRequest, CommandSet, Requ
 from pycluster.client.protocol.resp import Argument, encode
 
 SCRIPTS_MAX: Final = 1_000
-"""Scripts that a client remembers at most."""
+"""The maximum number of script sources that a client caches."""
 
 
 def _digest(script: Argument) -> str:
-    import hashlib  # loads OpenSSL, which takes long
+    import hashlib  # lazy import: loading OpenSSL is slow
 
     return hashlib.sha1(encode(script), usedforsecurity=False).hexdigest()
 
 
 def by_digest(script: Argument, keys: Sequence[Argument], args: Sequence[Argument]) -> Request[Any]:
-    """A script by its digest; a node that lacks it is then sent the script itself."""
+    """Build an EVALSHA request that falls back to EVAL if the node does not have the script."""
     return _by_digest("EVALSHA", _digest(script), script, (len(keys), *keys, *args))
 
 
@@ -37,94 +37,102 @@ def _by_digest(
 
 
 class ScriptCommands(CommandSet[V]):
-    """Lua scripts, and functions that were loaded before."""
+    """Commands for Lua scripts and function libraries."""
 
     @command
     def eval(self, script: str | bytes, numkeys: int, *keys_and_args: Argument) -> Request[Any]:
-        """Run a script: ``eval("return redis.call('GET', KEYS[1])", 1, "key")``.
+        """Run a Lua script and return its result: ``eval("return redis.call('GET', KEYS[1])", 1, "key")``.
 
-        One that runs often is sent by its digest if it comes from ``register_script``.
+        For a script that runs often, use ``register_script``, which sends only the script's digest.
         """
         return request("EVAL", script, numkeys, *keys_and_args)
 
     @command
     def eval_ro(self, script: str | bytes, numkeys: int, *keys_and_args: Argument) -> Request[Any]:
-        """As :meth:`eval`, for a script that writes nothing; replicas run it too."""
+        """Run a read-only Lua script like :meth:`eval`. Replicas can serve this variant."""
         return request("EVAL_RO", script, numkeys, *keys_and_args)
 
     @command
     def evalsha(self, sha: str | bytes, numkeys: int, *keys_and_args: Argument) -> Request[Any]:
-        """Run a script by its digest. A node that lacks it is sent the script if this client has loaded it;
-        otherwise this raises NoScriptError."""
+        """Run a cached script by its SHA-1 digest and return its result.
+
+        If the node does not have the script but this client loaded it earlier, the source is sent
+        automatically. Otherwise ``NoScriptError`` is raised.
+        """
         return _by_digest("EVALSHA", sha, self.scripts.get(replies.text(sha)), (numkeys, *keys_and_args))
 
     @command
     def evalsha_ro(self, sha: str | bytes, numkeys: int, *keys_and_args: Argument) -> Request[Any]:
-        """As :meth:`evalsha`, for a script that writes nothing."""
+        """Run a read-only cached script by its SHA-1 digest, like :meth:`evalsha`."""
         return _by_digest("EVALSHA_RO", sha, self.scripts.get(replies.text(sha)), (numkeys, *keys_and_args))
 
     @command
     def script_load(self, script: str | bytes) -> BroadcastRequest[str]:
-        """Load a script into all primaries; returns its digest."""
+        """Load a script on all primaries and return its SHA-1 digest."""
         if len(self.scripts) < SCRIPTS_MAX:
             self.scripts[_digest(script)] = script
         return BroadcastRequest(("SCRIPT", "LOAD", script), Access.IDEMPOTENT, _first_text)
 
     @command
     def script_exists(self, *args: str | bytes) -> BroadcastRequest[list[bool]]:
-        """Whether all primaries know the scripts with these digests."""
+        """Return, for each SHA-1 digest, whether every primary has the script cached."""
         return BroadcastRequest(("SCRIPT", "EXISTS", *args), READ, _everywhere)
 
     @command
     def script_flush(self, sync_type: str | None = None) -> BroadcastRequest[bool]:
-        """Let all primaries forget their scripts; ``sync_type``: SYNC or ASYNC."""
+        """Clear the script cache on all primaries and return True. ``sync_type`` is SYNC or ASYNC."""
         words: Words = () if sync_type is None else (sync_type,)
         return BroadcastRequest(("SCRIPT", "FLUSH", *words), Access.IDEMPOTENT, replies.every)
 
     @command
     def function_load(self, code: str | bytes, replace: bool = False) -> BroadcastRequest[str]:
-        """Load a library into all primaries; returns its name."""
+        """Load a function library on all primaries and return the library's name."""
         words: Words = ("REPLACE",) if replace else ()
         access = Access.IDEMPOTENT if replace else WRITE
         return BroadcastRequest(("FUNCTION", "LOAD", *words, code), access, replies.first)
 
     @command
     def function_delete(self, library: str | bytes) -> BroadcastRequest[bool]:
-        """Delete a library from all primaries."""
+        """Delete a function library from all primaries and return True."""
         return BroadcastRequest(("FUNCTION", "DELETE", library), WRITE, replies.every)
 
     @command
     def function_flush(self, mode: str = "SYNC") -> BroadcastRequest[bool]:
-        """Delete all libraries from all primaries."""
+        """Delete all function libraries from all primaries and return True."""
         return BroadcastRequest(("FUNCTION", "FLUSH", mode), Access.IDEMPOTENT, replies.every)
 
     @command
     def function_list(self, library: str | None = "*", withcode: bool = False) -> Request[list[Any]]:
-        """The libraries that match a pattern, as lists of names and values in turns."""
+        """Describe the libraries whose names match a pattern, each as a list of alternating keys and
+        values.
+        """
         words: Words = options(libraryname=library) + ("WITHCODE",) * withcode
         return request("FUNCTION", "LIST", *words, decode=replies.maps_in_turns)
 
     @command
     def function_dump(self) -> Request[bytes]:
-        """All libraries, as :meth:`function_restore` takes them."""
+        """Serialize all function libraries to a payload for :meth:`function_restore`."""
         made = request("FUNCTION", "DUMP")
         made.binary = True
         return made
 
     @command
     def function_restore(self, payload: bytes, policy: str | None = "APPEND") -> BroadcastRequest[bool]:
-        """Load the libraries of a dump into all primaries; ``policy``: APPEND, REPLACE or FLUSH."""
+        """Restore the libraries from :meth:`function_dump` on all primaries and return True.
+
+        ``policy`` is APPEND, REPLACE or FLUSH.
+        """
         words: Words = () if policy is None else (policy,)
         return BroadcastRequest(("FUNCTION", "RESTORE", payload, *words), WRITE, replies.every)
 
     @command
     def fcall(self, function: str | bytes, numkeys: int, *keys_and_args: Argument) -> Request[Any]:
-        """Call a function."""
+        """Call a function from a loaded library and return its result."""
         return request("FCALL", function, numkeys, *keys_and_args)
 
     @command
     def fcall_ro(self, function: str | bytes, numkeys: int, *keys_and_args: Argument) -> Request[Any]:
-        """Call a function that writes nothing; replicas run it too."""
+        """Call a read-only function and return its result. Replicas can serve this variant."""
         return request("FCALL_RO", function, numkeys, *keys_and_args)
 
 

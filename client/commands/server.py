@@ -1,4 +1,4 @@
-"""Commands to all primaries together, or to any of them."""
+"""Server and Pub/Sub commands. Most are broadcast to all primaries or sent to an arbitrary one."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def _all_pong(answers: Sequence[Any]) -> bool:
 
 
 def _nothing(answers: Sequence[Any]) -> None:
-    """Every primary answered OK, or merging would not have been reached."""
+    """Discard the replies. They are merged only if every primary replied OK."""
 
 
 def _joined(answers: Sequence[Any]) -> list[Any]:
@@ -25,94 +25,103 @@ def _joined(answers: Sequence[Any]) -> list[Any]:
 
 
 class ServerCommands(CommandSet[V]):
-    """The cluster as a whole."""
+    """Commands that apply to the entire cluster."""
 
     @command
     def ping(self) -> BroadcastRequest[bool]:
-        """True when every primary answered."""
+        """Ping all primaries and return True if every one replies PONG."""
         return BroadcastRequest(("PING",), READ, _all_pong)
 
     @command
     def dbsize(self) -> BroadcastRequest[int]:
-        """The number of keys of all primaries."""
+        """Return the total number of keys on all primaries."""
         return BroadcastRequest(("DBSIZE",), READ, sum)
 
     @command
     def keys(self, pattern: Argument = "*") -> BroadcastRequest[list[V]]:
-        """All keys that match a glob pattern, at once: ``scan_iter`` does not hold the servers up."""
+        """Return all keys that match a glob pattern. Prefer ``scan_iter``, which does not block the
+        servers.
+        """
         return BroadcastRequest(("KEYS", pattern), READ, _joined)
 
     @command
     def randomkey(self) -> Request[V | None]:
-        """A key at random, of any primary; None if that has none."""
+        """Return a random key from an arbitrary primary, or None if that primary has no keys."""
         return request("RANDOMKEY")
 
     @command
     def flush_all(self, *, lazily: bool = False) -> BroadcastRequest[None]:
-        """Delete all keys on all primaries; ``lazily``: their memory is freed in the background."""
+        """Delete all keys on all primaries. With ``lazily``, their memory is freed in the background."""
         return BroadcastRequest(("FLUSHALL", "ASYNC" if lazily else "SYNC"), Access.IDEMPOTENT, _nothing)
 
     @command
     def flushall(self, asynchronous: bool = False) -> BroadcastRequest[bool]:
-        """As :meth:`flush_all`; returns True."""
+        """Delete all keys on all primaries and return True. This is the redis-py form of
+        :meth:`flush_all`.
+        """
         words = ("FLUSHALL", "ASYNC" if asynchronous else "SYNC")
         return BroadcastRequest(words, Access.IDEMPOTENT, replies.every)
 
     @command
     def flushdb(self, asynchronous: bool = False) -> BroadcastRequest[bool]:
-        """As :meth:`flushall`, for the database that is selected; a cluster has one."""
+        """Delete all keys in the selected database and return True. A cluster has only one database."""
         words = ("FLUSHDB", "ASYNC" if asynchronous else "SYNC")
         return BroadcastRequest(words, Access.IDEMPOTENT, replies.every)
 
     @command
     def publish(self, channel: Argument, message: Argument) -> Request[int]:
-        """Send a message to all subscribers; returns how many of them one node has."""
+        """Publish a message to all subscribers of a channel.
+
+        Returns the number of subscribers on the node that received the command, not in the entire cluster.
+        """
         return request("PUBLISH", channel, message)
 
     @command
     def spublish(self, shard_channel: Argument, message: Argument) -> Request[int]:
-        """Send a message to the subscribers of a sharded channel; returns how many there are."""
+        """Publish a message to a shard channel and return the number of subscribers."""
         return request("SPUBLISH", shard_channel, message)
 
     @command
     def time(self) -> Request[tuple[int, int]]:
-        """The clock of one primary: seconds and microseconds."""
+        """Return the current Unix time of an arbitrary primary as ``(seconds, microseconds)``."""
         return request("TIME", decode=lambda reply: (int(reply[0]), int(reply[1])))
 
     @command
     def echo(self, value: Argument) -> Request[V]:
-        """The value, from any primary."""
+        """Send ``value`` to an arbitrary primary and return its echo."""
         return request("ECHO", value)
 
     @command
     def info(self, section: str | None = None, *args: str) -> Request[dict[str, Any]]:
-        """What one primary tells of itself; for all of them there is ``execute_all("INFO")``."""
+        """Return the INFO fields of one primary as a dict. To query all of them, use
+        ``execute_all("INFO")``.
+        """
         return request("INFO", *(() if section is None else (section,)), *args, decode=info.parse)
 
     @command
     def config_get(self, pattern: Argument = "*", *args: Argument) -> Request[dict[str, str]]:
-        """Settings of one primary whose names match."""
+        """Return the settings of one primary whose names match the glob patterns."""
         return request("CONFIG", "GET", pattern, *args, decode=_settings)
 
     @command
     def config_set(self, name: Argument, value: Argument, *args: Argument) -> BroadcastRequest[bool]:
-        """Change a setting of all nodes; ``args`` are further names and values."""
+        """Change a setting on all nodes and return True. ``args`` holds additional names and values."""
         words = ("CONFIG", "SET", name, value, *args)
         return BroadcastRequest(words, Access.IDEMPOTENT, replies.every, replicas=True)
 
     @command
     def pubsub_channels(self, pattern: Argument = "*") -> BroadcastRequest[list[V]]:
-        """Channels that anybody has subscribed to."""
+        """Return the channels that match ``pattern`` and have at least one subscriber on any node."""
         return BroadcastRequest(("PUBSUB", "CHANNELS", pattern), READ, _distinct, replicas=True)
 
     @command
     def pubsub_numsub(self, *args: Argument) -> BroadcastRequest[list[tuple[V, int]]]:
-        """How many subscribers channels have."""
+        """Return a ``(channel, subscriber count)`` pair for each channel, summed over all nodes."""
         return BroadcastRequest(("PUBSUB", "NUMSUB", *args), READ, _added_up, replicas=True)
 
     @command
     def pubsub_numpat(self) -> BroadcastRequest[int]:
-        """How many patterns are subscribed to."""
+        """Return the number of subscribed patterns, summed over all nodes."""
         return BroadcastRequest(("PUBSUB", "NUMPAT"), READ, sum, replicas=True)
 
 

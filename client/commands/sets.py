@@ -1,4 +1,4 @@
-"""Commands on sets. Several sets in one command have to share a slot."""
+"""Set commands. All keys of a multi-key command must be in the same slot."""
 
 from __future__ import annotations
 
@@ -13,94 +13,99 @@ from pycluster.client.protocol.resp import Argument
 
 
 class SetCommands(CommandSet[V]):
-    """Sets: members without order."""
+    """Commands on sets, which are unordered collections of unique members."""
 
     @command
     def sadd(self, name: Argument, *values: Argument) -> Request[int]:
-        """Add members; returns how many are new."""
+        """Add members to a set and return the number that were not already present."""
         return request("SADD", name, *values)
 
     @command
     def srem(self, name: Argument, *values: Argument) -> Request[int]:
-        """Remove members; returns how many there were."""
+        """Remove members from a set and return the number removed."""
         return request("SREM", name, *values)
 
     @command
     def scard(self, name: Argument) -> Request[int]:
-        """The number of members."""
+        """Return the number of members in a set."""
         return request("SCARD", name)
 
     @command
     def smembers(self, name: Argument) -> Request[set[V]]:
-        """All members."""
+        """Return all members of a set."""
         return request("SMEMBERS", name, decode=replies.as_set)
 
     @command
     def sismember(self, name: Argument, value: Argument) -> Request[int]:
-        """1 if it is a member, otherwise 0."""
+        """Return 1 if ``value`` is a member of the set, otherwise 0."""
         return request("SISMEMBER", name, value)
 
     @command
     def smismember(self, name: Argument, values: Some, *args: Argument) -> Request[list[int]]:
-        """1 or 0 for each value."""
+        """Return a list with 1 for each value that is a member of the set and 0 for each that is not."""
         return request("SMISMEMBER", name, *listed(values, args))
 
     @command
     def smove(self, src: Argument, dst: Argument, value: Argument) -> Request[bool]:
-        """Move a member to another set; False if it is none."""
+        """Move a member from ``src`` to ``dst``. Returns False if it is not a member of ``src``."""
         return request("SMOVE", src, dst, value, decode=replies.done)
 
     @command
     def spop(self, name: Argument, count: int | None = None) -> Request[V | list[V] | None]:
-        """Remove and return a member at random, or a list of ``count``."""
+        """Remove and return a random member (None if the set is empty), or a list of up to ``count``
+        members.
+        """
         return request("SPOP", name) if count is None else request("SPOP", name, count, decode=list)
 
     @command
     def srandmember(self, name: Argument, number: int | None = None) -> Request[V | list[V] | None]:
-        """A member at random, or a list of ``number``, with repeats if that is negative."""
+        """Return a random member (None if the set is empty), or a list of up to ``number`` members.
+
+        If ``number`` is negative, the list may contain duplicates.
+        """
         if number is None:
             return request("SRANDMEMBER", name)
         return request("SRANDMEMBER", name, number, decode=list)
 
     @command
     def sdiff(self, keys: Some, *args: Argument) -> Request[set[V]]:
-        """Members of the first set that none of the others has."""
+        """Return the members of the first set that are in none of the other sets."""
         return request("SDIFF", *listed(keys, args), decode=replies.as_set)
 
     @command
     def sinter(self, keys: Some, *args: Argument) -> Request[set[V]]:
-        """Members that all sets have."""
+        """Return the intersection of the sets."""
         return request("SINTER", *listed(keys, args), decode=replies.as_set)
 
     @command
     def sunion(self, keys: Some, *args: Argument) -> Request[set[V]]:
-        """Members that any of the sets has."""
+        """Return the union of the sets."""
         return request("SUNION", *listed(keys, args), decode=replies.as_set)
 
     @command
     def sdiffstore(self, dest: Argument, keys: Some, *args: Argument) -> Request[int]:
-        """Store what :meth:`sdiff` finds; returns how many there are."""
+        """Store the result of :meth:`sdiff` in ``dest`` and return its size."""
         return request("SDIFFSTORE", dest, *listed(keys, args))
 
     @command
     def sinterstore(self, dest: Argument, keys: Some, *args: Argument) -> Request[int]:
-        """Store what :meth:`sinter` finds; returns how many there are."""
+        """Store the intersection of the sets in ``dest`` and return its size."""
         return request("SINTERSTORE", dest, *listed(keys, args))
 
     @command
     def sunionstore(self, dest: Argument, keys: Some, *args: Argument) -> Request[int]:
-        """Store what :meth:`sunion` finds; returns how many there are."""
+        """Store the union of the sets in ``dest`` and return its size."""
         return request("SUNIONSTORE", dest, *listed(keys, args))
 
     @command
     def sintercard(self, numkeys: int, keys: Sequence[Argument], limit: int = 0) -> Request[int]:
-        """How many members all sets have; counts no further than ``limit``, unless that is 0."""
+        """Return the size of the intersection of the sets. Counting stops at ``limit`` unless it is 0."""
         return request("SINTERCARD", numkeys, *keys, *options(limit=limit))
 
     @command
     def sscan(
         self, name: Argument, cursor: int = 0, match: Argument | None = None, count: int | None = None
     ) -> Request[tuple[int, list[Any]]]:
-        """A cursor for the next call (0: all was seen), and some members."""
+        """Scan one page of a set. Returns the next cursor (0 when done) and a list of members."""
         words = options(match=match, count=count)
         return request("SSCAN", name, cursor, *words, decode=replies.scanned(list))

@@ -1,4 +1,4 @@
-"""Commands on sorted sets. Several of them in one command have to share a slot."""
+"""Sorted set commands. All keys of a multi-key command must be in the same slot."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pycluster.client.protocol.request import CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument
 
 Keys = Sequence[Argument] | Mapping[Any, float]
-"""Sorted sets, or sorted sets with their weights."""
+"""The keys of the input sorted sets, or a mapping from each key to its weight."""
 
 
 def _limit(start: int | None, num: int | None) -> tuple[Argument, ...]:
@@ -30,7 +30,7 @@ def _scores(withscores: bool, cast: Cast = float) -> Callable[[Any], Any] | None
 
 
 def _sources(keys: Keys, aggregate: str | None) -> tuple[Argument, ...]:
-    """Number, names and weights of the sets that are combined."""
+    """Return the numkeys, key, WEIGHTS and AGGREGATE arguments of a union or intersection."""
     weights: Words = ("WEIGHTS", *keys.values()) if isinstance(keys, Mapping) else ()
     return (len(keys), *keys, *weights, *options(aggregate=aggregate))
 
@@ -42,7 +42,7 @@ def _end(min: bool, max: bool) -> str:
 
 
 class SortedSetCommands(CommandSet[V]):
-    """Sorted sets: members with scores."""
+    """Commands on sorted sets, whose members are ordered by score."""
 
     @command
     def zadd(
@@ -56,20 +56,21 @@ class SortedSetCommands(CommandSet[V]):
         gt: bool = False,
         lt: bool = False,
     ) -> Request[int | float | None]:
-        """Add members with their scores, or change the scores.
+        """Add members to a sorted set, or update the scores of existing members.
 
         Args:
-            name: the sorted set.
-            mapping: scores by member.
-            nx: only new members.
-            xx: only members that exist.
-            ch: count those whose score changes, too.
-            incr: add to the score of the one member in ``mapping``, and return it.
-            gt: change a score only if that makes it greater.
-            lt: change a score only if that makes it less.
+            name: The key of the sorted set.
+            mapping: Maps each member to its score.
+            nx: Only add new members.
+            xx: Only update existing members.
+            ch: Also count members whose score changed.
+            incr: Increment the score of the single member in ``mapping`` instead of setting it.
+            gt: Update a score only if the new score is greater.
+            lt: Update a score only if the new score is less.
 
         Returns:
-            how many are new; with ``incr`` the score, None if a condition kept it as it was.
+            The number of members added. With ``incr``, the new score, or None if a condition prevented the
+            update.
         """
         one_of(nx=nx, xx=xx)
         one_of(nx=nx, gt=gt, lt=lt)
@@ -82,44 +83,54 @@ class SortedSetCommands(CommandSet[V]):
 
     @command
     def zincrby(self, name: Argument, amount: float, value: Argument) -> Request[float]:
-        """Add to a member's score, which starts as 0; returns the sum."""
+        """Increment a member's score by ``amount`` and return the new score. A new member starts at 0."""
         return request("ZINCRBY", name, amount, value, decode=replies.number)
 
     @command
     def zrem(self, name: Argument, *values: Argument) -> Request[int]:
-        """Remove members; returns how many there were."""
+        """Remove members from a sorted set and return the number removed."""
         return request("ZREM", name, *values)
 
     @command
     def zcard(self, name: Argument) -> Request[int]:
-        """The number of members."""
+        """Return the number of members in a sorted set."""
         return request("ZCARD", name)
 
     @command
     def zcount(self, name: Argument, min: Argument, max: Argument) -> Request[int]:
-        """How many members have scores from ``min`` to ``max``: numbers, ``"(5"`` (without 5), ``"-inf"``."""
+        """Return the number of members with scores between ``min`` and ``max``.
+
+        A bound is a number (inclusive), a string such as ``"(5"`` (exclusive), ``"-inf"`` or ``"+inf"``.
+        """
         return request("ZCOUNT", name, min, max)
 
     @command
     def zlexcount(self, name: Argument, min: Argument, max: Argument) -> Request[int]:
-        """How many members lie between two: ``"[a"`` (with a), ``"(a"`` (without), ``"-"``, ``"+"``."""
+        """Return the number of members between ``min`` and ``max`` in lexicographical order.
+
+        A bound is a string such as ``"[a"`` (inclusive) or ``"(a"`` (exclusive), or ``"-"`` or ``"+"`` for an
+        open end.
+        """
         return request("ZLEXCOUNT", name, min, max)
 
     @command
     def zscore(self, name: Argument, value: Argument) -> Request[float | None]:
-        """The score of a member; None: it is none."""
+        """Return the score of a member, or None if the member does not exist."""
         return request("ZSCORE", name, value, decode=replies.number_or_none)
 
     @command
     def zmscore(self, key: Argument, members: Iterable[Argument]) -> Request[list[float | None]]:
-        """The scores of several members."""
+        """Return the scores of the given members, with None for each missing member."""
         return request("ZMSCORE", key, *members, decode=replies.numbers)
 
     @command
     def zrank(
         self, name: Argument, value: Argument, withscore: bool = False, score_cast_func: Cast = float
     ) -> Request[Any]:
-        """The position of a member, from 0 by rising scores; ``withscore``: a list of position and score."""
+        """Return a member's zero-based rank by ascending score, or None if the member does not exist.
+
+        With ``withscore``, the result is ``[rank, score]``.
+        """
         decode = replies.ranked(score_cast_func) if withscore else None
         return request("ZRANK", name, value, *flags(withscore=withscore), decode=decode)
 
@@ -127,7 +138,7 @@ class SortedSetCommands(CommandSet[V]):
     def zrevrank(
         self, name: Argument, value: Argument, withscore: bool = False, score_cast_func: Cast = float
     ) -> Request[Any]:
-        """As :meth:`zrank`, by falling scores."""
+        """Return a member's zero-based rank by descending score. Otherwise the same as :meth:`zrank`."""
         decode = replies.ranked(score_cast_func) if withscore else None
         return request("ZREVRANK", name, value, *flags(withscore=withscore), decode=decode)
 
@@ -145,7 +156,10 @@ class SortedSetCommands(CommandSet[V]):
         offset: int | None = None,
         num: int | None = None,
     ) -> Request[list[Any]]:
-        """Members by position, or by score or name; with ``withscores`` pairs of member and score."""
+        """Return a range of members by rank, by score (``byscore``) or lexicographically (``bylex``).
+
+        With ``withscores``, the result is a list of ``(member, score)`` pairs.
+        """
         one_of(byscore=byscore, bylex=bylex)
         words = (
             flags(byscore=byscore, bylex=bylex, rev=desc) + _limit(offset, num) + flags(withscores=withscores)
@@ -161,7 +175,7 @@ class SortedSetCommands(CommandSet[V]):
         withscores: bool = False,
         score_cast_func: Cast = float,
     ) -> Request[list[Any]]:
-        """Members by position, highest scores first."""
+        """Return the members ranked from ``start`` to ``end``, highest score first."""
         words = flags(withscores=withscores)
         return request("ZREVRANGE", name, start, end, *words, decode=_scores(withscores, score_cast_func))
 
@@ -178,7 +192,7 @@ class SortedSetCommands(CommandSet[V]):
         offset: int | None = None,
         num: int | None = None,
     ) -> Request[int]:
-        """Store what :meth:`zrange` finds; returns how many there are."""
+        """Store the range that :meth:`zrange` would return in ``dest``, and return its size."""
         one_of(byscore=byscore, bylex=bylex)
         words = flags(byscore=byscore, bylex=bylex, rev=desc) + _limit(offset, num)
         return request("ZRANGESTORE", dest, name, start, end, *words)
@@ -194,7 +208,7 @@ class SortedSetCommands(CommandSet[V]):
         withscores: bool = False,
         score_cast_func: Cast = float,
     ) -> Request[list[Any]]:
-        """Members with scores from ``min`` to ``max``, see :meth:`zcount`."""
+        """Return the members with scores between ``min`` and ``max``. See :meth:`zcount` for the bounds."""
         words = flags(withscores=withscores) + _limit(start, num)
         return request("ZRANGEBYSCORE", name, min, max, *words, decode=_scores(withscores, score_cast_func))
 
@@ -209,7 +223,7 @@ class SortedSetCommands(CommandSet[V]):
         withscores: bool = False,
         score_cast_func: Cast = float,
     ) -> Request[list[Any]]:
-        """As :meth:`zrangebyscore`, highest scores first."""
+        """Return the members with scores between ``max`` and ``min``, highest score first."""
         words = flags(withscores=withscores) + _limit(start, num)
         return request(
             "ZREVRANGEBYSCORE", name, max, min, *words, decode=_scores(withscores, score_cast_func)
@@ -219,58 +233,69 @@ class SortedSetCommands(CommandSet[V]):
     def zrangebylex(
         self, name: Argument, min: Argument, max: Argument, start: int | None = None, num: int | None = None
     ) -> Request[list[V]]:
-        """Members between two, see :meth:`zlexcount`."""
+        """Return the members in a lexicographical range. See :meth:`zlexcount` for the bounds."""
         return request("ZRANGEBYLEX", name, min, max, *_limit(start, num))
 
     @command
     def zrevrangebylex(
         self, name: Argument, max: Argument, min: Argument, start: int | None = None, num: int | None = None
     ) -> Request[list[V]]:
-        """As :meth:`zrangebylex`, backwards."""
+        """Return the members in a lexicographical range, in reverse order. See :meth:`zrangebylex`."""
         return request("ZREVRANGEBYLEX", name, max, min, *_limit(start, num))
 
     @command
     def zremrangebyrank(self, name: Argument, min: int, max: int) -> Request[int]:
-        """Remove members by position; returns how many."""
+        """Remove the members ranked from ``min`` to ``max`` and return the number removed."""
         return request("ZREMRANGEBYRANK", name, min, max)
 
     @command
     def zremrangebyscore(self, name: Argument, min: Argument, max: Argument) -> Request[int]:
-        """Remove members by score; returns how many."""
+        """Remove the members with scores between ``min`` and ``max`` and return the number removed."""
         return request("ZREMRANGEBYSCORE", name, min, max)
 
     @command
     def zremrangebylex(self, name: Argument, min: Argument, max: Argument) -> Request[int]:
-        """Remove members between two; returns how many."""
+        """Remove the members in a lexicographical range and return the number removed."""
         return request("ZREMRANGEBYLEX", name, min, max)
 
     @command
     def zpopmin(self, name: Argument, count: int | None = None) -> Request[list[tuple[V, float]]]:
-        """Remove and return the members with the lowest scores, with these."""
+        """Remove up to ``count`` (default 1) lowest-scoring members and return ``(member, score)`` pairs."""
         words = () if count is None else (count,)
         return request("ZPOPMIN", name, *words, decode=replies.scored())
 
     @command
     def zpopmax(self, name: Argument, count: int | None = None) -> Request[list[tuple[V, float]]]:
-        """Remove and return the members with the highest scores, with these."""
+        """Remove up to ``count`` (default 1) highest-scoring members and return ``(member, score)`` pairs."""
         words = () if count is None else (count,)
         return request("ZPOPMAX", name, *words, decode=replies.scored())
 
     @command
     def bzpopmin(self, keys: Some, timeout: float = 0) -> Request[tuple[V, V, float] | None]:
-        """Pop from the first set that has members; waits for one for ``timeout`` seconds (0: for ever)."""
+        """Pop the lowest-scoring member of the first non-empty sorted set, blocking until one is available.
+
+        Waits for up to ``timeout`` seconds (0 waits indefinitely).
+
+        Returns:
+            ``(key, member, score)``, or None on timeout.
+        """
         return blocking("BZPOPMIN", *listed(keys), timeout, decode=replies.key_member_score)
 
     @command
     def bzpopmax(self, keys: Some, timeout: float = 0) -> Request[tuple[V, V, float] | None]:
-        """As :meth:`bzpopmin`, the highest score."""
+        """Like :meth:`bzpopmin`, but pop the highest-scoring member. Returns None on timeout."""
         return blocking("BZPOPMAX", *listed(keys), timeout, decode=replies.key_member_score)
 
     @command
     def zmpop(
         self, num_keys: int, keys: Sequence[Argument], min: bool = False, max: bool = False, count: int = 1
     ) -> Request[list[Any] | None]:
-        """Pop from the first set that has members: its key, and members with scores, these as text."""
+        """Pop up to ``count`` members with the lowest (``min``) or highest (``max``) scores.
+
+        Returns:
+            ``[key, [[member, score], ...]]`` for the first non-empty sorted set, with the scores as strings,
+            or None if all are empty.
+        """
         words = (num_keys, *keys, _end(min, max), *options(count=count))
         return request("ZMPOP", *words, decode=replies.popped_scored)
 
@@ -284,13 +309,16 @@ class SortedSetCommands(CommandSet[V]):
         max: bool = False,
         count: int = 1,
     ) -> Request[list[Any] | None]:
-        """As :meth:`zmpop`; waits for a member."""
+        """Like :meth:`zmpop`, but block for up to ``timeout`` seconds. Returns None on timeout."""
         words = (timeout, numkeys, *keys, _end(min, max), *options(count=count))
         return blocking("BZMPOP", *words, decode=replies.popped_scored)
 
     @command
     def zrandmember(self, key: Argument, count: int | None = None, withscores: bool = False) -> Request[Any]:
-        """A member at random; with ``count`` a list, with ``withscores`` members and scores in turns."""
+        """Return a random member of a sorted set, or a list of random members if ``count`` is given.
+
+        With ``count`` and ``withscores``, the list alternates between members and scores.
+        """
         if count is None:
             return request("ZRANDMEMBER", key)
         decode = replies.raw_scored if withscores else None
@@ -298,20 +326,25 @@ class SortedSetCommands(CommandSet[V]):
 
     @command
     def zdiff(self, keys: Sequence[Argument], withscores: bool = False) -> Request[list[Any]]:
-        """Members of the first set that none of the others has; with scores in turns, these as text."""
+        """Return the members of the first sorted set that are in none of the others.
+
+        With ``withscores``, the list alternates between members and their scores as strings.
+        """
         decode = replies.raw_scored if withscores else None
         return request("ZDIFF", len(keys), *keys, *flags(withscores=withscores), decode=decode)
 
     @command
     def zdiffstore(self, dest: Argument, keys: Sequence[Argument]) -> Request[int]:
-        """Store what :meth:`zdiff` finds; returns how many there are."""
+        """Store the result of :meth:`zdiff` in ``dest`` and return its size."""
         return request("ZDIFFSTORE", dest, len(keys), *keys)
 
     @command
     def zinter(
         self, keys: Keys, aggregate: str | None = None, withscores: bool = False
     ) -> Request[list[Any]]:
-        """Members that all sets have. Scores are added up, or the MIN or MAX counts."""
+        """Return the intersection of the sorted sets. Scores are summed unless ``aggregate`` is MIN or
+        MAX.
+        """
         words = _sources(keys, aggregate) + flags(withscores=withscores)
         return request("ZINTER", *words, decode=_scores(withscores))
 
@@ -323,23 +356,25 @@ class SortedSetCommands(CommandSet[V]):
         withscores: bool = False,
         score_cast_func: Cast = float,
     ) -> Request[list[Any]]:
-        """Members that any of the sets has, scored as by :meth:`zinter`."""
+        """Return the union of the sorted sets. Scores are summed unless ``aggregate`` is MIN or MAX."""
         words = _sources(keys, aggregate) + flags(withscores=withscores)
         return request("ZUNION", *words, decode=_scores(withscores, score_cast_func))
 
     @command
     def zinterstore(self, dest: Argument, keys: Keys, aggregate: str | None = None) -> Request[int]:
-        """Store what :meth:`zinter` finds; returns how many there are."""
+        """Store the intersection of the sorted sets in ``dest`` and return its size."""
         return request("ZINTERSTORE", dest, *_sources(keys, aggregate))
 
     @command
     def zunionstore(self, dest: Argument, keys: Keys, aggregate: str | None = None) -> Request[int]:
-        """Store what :meth:`zunion` finds; returns how many there are."""
+        """Store the union of the sorted sets in ``dest`` and return its size."""
         return request("ZUNIONSTORE", dest, *_sources(keys, aggregate))
 
     @command
     def zintercard(self, numkeys: int, keys: Sequence[Argument], limit: int = 0) -> Request[int]:
-        """How many members all sets have; counts no further than ``limit``, unless that is 0."""
+        """Return the size of the intersection of the sorted sets. Counting stops at ``limit`` unless it
+        is 0.
+        """
         return request("ZINTERCARD", numkeys, *keys, *options(limit=limit))
 
     @command
@@ -351,7 +386,9 @@ class SortedSetCommands(CommandSet[V]):
         count: int | None = None,
         score_cast_func: Cast = float,
     ) -> Request[tuple[int, list[tuple[Any, Any]]]]:
-        """A cursor for the next call (0: all was seen), and some members with their scores."""
+        """Scan one page of a sorted set. Returns the next cursor (0 when done) and ``(member, score)``
+        pairs.
+        """
         words = options(match=match, count=count)
         decode = replies.scanned(replies.scored(score_cast_func))
         return request("ZSCAN", name, cursor, *words, decode=decode)

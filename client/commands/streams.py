@@ -13,13 +13,13 @@ from pycluster.client.protocol.request import CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument
 
 Entry = tuple[Any, dict[Any, Any] | None]
-"""An id and its fields; None: it was deleted meanwhile."""
+"""A stream entry: its ID and its fields. The fields are None if the entry has been deleted."""
 
 
 def _trim(
     maxlen: int | None, minid: Argument | None, limit: int | None, *, approximate: bool
 ) -> tuple[Argument, ...]:
-    """Up to which length or id a stream is cut."""
+    """Return the MAXLEN or MINID arguments that trim a stream."""
     one_of(maxlen=maxlen, minid=minid)
     if maxlen is None and minid is None:
         return ()
@@ -32,7 +32,7 @@ def _trim(
 def _read(
     words: Words, streams: Mapping[Any, Argument], count: int | None, block: int | None, *more: str
 ) -> Request[Any]:
-    """XREAD and XREADGROUP; ``block`` is in milliseconds, 0: for ever."""
+    """Build an XREAD or XREADGROUP request. ``block`` is in milliseconds; 0 blocks indefinitely."""
     if not streams:
         raise UsageError("name at least one stream")
     words += (*options(count=count, block=block), *more, "STREAMS", *streams, *streams.values())
@@ -40,7 +40,7 @@ def _read(
 
 
 class StreamCommands(CommandSet[V]):
-    """Streams and their groups of consumers."""
+    """Commands on streams and consumer groups."""
 
     @command
     def xadd(
@@ -54,17 +54,17 @@ class StreamCommands(CommandSet[V]):
         minid: Argument | None = None,
         limit: int | None = None,
     ) -> Request[V | None]:
-        """Append an entry and return its id.
+        """Append an entry to a stream and return its ID.
 
         Args:
-            name: the stream.
-            fields: the entry.
-            id: its id; ``*``: the server makes one.
-            maxlen: cut the stream to this length,
-            approximate: or to somewhat more, which is faster.
-            nomkstream: do nothing if there is no such stream.
-            minid: cut away what is older than this id.
-            limit: remove this many entries at most.
+            name: The key of the stream.
+            fields: The entry's fields and values.
+            id: The entry's ID. With ``*``, the server generates one.
+            maxlen: Trim the stream to this length.
+            approximate: Allow trimming to leave some extra entries, which is faster.
+            nomkstream: If the stream does not exist, return None instead of creating it.
+            minid: Remove entries with IDs lower than this one.
+            limit: The maximum number of entries that trimming removes.
         """
         if not fields:
             raise UsageError("an entry needs a field")
@@ -73,28 +73,33 @@ class StreamCommands(CommandSet[V]):
 
     @command
     def xlen(self, name: Argument) -> Request[int]:
-        """The number of entries."""
+        """Return the number of entries in a stream."""
         return request("XLEN", name)
 
     @command
     def xrange(
         self, name: Argument, min: Argument = "-", max: Argument = "+", count: int | None = None
     ) -> Request[list[Entry]]:
-        """Entries from ``min`` to ``max``, as ids with their fields."""
+        """Return the entries with IDs from ``min`` to ``max`` as ``(id, fields)`` pairs."""
         return request("XRANGE", name, min, max, *options(count=count), decode=replies.entries)
 
     @command
     def xrevrange(
         self, name: Argument, max: Argument = "+", min: Argument = "-", count: int | None = None
     ) -> Request[list[Entry]]:
-        """As :meth:`xrange`, newest first."""
+        """Return the entries with IDs from ``max`` down to ``min`` as ``(id, fields)`` pairs, newest
+        first.
+        """
         return request("XREVRANGE", name, max, min, *options(count=count), decode=replies.entries)
 
     @command
     def xread(
         self, streams: Mapping[Any, Argument], count: int | None = None, block: int | None = None
     ) -> Request[list[list[Any]]]:
-        """Entries after the ids given, stream by stream; ``block``: wait for some, in ms (0: for ever)."""
+        """Read the entries after the given ID of each stream, and return a list of ``[stream, entries]``.
+
+        With ``block``, wait for up to that many milliseconds for new entries (0 waits indefinitely).
+        """
         return _read(("XREAD",), streams, count, block)
 
     @command
@@ -108,14 +113,17 @@ class StreamCommands(CommandSet[V]):
         noack: bool = False,
         claim_min_idle_time: int | None = None,
     ) -> Request[list[list[Any]]]:
-        """Entries for one consumer of a group; the id ``>`` means new ones."""
+        """Read entries as a consumer in a group, and return a list of ``[stream, entries]``.
+
+        The ID ``>`` requests entries that have not been delivered to the group yet.
+        """
         words: tuple[Argument, ...] = ("XREADGROUP", "GROUP", groupname, consumername)
         words += options(claim=claim_min_idle_time)
         return _read(words, streams, count, block, *("NOACK",) * noack)
 
     @command
     def xdel(self, name: Argument, *ids: Argument) -> Request[int]:
-        """Delete entries; returns how many there were."""
+        """Delete entries from a stream and return the number deleted."""
         return request("XDEL", name, *ids)
 
     @command
@@ -127,20 +135,23 @@ class StreamCommands(CommandSet[V]):
         minid: Argument | None = None,
         limit: int | None = None,
     ) -> Request[int]:
-        """Cut a stream, as :meth:`xadd` does; returns how many entries are gone."""
+        """Trim a stream and return the number of entries removed. See :meth:`xadd` for the options."""
         if maxlen is None and minid is None:
             raise UsageError("give maxlen or minid")
         return request("XTRIM", name, *_trim(maxlen, minid, limit, approximate=approximate))
 
     @command
     def xack(self, name: Argument, groupname: Argument, *ids: Argument) -> Request[int]:
-        """Entries are dealt with; returns how many were pending."""
+        """Acknowledge entries for a consumer group and return how many of them were pending."""
         return request("XACK", name, groupname, *ids)
 
     @command
     def xpending(self, name: Argument, groupname: Argument) -> Request[dict[str, Any]]:
-        """How many entries are pending (``pending``), from which id to which (``min``, ``max``), and whose
-        (``consumers``)."""
+        """Return a summary of a consumer group's pending entries.
+
+        The dict holds their number (``pending``), their lowest and highest IDs (``min``, ``max``) and the
+        count for each consumer (``consumers``).
+        """
         return request("XPENDING", name, groupname, decode=replies.pending)
 
     @command
@@ -154,7 +165,10 @@ class StreamCommands(CommandSet[V]):
         consumername: Argument | None = None,
         idle: int | None = None,
     ) -> Request[list[dict[str, Any]]]:
-        """Pending entries one by one; ``idle``: only those delivered at least so many ms ago."""
+        """Return the details of each pending entry with an ID from ``min`` to ``max``.
+
+        With ``idle``, only entries that were delivered at least that many milliseconds ago are included.
+        """
         words = (*options(idle=idle), min, max, count, *(() if consumername is None else (consumername,)))
         return request("XPENDING", name, groupname, *words, decode=replies.pending_entries)
 
@@ -172,7 +186,10 @@ class StreamCommands(CommandSet[V]):
         force: bool = False,
         justid: bool = False,
     ) -> Request[list[Any]]:
-        """Take pending entries over from consumers that have had them for ``min_idle_time`` ms."""
+        """Transfer pending entries that have been idle for at least ``min_idle_time`` ms to ``consumername``.
+
+        Returns the claimed entries, or only their IDs with ``justid``.
+        """
         words = (*listed(message_ids), *options(idle=idle, time=time, retrycount=retrycount))
         words += flags(force=force, justid=justid)
         decode = None if justid else replies.entries
@@ -189,10 +206,11 @@ class StreamCommands(CommandSet[V]):
         count: int | None = None,
         justid: bool = False,
     ) -> Request[list[Any]]:
-        """As :meth:`xclaim` for all such entries from ``start_id`` on.
+        """Like :meth:`xclaim`, but scan from ``start_id`` for entries that have been idle long enough.
 
         Returns:
-            where to go on, the entries, and the ids of deleted ones; with ``justid`` only ids.
+            A list of the next start ID, the claimed entries and the IDs of deleted entries. With ``justid``,
+            only the IDs of the claimed entries.
         """
         words = (
             name,
@@ -214,7 +232,10 @@ class StreamCommands(CommandSet[V]):
         mkstream: bool = False,
         entries_read: int | None = None,
     ) -> Request[bool]:
-        """Make a group that begins after ``id`` (``$``: at the end); ``mkstream``: and the stream."""
+        """Create a consumer group that starts reading after ``id`` (``$`` is the last entry). Returns True.
+
+        With ``mkstream``, the stream is created if it does not exist.
+        """
         words = flags(mkstream=mkstream) + options(entriesread=entries_read)
         return request("XGROUP", "CREATE", name, groupname, id, *words, decode=replies.done)
 
@@ -222,41 +243,41 @@ class StreamCommands(CommandSet[V]):
     def xgroup_setid(
         self, name: Argument, groupname: Argument, id: Argument, entries_read: int | None = None
     ) -> Request[bool]:
-        """Let a group go on after ``id``."""
+        """Set a consumer group's last delivered ID, so that it continues after ``id``. Returns True."""
         words = options(entriesread=entries_read)
         return request("XGROUP", "SETID", name, groupname, id, *words, decode=replies.done)
 
     @command
     def xgroup_destroy(self, name: Argument, groupname: Argument) -> Request[bool]:
-        """Delete a group; False if there was none."""
+        """Delete a consumer group. Returns False if it did not exist."""
         return request("XGROUP", "DESTROY", name, groupname, decode=replies.done)
 
     @command
     def xgroup_createconsumer(
         self, name: Argument, groupname: Argument, consumername: Argument
     ) -> Request[int]:
-        """Make a consumer; 0 if there is one."""
+        """Create a consumer in a group. Returns 1 if it was created, or 0 if it already exists."""
         return request("XGROUP", "CREATECONSUMER", name, groupname, consumername)
 
     @command
     def xgroup_delconsumer(self, name: Argument, groupname: Argument, consumername: Argument) -> Request[int]:
-        """Delete a consumer; returns how many entries it had pending."""
+        """Delete a consumer from a group and return the number of pending entries it had."""
         return request("XGROUP", "DELCONSUMER", name, groupname, consumername)
 
     @command
     def xinfo_stream(self, name: Argument, full: bool = False) -> Request[dict[str, Any]]:
-        """What there is to know of a stream."""
+        """Return information about a stream. With ``full``, include its entries, groups and consumers."""
         decode = replies.full_stream_facts if full else replies.stream_facts
         return request("XINFO", "STREAM", name, *flags(full=full), decode=decode)
 
     @command
     def xinfo_groups(self, name: Argument) -> Request[list[dict[str, Any]]]:
-        """A stream's groups."""
+        """Return information about each consumer group of a stream."""
         return request("XINFO", "GROUPS", name, decode=replies.lists_of_facts)
 
     @command
     def xinfo_consumers(self, name: Argument, groupname: Argument) -> Request[list[dict[str, Any]]]:
-        """A group's consumers."""
+        """Return information about each consumer in a group."""
         return request("XINFO", "CONSUMERS", name, groupname, decode=replies.lists_of_facts)
 
 

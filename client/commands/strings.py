@@ -1,4 +1,4 @@
-"""Commands on string values."""
+"""Commands on strings, including counters, bitmaps and HyperLogLogs."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ from pycluster.client.protocol.resp import Argument
 
 
 class StringCommands(CommandSet[V]):
-    """Strings: values, counters, conditional writes."""
+    """Commands on string values, including counters and conditional writes."""
 
     @command
     @renamed(name="key")
     def get(self, key: Argument) -> Request[V | None]:
-        """The value of a key, None if there is no such key."""
+        """Return the value of a key, or None if the key does not exist."""
         return Request(("GET", key), key, READ)
 
     @overload
@@ -91,26 +91,28 @@ class StringCommands(CommandSet[V]):
         ifdeq: str | bytes | None = None,
         ifdne: str | bytes | None = None,
     ) -> Request[Any]:
-        """Set a key to a value; an expiry it had is gone unless ``keepttl``.
+        """Set a key to a value. Any existing expiry is removed unless ``keepttl`` is set.
 
         Args:
-            key: the key.
-            value: the value.
-            ex: expire after so many seconds.
-            px: expire after so many milliseconds.
-            nx: only if the key does not exist.
-            xx: only if the key exists.
-            keepttl: keep the expiry the key has.
-            get: return the value that the key had before.
-            exat: expire at this Unix time in seconds.
-            pxat: expire at this Unix time in milliseconds.
-            ifeq: only if the key has this value.
-            ifne: only if it has another or none; this and what follows needs pycluster or Redis 8.4.
-            ifdeq: only if its value has this digest, which :meth:`digest` returns.
-            ifdne: only if its value has another digest, or there is none.
+            key: The key to set.
+            value: The value to store.
+            ex: The time to live in seconds.
+            px: The time to live in milliseconds.
+            nx: Set the key only if it does not exist.
+            xx: Set the key only if it already exists.
+            keepttl: Keep the key's current expiry.
+            get: Return the previous value instead of a bool.
+            exat: Expire the key at this Unix time in seconds.
+            pxat: Expire the key at this Unix time in milliseconds.
+            ifeq: Set the key only if its current value equals this one.
+            ifne: Set the key only if it has a different value or does not exist. ``ifne``, ``ifdeq`` and
+                ``ifdne`` require pycluster or Redis 8.4.
+            ifdeq: Set the key only if its value has this digest, as returned by :meth:`digest`.
+            ifdne: Set the key only if its value has a different digest or the key does not exist.
 
         Returns:
-            True; False if a condition kept it from being set.
+            True if the key was set, False if a condition was not met. With ``get``, the previous value or
+            None.
         """
         args: tuple[Argument, ...] = ("SET", key, value)
         if ex is not None or px is not None or exat is not None or pxat is not None:
@@ -140,9 +142,10 @@ class StringCommands(CommandSet[V]):
         nx: bool = False,
         xx: bool = False,
     ) -> Request[V | None]:
-        """SET with GET: set a key, with the options of :meth:`set`, and return the value it had before.
+        """Set a key and return its previous value (SET with GET). The options are those of :meth:`set`.
 
-        With ``nx`` a returned value means that the key was not set; with ``xx`` None means that.
+        With ``nx``, the key was set only if the result is None. With ``xx``, it was set only if the result is
+        not None.
         """
         words: Words = expiry(ex, px, exat, pxat) + flags(keepttl=keepttl, nx=nx, xx=xx, get=True)
         return Request(("SET", key, value, *words), key, WRITE)
@@ -160,17 +163,19 @@ class StringCommands(CommandSet[V]):
         pxat: Moment | None = None,
         keepttl: bool = False,
     ) -> Request[bool]:
-        """SET with IFEQ: set a key only if its value is ``expected``, in one step.
+        """Atomically set a key only if its current value equals ``expected`` (SET with IFEQ).
 
         Returns:
-            True if it was set; False if the value was another, or there was none.
+            True if the key was set, False if it had a different value or did not exist.
         """
         words: Words = expiry(ex, px, exat, pxat) + flags(keepttl=keepttl)
         return Request(("SET", key, value, "IFEQ", expected, *words), key, WRITE, replies.done)
 
     @command
     def compare_and_delete(self, key: Argument, expected: Argument) -> Request[bool]:
-        """DELIFEQ: delete a key only if its value is ``expected``, in one step; True if it was deleted."""
+        """Atomically delete a key only if its value equals ``expected`` (DELIFEQ). Returns True if
+        deleted.
+        """
         return Request(("DELIFEQ", key, expected), key, WRITE, replies.done)
 
     @command
@@ -182,9 +187,10 @@ class StringCommands(CommandSet[V]):
         ifdeq: str | bytes | None = None,
         ifdne: str | bytes | None = None,
     ) -> Request[int]:
-        """Delete a key if its value, or that value's digest, is this one or another; returns 1 or 0.
+        """Delete a key if its value or digest meets a condition. Returns 1 if it was deleted, otherwise 0.
 
-        Needs pycluster or Redis 8.4; :meth:`compare_and_delete` is for pycluster and Valkey.
+        The conditions are those of :meth:`set`. Requires pycluster or Redis 8.4; :meth:`compare_and_delete`
+        works with pycluster and Valkey.
         """
         conditions = {"ifeq": ifeq, "ifne": ifne, "ifdeq": ifdeq, "ifdne": ifdne}
         one_of(**conditions)
@@ -192,37 +198,40 @@ class StringCommands(CommandSet[V]):
 
     @command
     def digest(self, name: Argument) -> Request[V | None]:
-        """The digest of a string, as :meth:`set` and :meth:`delex` compare it; None if there is none."""
+        """Return the digest of a string value, or None if the key does not exist.
+
+        :meth:`set` and :meth:`delex` accept the digest as ``ifdeq`` or ``ifdne``.
+        """
         return request("DIGEST", name)
 
     @command
     @renamed(name="key")
     def setex(self, key: Argument, time: Span, value: Argument) -> Request[bool]:
-        """Set a key that expires after ``time`` seconds."""
+        """Set a key with a time to live of ``time`` seconds, and return True."""
         return request("SETEX", key, seconds(time), value, decode=replies.done)
 
     @command
     @renamed(name="key")
     def psetex(self, key: Argument, time_ms: Span, value: Argument) -> Request[bool]:
-        """Set a key that expires after ``time_ms`` milliseconds."""
+        """Set a key with a time to live of ``time_ms`` milliseconds, and return True."""
         return request("PSETEX", key, milliseconds(time_ms), value, decode=replies.done)
 
     @command
     @renamed(name="key")
     def setnx(self, key: Argument, value: Argument) -> Request[bool]:
-        """Set a key that does not exist; False if it does."""
+        """Set a key only if it does not exist. Returns True if it was set."""
         return request("SETNX", key, value, decode=replies.done)
 
     @command
     @renamed(name="key")
     def getset(self, key: Argument, value: Argument) -> Request[V | None]:
-        """Set a key and return the value it had before."""
+        """Set a key and return its previous value, or None if it did not exist."""
         return request("GETSET", key, value)
 
     @command
     @renamed(name="key")
     def getdel(self, key: Argument) -> Request[V | None]:
-        """The value of a key, which is deleted."""
+        """Delete a key and return its value, or None if it did not exist."""
         return Request(("GETDEL", key), key, WRITE)
 
     @command
@@ -236,45 +245,46 @@ class StringCommands(CommandSet[V]):
         pxat: Moment | None = None,
         persist: bool = False,
     ) -> Request[V | None]:
-        """The value of a key, whose expiry is set as by :meth:`set`, or taken away with ``persist``."""
+        """Return the value of a key, and set its expiry as in :meth:`set` or remove it (``persist``)."""
         args: tuple[Argument, ...] = ("GETEX", key, *expiry(ex, px, exat, pxat), *flags(persist=persist))
-        # A repeat returns the same value and sets the same expiry, unless that is past and the key gone.
+        # A retry returns the same value and sets the same expiry, unless an absolute expiry in the past has
+        # deleted the key.
         repeatable = exat is None and pxat is None
         return Request(args, key, Access.IDEMPOTENT if repeatable else WRITE)
 
     @command
     def mget(self, keys: Some, *args: Argument) -> SplitRequest[list[V | None]]:
-        """The values of many keys, in their order, None where there is none.
+        """Return the values of the keys in the order given, with None for each missing key.
 
-        One MGET per hash slot, sent to all nodes at once: not atomic across slots.
+        Sends one MGET per hash slot, to all nodes concurrently, so the read is not atomic across slots.
         """
         return SplitRequest("MGET", [(key,) for key in listed(keys, args)], READ, replies.in_order)
 
     @command
     @renamed(mapping="values")
     def mset(self, values: Mapping[str, Argument] | Mapping[bytes, Argument]) -> SplitRequest[None]:
-        """Set many keys.
+        """Set multiple keys from a mapping.
 
-        One MSET per hash slot, sent to all nodes at once: not atomic across slots, and if some nodes fail,
-        the keys of the others are set all the same.
+        Sends one MSET per hash slot, to all nodes concurrently, so the write is not atomic across slots. If
+        some nodes fail, the keys on the other nodes are still set.
         """
         return SplitRequest("MSET", list(values.items()), Access.IDEMPOTENT, replies.all_done)
 
     @command
     def mget_nonatomic(self, keys: Some, *args: Argument) -> SplitRequest[list[V | None]]:
-        """As :meth:`mget`."""
+        """Return the values of the keys in the order given. This is an alias of :meth:`mget`."""
         return SplitRequest("MGET", [(key,) for key in listed(keys, args)], READ, replies.in_order)
 
     @command
     def mset_nonatomic(
         self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]
     ) -> SplitRequest[list[bool]]:
-        """As :meth:`mset`; returns True for each command that was sent."""
+        """Set multiple keys like :meth:`mset`. Returns a list with True for each MSET that was sent."""
         return SplitRequest("MSET", list(mapping.items()), Access.IDEMPOTENT, replies.each_done)
 
     @command
     def msetnx(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> Request[bool]:
-        """Set keys of one slot if none of them exists; False if one does."""
+        """Set multiple keys in one slot only if none of them exists. Returns True if they were set."""
         return request("MSETNX", *pairs(mapping), decode=replies.done)
 
     @command
@@ -288,8 +298,11 @@ class StringCommands(CommandSet[V]):
         pxat: Moment | None = None,
         keepttl: bool = False,
     ) -> Request[int]:
-        """Set keys of one slot with an expiry; NX: only if none of them exists, XX: only if all do. 0: not
-        set."""
+        """Set multiple keys in one slot together with their expiry. Returns 1 if they were set, otherwise 0.
+
+        With ``data_persist_option="NX"``, the keys are set only if none of them exists; with ``"XX"``, only
+        if all of them exist.
+        """
         option = getattr(data_persist_option, "value", data_persist_option)
         words: Words = () if option is None else (option,)
         words += expiry(ex, px, exat, pxat) + flags(keepttl=keepttl)
@@ -305,7 +318,10 @@ class StringCommands(CommandSet[V]):
         minmatchlen: int | None = 0,
         withmatchlen: bool = False,
     ) -> Request[Any]:
-        """The longest common subsequence of two strings; ``len``: its length, ``idx``: where it is."""
+        """Return the longest common subsequence of two strings.
+
+        With ``len``, return its length instead. With ``idx``, return the positions of the matches.
+        """
         words: Words = flags(len=len, idx=idx) + options(minmatchlen=minmatchlen or None)
         words += flags(withmatchlen=withmatchlen)
         return request("LCS", key1, key2, *words, decode=replies.maps_in_turns if idx else None)
@@ -313,83 +329,89 @@ class StringCommands(CommandSet[V]):
     @command
     @renamed(name="key", amount="by")
     def incr(self, key: Argument, by: int = 1) -> Request[int]:
-        """Add to an integer, which starts as 0; returns the sum."""
+        """Increment an integer by ``by`` and return the new value. A missing key counts as 0."""
         return Request(("INCRBY", key, by), key, WRITE, replies.integer)
 
     @command
     @renamed(name="key", amount="by")
     def incrby(self, key: Argument, by: int = 1) -> Request[int]:
-        """As :meth:`incr`."""
+        """Increment an integer by ``by`` and return the new value. This is an alias of :meth:`incr`."""
         return Request(("INCRBY", key, by), key, WRITE, replies.integer)
 
     @command
     @renamed(name="key", amount="by")
     def decr(self, key: Argument, by: int = 1) -> Request[int]:
-        """Subtract from an integer, which starts as 0; returns the difference."""
+        """Decrement an integer by ``by`` and return the new value. A missing key counts as 0."""
         return Request(("DECRBY", key, by), key, WRITE, replies.integer)
 
     @command
     @renamed(name="key", amount="by")
     def decrby(self, key: Argument, by: int = 1) -> Request[int]:
-        """As :meth:`decr`."""
+        """Decrement an integer by ``by`` and return the new value. This is an alias of :meth:`decr`."""
         return Request(("DECRBY", key, by), key, WRITE, replies.integer)
 
     @command
     def incr_float(self, key: Argument, by: float) -> Request[float]:
-        """Add to a decimal number, which starts as 0; returns the sum."""
+        """Increment a number by the float ``by`` and return the new value. A missing key counts as 0."""
         return Request(("INCRBYFLOAT", key, by), key, WRITE, replies.number)
 
     @command
     @renamed(name="key", amount="by")
     def incrbyfloat(self, key: Argument, by: float = 1.0) -> Request[float]:
-        """As :meth:`incr_float`."""
+        """Increment a number by the float ``by`` and return the new value, like :meth:`incr_float`."""
         return Request(("INCRBYFLOAT", key, by), key, WRITE, replies.number)
 
     @command
     def append(self, key: Argument, value: Argument) -> Request[int]:
-        """Append to a string, which starts empty; returns its new length in bytes."""
+        """Append to a string, creating the key if necessary, and return the new length in bytes."""
         return Request(("APPEND", key, value), key, WRITE, replies.integer)
 
     @command
     @renamed(name="key")
     def strlen(self, key: Argument) -> Request[int]:
-        """The length of a string in bytes, 0 if there is no such key."""
+        """Return the length of a string in bytes, or 0 if the key does not exist."""
         return Request(("STRLEN", key), key, READ, replies.integer)
 
     @command
     def getrange(self, key: Argument, start: int, end: int) -> Request[V]:
-        """Bytes ``start`` to ``end`` of a string, both included; negative positions count from the end."""
+        """Return the bytes from ``start`` to ``end``, inclusive. Negative offsets count from the end."""
         return Request(("GETRANGE", key, start, end), key, READ)
 
     @command
     @renamed(name="key")
     def substr(self, key: Argument, start: int, end: int = -1) -> Request[V]:
-        """As :meth:`getrange`."""
+        """Return the bytes from ``start`` to ``end``, inclusive. This is the old name of :meth:`getrange`."""
         return request("SUBSTR", key, start, end)
 
     @command
     @renamed(name="key")
     def setrange(self, key: Argument, offset: int, value: Argument) -> Request[int]:
-        """Overwrite a string from ``offset`` on, after NULs if it is shorter; returns its new length."""
+        """Overwrite part of a string, starting at ``offset``, and return the new length.
+
+        A string that is shorter than ``offset`` is padded with zero bytes first.
+        """
         return Request(("SETRANGE", key, offset, value), key, Access.IDEMPOTENT, replies.integer)
 
     @command
     @renamed(name="key")
     def getbit(self, key: Argument, offset: int) -> Request[int]:
-        """One bit of a string."""
+        """Return the bit (0 or 1) at ``offset`` in a string."""
         return request("GETBIT", key, offset)
 
     @command
     @renamed(name="key")
     def setbit(self, key: Argument, offset: int, value: int) -> Request[int]:
-        """Set one bit of a string and return what it was."""
+        """Set or clear the bit at ``offset`` and return its previous value."""
         return request("SETBIT", key, offset, int(bool(value)))
 
     @command
     def bitcount(
         self, key: Argument, start: int | None = None, end: int | None = None, mode: str | None = None
     ) -> Request[int]:
-        """How many bits are set, from byte (or with ``mode="BIT"`` bit) ``start`` to ``end``."""
+        """Return the number of set bits in a string, optionally only from ``start`` to ``end``.
+
+        The offsets are in bytes, or in bits with ``mode="BIT"``.
+        """
         return request("BITCOUNT", key, *_given(start, end, mode))
 
     @command
@@ -401,27 +423,31 @@ class StringCommands(CommandSet[V]):
         end: int | None = None,
         mode: str | None = None,
     ) -> Request[int]:
-        """The position of the first bit that is ``bit``, -1 if there is none."""
+        """Return the position of the first bit that equals ``bit``, or -1 if there is none."""
         return request("BITPOS", key, bit, *_given(start, end, mode))
 
     @command
     def bitop(self, operation: str, dest: Argument, *keys: Argument) -> Request[int]:
-        """Combine strings of one slot by AND, OR, XOR or NOT, and store the result; returns its length."""
+        """Combine strings with a bitwise AND, OR, XOR or NOT, store the result in ``dest`` and return its
+        length.
+
+        All keys must be in the same slot.
+        """
         return request("BITOP", operation, dest, *keys)
 
     @command
     def pfadd(self, name: Argument, *values: Argument) -> Request[int]:
-        """Count distinct values approximately; 1 if the estimate may have changed."""
+        """Add values to a HyperLogLog. Returns 1 if its estimate may have changed, otherwise 0."""
         return request("PFADD", name, *values)
 
     @command
     def pfcount(self, *sources: Argument) -> Request[int]:
-        """About how many distinct values were added, to keys of one slot together."""
+        """Return the estimated number of distinct values in the union of HyperLogLogs, all in one slot."""
         return request("PFCOUNT", *sources)
 
     @command
     def pfmerge(self, dest: Argument, *sources: Argument) -> Request[bool]:
-        """Count in ``dest`` what was added to any of the sources, too."""
+        """Merge the source HyperLogLogs into ``dest`` and return True."""
         return request("PFMERGE", dest, *sources, decode=replies.done)
 
 

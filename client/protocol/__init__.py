@@ -1,1 +1,1 @@
-"""What goes over the wire: commands, their table, and replies."""
+"""The wire protocol: requests, the command table, and RESP encoding and parsing."""

@@ -1,4 +1,4 @@
-"""Blocking commands, such as BLPOP, and how long a server may take to reply to each."""
+"""Determines how long a blocking command, such as BLPOP, may wait on the server."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Final
 from pycluster.client.protocol.resp import Argument, encode
 
 FOREVER_MS: Final = 2**31 - 1
-"""24 days, the longest time that the system waits for a socket."""
+"""About 24 days, the longest socket timeout that the operating system supports."""
 
 _SECONDS_AT: Final[Mapping[str, int]] = {
     **dict.fromkeys(("BLPOP", "BRPOP", "BZPOPMIN", "BZPOPMAX", "BRPOPLPUSH"), -1),
@@ -16,7 +16,7 @@ _SECONDS_AT: Final[Mapping[str, int]] = {
     "BLMPOP": 1,
     "BZMPOP": 1,
 }
-"""The position of the timeout in these commands, in seconds."""
+"""The argument index of each command's timeout, for commands whose timeout is in seconds."""
 _MILLISECONDS_AT: Final[Mapping[str, int]] = {"WAIT": -1, "WAITAOF": -1}
 _STREAMS: Final = ("XREAD", "XREADGROUP")
 
@@ -24,7 +24,7 @@ BLOCKING: Final = frozenset((*_SECONDS_AT, *_MILLISECONDS_AT, *_STREAMS))
 
 
 def block_ms(name: str, args: Sequence[Argument]) -> int:
-    """How long a command may block at the server; 0 if it does not."""
+    """Return how long a command may block on the server in milliseconds, or 0 if it does not block."""
     try:
         if name in _STREAMS:
             return _block_option(args)
@@ -34,7 +34,7 @@ def block_ms(name: str, args: Sequence[Argument]) -> int:
             else float(args[_MILLISECONDS_AT[name]])
         )
     except (IndexError, ValueError):
-        return 0  # the server reports the error
+        return 0  # malformed arguments: let the server report the error
     return round(limit_ms) if 0 < limit_ms < FOREVER_MS else FOREVER_MS
 
 

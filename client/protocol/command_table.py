@@ -1,4 +1,4 @@
-"""What the client has to know of each command: where its first key is, and whether it may be sent twice."""
+"""Command metadata for the client: the position of the first key, and whether a retry is safe."""
 
 from __future__ import annotations
 
@@ -13,35 +13,35 @@ from pycluster.client.protocol.resp import Argument, encode
 
 
 class Access(enum.Enum):
-    """The effect of a command on data, and of executing it again."""
+    """Whether a command reads or writes, and whether it is safe to retry."""
 
     READ = "read"
-    """Only reads: a replica may answer, and it may be repeated."""
+    """Read-only: a replica may serve it, and it is safe to retry."""
     IDEMPOTENT = "idempotent"
-    """Writes, but a repetition leaves the same state and gets the same reply."""
+    """An idempotent write: a retry leaves the same state and returns the same reply."""
     WRITE = "write"
-    """Writes, and a repetition would change the result."""
+    """A non-idempotent write: a retry could change the state or the reply."""
 
 
 READ: Final = Access.READ
 WRITE: Final = Access.WRITE
-"""For code that every command runs through: looking a member up takes longer than a comparison."""
+"""Aliases for hot paths, where looking up an enum member costs more than the comparison itself."""
 
 
 @attrs.frozen(kw_only=True)
 class CommandSpec:
-    """The position of a command's first key. One key is enough to route it: the server checks the others'
-    slots.
+    """Describes how to route and retry a command.
+
+    The first key is enough for routing, because the server checks the slots of the other keys.
 
     Attributes:
-        access: The effect of a repetition.
-        key_at: The position of the first key; 0: not fixed.
-        count_at: The position of the number of keys, after which the keys follow; 0: there is none.
-        options: Words that may come before the keys, and how many arguments each takes; the keys follow the
-            one
-            with :data:`KEYS_FOLLOW`.
-        ask_server: Only the server can tell (COMMAND GETKEYS).
-        stateful: Changes the state of its connection, so it must not use a shared one.
+        access: Whether the command writes and is safe to retry.
+        key_at: The index of the first key, or 0 if it has no fixed position.
+        count_at: The index of the numkeys argument that precedes the keys, or 0 if there is none.
+        options: The options that may precede the keys, each with its number of arguments. The keys follow the
+            option that maps to :data:`KEYS_FOLLOW`.
+        ask_server: Only the server can locate the keys (COMMAND GETKEYS).
+        stateful: The command changes connection state, so it must not use a shared connection.
     """
 
     access: Access = Access.WRITE
@@ -52,7 +52,7 @@ class CommandSpec:
     stateful: bool = False
 
     def first_key(self, args: Sequence[Argument]) -> Argument | None:
-        """The first key in a command's words (its name included), None if it has none."""
+        """Return the first key in ``args``, which include the command name, or None if there is no key."""
         if self.key_at:
             return args[self.key_at] if len(args) > self.key_at else None
         if self.count_at:
@@ -67,8 +67,10 @@ KEYS_FOLLOW: Final = -1
 
 
 def _after_options(args: Sequence[Argument], options: Mapping[bytes, int]) -> Argument | None:
-    """The argument after the option that keys follow. Arguments of other options are skipped, as they may
-    look like an option."""
+    """Return the argument after the option that introduces the keys, such as STREAMS.
+
+    The arguments of other options are skipped, because they could be mistaken for option names.
+    """
     position = 1
     while position < len(args) - 1:
         taken = options.get(encode(args[position]).upper())
@@ -132,12 +134,12 @@ _CONTAINERS: Final = """
 
 _SET: Final = CommandSpec(access=Access.IDEMPOTENT, key_at=1)
 _SET_ONCE: Final = CommandSpec(access=Access.WRITE, key_at=1)
-# Options of SET, and how many arguments each takes. With any other one, a repeated SET may find, or report,
-# another value than the first one did.
+# The SET options that are safe to retry, each with its number of arguments. With any other option, a retried
+# SET may see or return a different value than the first attempt.
 _SET_REPEATABLE: Final = {b"XX": 0, b"KEEPTTL": 0, b"EX": 1, b"PX": 1, b"EXAT": 1, b"PXAT": 1}
 
 LEARNED_MAX: Final = 1_000
-"""How many commands from COMMAND INFO are remembered, so that made-up names cannot fill the memory."""
+"""The maximum number of cached COMMAND INFO results, so that bogus command names cannot exhaust memory."""
 
 
 def _built_in() -> dict[str, CommandSpec]:
@@ -160,7 +162,7 @@ CONTAINERS: Final = frozenset(_CONTAINERS.split())
 
 
 def _is_repeatable(options: Sequence[Argument]) -> bool:
-    """Whether a SET with these options may be repeated."""
+    """Return whether a SET with these options is safe to retry."""
     position = 0
     while position < len(options):
         taken = _SET_REPEATABLE.get(encode(options[position]).upper())
@@ -171,7 +173,7 @@ def _is_repeatable(options: Sequence[Argument]) -> bool:
 
 
 def command_name(args: Sequence[Argument]) -> str:
-    """The name in the table: upper case, with ``|SUBCOMMAND`` where the name is only that of a family."""
+    """Return the command's table key: its upper-case name, plus ``|SUBCOMMAND`` for container commands."""
     name = encode(args[0]).decode("utf-8", "replace").upper()
     if name in CONTAINERS and len(args) > 1:
         return f"{name}|{encode(args[1]).decode('utf-8', 'replace').upper()}"
@@ -180,30 +182,32 @@ def command_name(args: Sequence[Argument]) -> str:
 
 @attrs.define
 class CommandTable:
-    """The specs of commands by name: built-in ones, and those that a server was asked for."""
+    """Command specs by name: the built-in ones and those learned from a server."""
 
     _learned: dict[str, CommandSpec] = attrs.field(factory=dict, init=False)
 
     def find(self, args: Sequence[Argument]) -> CommandSpec | None:
-        """The spec for a command's words; None: ask a server and :meth:`learn` it."""
+        """Return the spec for a command, or None if the caller must query a server and call :meth:`learn`."""
         name = args[0]
-        # Nearly everybody writes names in upper case, and then one look-up in a dict is enough.
+        # Fast path: command names are usually upper case already, so one dict lookup is enough.
         spec = BUILT_IN.get(name) if type(name) is str else None
         if spec is None:
             full_name = command_name(args)
             spec = BUILT_IN.get(full_name) or self._learned.get(full_name)
             if spec is None:
-                # The keyed subcommands of these families are all built in.
+                # All subcommands that take keys are built in, so an unknown one is keyless.
                 return CommandSpec() if full_name.partition("|")[0] in CONTAINERS else None
         if spec is _SET and len(args) > 3 and not _is_repeatable(args[3:]):
             return _SET_ONCE
         return spec
 
     def learn(self, name: str, reply: Any) -> CommandSpec:
-        """Take the reply of ``COMMAND INFO name``, strings as bytes; an unknown command counts as keyless.
+        """Cache and return the spec from a ``COMMAND INFO name`` reply, whose strings must be bytes.
+
+        A command that the server does not know is treated as keyless.
 
         Raises:
-            UnexpectedReplyError: the reply is no list of one entry.
+            UnexpectedReplyError: The reply is not a list of one valid entry.
         """
         try:
             (entry,) = reply
@@ -216,7 +220,10 @@ class CommandTable:
 
 
 def _spec_from_entry(entry: Sequence[Any]) -> CommandSpec:
-    """Read name, arity, flags, first key, ... of one command; raises TypeError, ValueError or IndexError."""
+    """Parse a COMMAND INFO entry (name, arity, flags, first key, ...).
+
+    Raises ``TypeError``, ``ValueError`` or ``IndexError`` if the entry is malformed.
+    """
     flags, key_at = frozenset(bytes(flag) for flag in entry[2]), int(entry[3])
     access = Access.READ if b"readonly" in flags else Access.WRITE
     if key_at > 0:

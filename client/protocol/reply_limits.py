@@ -1,8 +1,8 @@
-"""Limits on replies, which hiredis lacks: it buffers a line of any length, and allocates an array as soon as
-it has read the header.
+"""Enforces size limits on replies. hiredis has none: it buffers lines of any length, and allocates an array
+as soon as it has read the header.
 
-Parsing each reply a second time would be too slow. So only a few bytes of each chunk are examined, unless an
-element spans chunks.
+Parsing every reply twice would be too slow, so only a few bytes of each chunk are examined, unless an element
+spans chunks.
 """
 
 from __future__ import annotations
@@ -15,15 +15,16 @@ import hiredis
 LINE_BYTES_MAX: Final = 4 << 20
 """The limit for everything but bulk strings: status replies, errors, numbers and headers."""
 BULK_BYTES_MAX: Final = 4 << 30
-"""Above the default `proto-max-bulk-len` of 512 MiB, which servers can raise and DUMP can exceed."""
+"""Higher than the default `proto-max-bulk-len` of 512 MiB, which servers can raise and DUMP can exceed."""
 ELEMENTS_MAX: Final = 100_000_000
 PUSH_ELEMENTS_MAX: Final = 1_000_000
-"""Lower, because hiredis also fills the memory of a push message in advance."""
+"""Lower than `ELEMENTS_MAX`, because hiredis also initializes a push message's memory up front."""
 
 START_BYTES: Final = 64
 END_BYTES: Final = 14
-"""How many bytes at each end of a chunk are searched for a large header. If hiredis gets such a header from
-the middle of a chunk, the command ends with a failed allocation or at its deadline."""
+"""The number of bytes at the start and end of a chunk that are searched for a large header. If such a header
+reaches hiredis from the middle of a chunk, the command fails with an allocation error or times out.
+"""
 HEAD_BYTES: Final = 2_048
 """hiredis retains less than 1 KiB of parsed input, so this much of its buffer includes the pending header."""
 
@@ -34,9 +35,9 @@ _HEADER: Final = re.compile(rb"([$=*%~|>])([0-9]{1,20})")
 
 
 class ReplyLimits:
-    """Feeds a hiredis reader with input that is within the limits.
+    """Checks input against the limits before feeding it to a hiredis reader.
 
-    The caller must take all complete replies from the reader before it feeds the next chunk.
+    The caller must drain all complete replies from the reader before feeding the next chunk.
     """
 
     __slots__ = ("_has_failed", "_head", "_head_end", "_previous", "_reader", "_since_head")
@@ -56,7 +57,8 @@ class ReplyLimits:
         if not data:
             return
         try:
-            # hiredis consumes the type byte of an incomplete element, which `has_data` then does not show.
+            # hiredis consumes the type byte of an incomplete element, so `has_data` can be false even though
+            # an element has started.
             if self._reader.has_data() or self._previous[-1] != _NEWLINE:
                 self._check_continuation(data)
             else:
@@ -112,7 +114,7 @@ class ReplyLimits:
 
 
 def _may_have_large_header(data: bytes) -> bool:
-    """True if there is a candidate at either end of input that starts at an element boundary."""
+    """Return whether either end of `data`, which starts at an element boundary, may hold a large header."""
     if data[0] != _DOLLAR and _find_large_header(data, 0, START_BYTES):
         return True
     return _find_large_header(data, len(data) - END_BYTES) is not None

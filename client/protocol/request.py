@@ -1,8 +1,8 @@
-"""Commands as values, and how one definition becomes a method of every client.
+"""Request objects, and the machinery that turns one command definition into a method of every client.
 
-A command is written once, as a method of a :class:`CommandSet` that only builds an :class:`Operation`. Each
-client defines in :meth:`Target.run` what its methods do with an operation. Type checkers and editors read
-``commands/methods.pyi``, which is made from the same definitions.
+Each command is written once, as a :class:`CommandSet` method that only builds an :class:`Operation`. Each
+client implements :meth:`Target.run` to execute or queue that operation. Type checkers and editors use
+``commands/methods.pyi``, which is generated from the same definitions.
 """
 
 from __future__ import annotations
@@ -28,49 +28,51 @@ V = TypeVar("V", bytes, str)
 
 
 class Topology(Protocol):
-    """What an operation needs to know to be split into parts."""
+    """The cluster layout that an operation needs in order to split itself into parts."""
 
     @property
     def sharded(self) -> bool:
-        """False if one server has all slots and accepts any keys together."""
+        """False for a standalone server, which serves all slots and accepts any combination of keys."""
 
     def primaries(self) -> tuple[Address, ...]:
-        """All primaries."""
+        """Return the addresses of all primaries."""
 
     def replicas(self) -> tuple[Address, ...]:
-        """All replicas."""
+        """Return the addresses of all replicas."""
 
 
 class Operation(ABC, Generic[R]):
-    """A request to the cluster: one command or several, and how to read the replies."""
+    """One client call: the commands to send, and how to combine their replies into a result."""
 
     __slots__ = ()
 
     @abstractmethod
     def parts(self, topology: Topology) -> Sequence[Part]:
-        """The commands to send."""
+        """Return the commands to send."""
 
     @abstractmethod
     def merge(self, parts: Sequence[Part], replies: Sequence[Any]) -> R:
-        """The result, from the replies to ``parts`` in the same order; none of them is an error."""
+        """Build the result from the replies to ``parts``, which are in the same order and contain no
+        errors.
+        """
 
 
-# Not frozen, though nothing changes it: every call makes one, and a frozen one takes three times as long.
+# Not frozen, although never modified: every call creates one, and frozen instances take three times as long
+# to construct.
 @attrs.define(eq=False)
 class Request(Operation[R]):
-    """One command for one node.
+    """A single command for a single node.
 
     Attributes:
         args: The command's name and arguments.
-        key: The key that decides which node; None: any primary.
-        access: The effect of a repetition.
-        decode: Makes the result from the reply; None: the reply is the result.
-        binary: Whether strings in the reply stay bytes, whatever the client decodes.
-        before: Packed commands that are sent right before this one, on the same connection, and whose replies
-            are
-            dropped: the commands that EXEC executes. Only batches send them.
-        block_ms: How long the server may block before it replies; added to the time limit.
-        unless_known: Sent instead to a node that does not know the script.
+        key: The routing key, or None to use any primary.
+        access: Whether the command writes and is safe to retry.
+        decode: Converts the reply to the result. If None, the reply is returned unchanged.
+        binary: Keep strings in the reply as bytes, even with ``decode_responses``.
+        before: Encoded commands to send immediately before this one on the same connection, such as the
+            commands that an EXEC executes. Their replies are discarded. Only batches send them.
+        block_ms: How long the server may block before replying. This is added to the timeout.
+        unless_known: The EVAL command to send instead if the node replies NOSCRIPT.
     """
 
     args: tuple[Argument, ...]
@@ -89,7 +91,7 @@ class Request(Operation[R]):
         return self.result(replies[0])
 
     def result(self, reply: Any) -> R:
-        """The caller's result for a reply; raises UnexpectedReplyError for an invalid one."""
+        """Decode a reply to the caller's result. Raises ``UnexpectedReplyError`` if the reply is invalid."""
         if self.decode is None:
             return reply  # type: ignore[no-any-return]  # R says what the server answers
         try:
@@ -104,9 +106,9 @@ class Part:
 
     Attributes:
         request: The command.
-        node: The node that has to execute it; None: the one that serves its key.
-        positions: The positions of the operation's items in it.
-        slot: Its hash slot, if that is known already.
+        node: The node that must execute it, or None to route it by key.
+        positions: The indexes of the operation's items that this command covers.
+        slot: Its hash slot, if already computed.
     """
 
     request: Request[Any]
@@ -117,14 +119,13 @@ class Part:
 
 @attrs.define(eq=False)
 class SplitRequest(Operation[R]):
-    """A command on many keys, which is sent as one command for each slot. Not atomic across slots.
+    """A multi-key command that is sent as one command per slot. It is not atomic across slots.
 
     Attributes:
-        name: The command.
-        items: For each key: the key and what belongs to it.
-        access: The effect of a repetition.
-        combine: Makes the result from the number of items and, for each part, its items' positions and its
-            reply.
+        name: The command name.
+        items: One tuple per key, holding the key and its associated arguments.
+        access: Whether the command writes and is safe to retry.
+        combine: Builds the result from the number of items and each part's item indexes and reply.
     """
 
     name: str
@@ -147,7 +148,7 @@ class SplitRequest(Operation[R]):
         return SplitParts(self, keys, list(by_slot), list(by_slot.values()))
 
     def part(self, positions: Sequence[int], slot: int | None = None) -> Part:
-        """The command with the items at ``positions``."""
+        """Build the command for the items at ``positions``."""
         args = (self.name, *(arg for position in positions for arg in self.items[position]))
         return Part(Request(args, args[1], self.access), positions=positions, slot=slot)
 
@@ -158,13 +159,13 @@ class SplitRequest(Operation[R]):
 
 @attrs.define(eq=False)
 class SplitParts(Sequence[Part]):
-    """The parts of a split command, each of which is made when it is needed: there may be thousands.
+    """The parts of a split command. They are built lazily, because there may be thousands.
 
     Attributes:
-        operation: The command.
-        keys: Its keys, encoded.
+        operation: The split command.
+        keys: Its encoded keys.
         slots: The hash slot of each part.
-        positions: The positions of its items.
+        positions: The item indexes of each part.
     """
 
     operation: SplitRequest[Any]
@@ -173,13 +174,15 @@ class SplitParts(Sequence[Part]):
     positions: list[list[int]]
 
     def volley(self) -> Volley:
-        """All parts as plain lists; raises ArgumentError."""
+        """Encode all parts as a :class:`Volley`. Raises ``ArgumentError`` if an argument cannot be
+        encoded.
+        """
         operation, keys = self.operation, self.keys
         if len(operation.items[0]) == 1:
             alone = template(operation.name, 1)
             payloads = [
                 alone % (len(keys[positions[0]]), keys[positions[0]])
-                if len(positions) == 1  # as is usual for keys of many slots
+                if len(positions) == 1  # the common case when keys span many slots
                 else pack((operation.name, *[keys[position] for position in positions]))
                 for positions in self.positions
             ]
@@ -209,13 +212,13 @@ class SplitParts(Sequence[Part]):
 
 @attrs.define(eq=False)
 class BroadcastRequest(Operation[R]):
-    """One command for every primary, or for every node.
+    """A command that is sent to every primary, or to every node.
 
     Attributes:
         args: The command's name and arguments.
-        access: The effect of a repetition.
-        combine: Makes the result from all replies.
-        replicas: Whether replicas get it, too.
+        access: Whether the command writes and is safe to retry.
+        combine: Builds the result from all replies.
+        replicas: Whether the command is also sent to replicas.
     """
 
     args: tuple[Argument, ...]
@@ -233,12 +236,11 @@ class BroadcastRequest(Operation[R]):
 
 
 class Target(ABC):
-    """A client: it defines what its methods do with an operation."""
+    """Base class of clients and pipelines, which decide how the operations of their command methods run."""
 
     @abstractmethod
     def run(self, operation: Operation[Any]) -> Any:
-        """Execute an operation and return the result, or an awaitable of it; or queue it and return a
-        handle."""
+        """Execute an operation and return its result or an awaitable, or queue it and return a handle."""
 
 
 _TYPES_SHOWN_MAX = 16
@@ -247,9 +249,9 @@ B = TypeVar("B", bound=Callable[..., Operation[Any]])
 
 
 def command(build: B) -> B:
-    """Decorator for a builder in a :class:`CommandSet`, which makes it a method of clients."""
+    """Mark a request builder in a :class:`CommandSet`, so that it becomes a method of every client."""
     build.is_command = True  # type: ignore[attr-defined]
-    # help() should show what the method returns to users, not how it builds its request.
+    # Make help() show the result type that users get, not the request type.
     returned = build.__annotations__.get("return", "")
     if "Request[" in returned:
         build.__annotations__["return"] = returned.partition("[")[2][:-1]
@@ -257,7 +259,7 @@ def command(build: B) -> B:
 
 
 def renamed(**names: str) -> Callable[[B], B]:
-    """Decorator below :func:`command`: parameters can also be given by these names, which redis-py has."""
+    """Accept redis-py's keyword names as aliases of a command's parameters. Apply below :func:`command`."""
 
     def decorate(build: B) -> B:
         build.names = names  # type: ignore[attr-defined]
@@ -268,10 +270,10 @@ def renamed(**names: str) -> Callable[[B], B]:
 
 @functools.cache
 def _method(build: Callable[..., Operation[Any]]) -> Callable[..., Any]:
-    """The method of all clients, which builds the operation and runs it."""
+    """Wrap a builder in a client method that builds the operation and runs it. All clients share it."""
     names: dict[str, str] | None = getattr(build, "names", None)
 
-    # The client stays among the arguments, which are then passed on without being copied.
+    # `self` stays in `args`, so the tuple can be forwarded without copying.
     @functools.wraps(build)
     def method(*args: Any, **kwargs: Any) -> Any:
         try:
@@ -284,7 +286,7 @@ def _method(build: Callable[..., Operation[Any]]) -> Callable[..., Any]:
         except UsageError:
             raise
         except (TypeError, AttributeError, ValueError, OverflowError) as exc:
-            # A builder does no I/O and depends only on its arguments.
+            # A builder does no I/O and depends only on its arguments, so the arguments must be invalid.
             raise _invalid_call(build, args[1:], kwargs, exc) from exc
         return args[0].run(operation)
 
@@ -294,7 +296,7 @@ def _method(build: Callable[..., Operation[Any]]) -> Callable[..., Any]:
 def _invalid_call(
     build: Callable[..., Any], args: Sequence[Any], kwargs: Mapping[str, Any], cause: Exception
 ) -> InvalidCallError:
-    """Make an error that compares the types of the given arguments with the method's signature."""
+    """Build an error that shows the types of the actual arguments next to the method's signature."""
     given = [type(one).__name__ for one in args[:_TYPES_SHOWN_MAX]]
     given += [f"{name}={type(one).__name__}" for name, one in kwargs.items()]
     _self, *parameters = inspect.signature(build).parameters.values()
@@ -304,10 +306,10 @@ def _invalid_call(
 
 
 class CommandSet(Generic[V]):
-    """Base of a family of commands. A client inherits the families it offers, and :class:`Target`.
+    """Base class of a command family. A client inherits from its families and from :class:`Target`.
 
     Attributes:
-        scripts: Scripts that the client has loaded, by their digests.
+        scripts: The sources of the scripts that the client has loaded, by digest.
     """
 
     scripts: dict[str, Argument]

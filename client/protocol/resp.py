@@ -1,4 +1,4 @@
-"""Encodes commands and decodes replies; hiredis does both in C."""
+"""RESP command encoding and reply parsing, both implemented in C by hiredis."""
 
 from __future__ import annotations
 
@@ -14,30 +14,30 @@ from pycluster.client.errors import ArgumentError, UnencodableError, error_from_
 from pycluster.client.protocol.reply_limits import ReplyLimits
 
 Argument: TypeAlias = bytes | bytearray | memoryview | str | int | float
-"""The types of a command's arguments. str is sent as UTF-8, numbers as Python writes them."""
+"""The allowed types of command arguments. ``str`` is sent as UTF-8, and numbers as their ``repr``."""
 
-# The stub of hiredis says a tuple of exactly one item, and nothing of the result.
+# The hiredis stub wrongly declares a tuple of exactly one item, and has no return type.
 _pack: Final[Callable[[tuple[Argument, ...]], bytes]] = hiredis.pack_command  # type: ignore[assignment]
 
 _PACKED_AS_THEY_ARE: Final = frozenset((bytes, str))
 _NUMBERS: Final = frozenset((int, float))
 
 INCOMPLETE: Final = object()
-"""The result of :meth:`ReplyParser.next_reply` if more bytes are needed."""
+"""The sentinel that :meth:`ReplyParser.next_reply` returns when it needs more bytes."""
 
 
 def pack(args: Sequence[Argument]) -> bytes:
-    """The bytes of one command on the wire.
+    """Encode one command as RESP.
 
     Raises:
-        ArgumentError: an argument is of another type than :data:`Argument`; bool too, since nobody knows
-            whether ``True`` should be stored as ``1`` or as ``True``.
-        UnencodableError: a str has no form in UTF-8.
+        ArgumentError: An argument is not an :data:`Argument`. ``bool`` is rejected too, because it is
+            ambiguous whether ``True`` should be stored as ``1`` or as ``True``.
+        UnencodableError: A ``str`` cannot be encoded as UTF-8.
     """
     for arg in args:
-        # hiredis accepts other types too. With numbers, the interpreter crashes if a signal handler raises at
-        # that moment, and some are sent wrongly: NumPy's floats by their repr (``np.float64(1.5)``), and a
-        # memoryview with steps with the bytes that it skips.
+        # hiredis accepts other types too, but not safely. The interpreter crashes if a signal handler raises
+        # while hiredis converts a number. NumPy floats are sent as their repr (``np.float64(1.5)``), and a
+        # strided memoryview is sent with the bytes that it should skip.
         if type(arg) not in _PACKED_AS_THEY_ARE:
             args = list(args)
             for position, one in enumerate(args):
@@ -48,12 +48,12 @@ def pack(args: Sequence[Argument]) -> bytes:
             break
     try:
         return _pack(args if type(args) is tuple else tuple(args))
-    except ValueError:  # text with surrogates, which decode_responses makes from undecodable bytes
+    except ValueError:  # the text has surrogates, which decode_responses produces for undecodable bytes
         return _pack(tuple([encode(arg, position) for position, arg in enumerate(args)]))
 
 
 def pack_all(commands: Sequence[tuple[Argument, ...]]) -> list[bytes]:
-    """:func:`pack` for many commands; if they have nothing but strings, it takes half the time."""
+    """Encode many commands like :func:`pack`. This is twice as fast if all arguments are strings."""
     if _PACKED_AS_THEY_ARE.issuperset(map(type, chain.from_iterable(commands))):
         with suppress(ValueError):  # see `pack`
             return list(map(_pack, commands))
@@ -61,12 +61,14 @@ def pack_all(commands: Sequence[tuple[Argument, ...]]) -> list[bytes]:
 
 
 def template(name: str, count: int) -> bytes:
-    """A command with ``count`` arguments, to be filled in with ``%``: for each its length and its bytes."""
+    """Return a ``%`` format for a command with ``count`` arguments, each given as its length and its
+    bytes.
+    """
     return b"*%d\r\n$%d\r\n%b\r\n" % (count + 1, len(name), name.encode()) + b"$%d\r\n%b\r\n" * count
 
 
 def encode(value: Argument, position: int = 0) -> bytes:
-    """The bytes one argument is sent as; raises ArgumentError or UnencodableError for ``position``."""
+    """Encode one argument. Raises ``ArgumentError`` or ``UnencodableError``, which report ``position``."""
     if type(value) is bytes:
         return value
     if isinstance(value, str):
@@ -85,7 +87,7 @@ def encode(value: Argument, position: int = 0) -> bytes:
 
 
 def encode_all(values: Iterable[Argument]) -> list[bytes]:
-    """:func:`encode` for many arguments, the first at position 1."""
+    """Encode many arguments like :func:`encode`. Errors report positions starting at 1."""
     return [
         value.encode() if type(value) is str and value.isascii() else encode(value, position)
         for position, value in enumerate(values, start=1)
@@ -93,10 +95,11 @@ def encode_all(values: Iterable[Argument]) -> list[bytes]:
 
 
 class ReplyParser:
-    """Reads replies from bytes in pieces of any size. Error replies become :class:`ResponseError` objects.
+    """An incremental RESP parser. Error replies are returned as :class:`ResponseError` objects.
 
     Args:
-        decode: strings as str (UTF-8; undecodable bytes become surrogates, which :func:`pack` turns back).
+        decode: Decode strings as UTF-8. Undecodable bytes become surrogates, which :func:`pack` converts
+            back.
     """
 
     __slots__ = ("_decode", "_reader", "feed")
@@ -114,24 +117,24 @@ class ReplyParser:
         """Appends received bytes; raises ``hiredis.ProtocolError`` if a reply exceeds a limit."""
 
     def next_reply(self, binary: bool = False) -> Any:
-        """The next whole reply, or :data:`INCOMPLETE`.
+        """Return the next complete reply, or :data:`INCOMPLETE`.
 
-        A push message comes out as ``hiredis.PushNotification``, a list.
+        A push message is returned as a ``hiredis.PushNotification``, which is a list.
 
         Args:
-            binary: strings as bytes whatever the parser decodes; for replies that are no text, such as
-                DUMP's.
+            binary: Return strings as bytes even if the parser decodes. Use this for binary replies such as
+                that of DUMP.
 
         Raises:
-            hiredis.ProtocolError: the stream is not RESP; the connection is of no more use.
+            hiredis.ProtocolError: The stream is not valid RESP. The connection must be discarded.
         """
-        # A reader without an encoding would decode with a null codec if it were told to decode.
+        # Never request decoding from a reader that has no encoding: it would use a null codec.
         return self._reader.gets(self._decode and not binary)
 
     def whole_replies(self) -> Iterator[Any]:
-        """What :meth:`next_reply` gives until more bytes are needed, without a call in Python for each."""
+        """Iterate over all complete replies. Faster than :meth:`next_reply`: no Python call per reply."""
         return iter(partial(self._reader.gets, self._decode), INCOMPLETE)
 
     def has_data(self) -> bool:
-        """Whether bytes are left that do not make a whole reply."""
+        """Return whether the buffer holds leftover bytes, such as an incomplete reply."""
         return bool(self._reader.has_data())

@@ -1,7 +1,8 @@
-"""Many commands that are sent at once, as plain lists.
+"""A compact representation of many commands that are sent together, stored as parallel lists.
 
-Nearly every command is answered the first time, so only what it takes to send it is kept. A command that has
-to be sent again becomes an :class:`~pycluster.client.routing.batch.Item`, which records its history.
+Nearly every command succeeds on the first attempt, so only the data needed to send it is stored. A command
+that must be retried is converted to an :class:`~pycluster.client.routing.batch.Item`, which tracks its
+attempts.
 """
 
 from __future__ import annotations
@@ -22,15 +23,15 @@ if TYPE_CHECKING:
 
 @attrs.define(eq=False)
 class Volley:
-    """Commands by their positions.
+    """Many commands as parallel lists, indexed by command position.
 
     Attributes:
-        payloads: Their bytes.
-        slots: Their hash slots; None: any primary.
-        accesses: The effects of a repetition.
-        binary: Whether strings in the reply stay bytes.
-        request_at: Makes the command at a position, if it has to be sent again.
-        replies: The replies, or the errors with which commands have ended.
+        payloads: The encoded commands.
+        slots: The hash slot of each command, or None for any primary.
+        accesses: Whether each command writes and is safe to retry.
+        binary: Whether the strings in each reply stay bytes.
+        request_at: Builds the request at a position, for a retry.
+        replies: The reply or final error of each command.
     """
 
     payloads: Sequence[bytes]
@@ -45,29 +46,28 @@ class Volley:
         return [None] * len(self.payloads)
 
     def split(self, addresses: Iterable[Address | None]) -> dict[Address | None, list[int]]:
-        """The positions of the commands for each node."""
+        """Group the command positions by target node."""
         by_node: defaultdict[Address | None, list[int]] = defaultdict(list)
         for position, address in enumerate(addresses):
             by_node[address].append(position)
         return by_node
 
     def take(self, positions: list[int], replies: Sequence[Any]) -> tuple[list[int], list[ResponseError]]:
-        """Store the replies of a node.
+        """Store the replies from one node.
 
         Args:
             positions: The positions of the commands that were sent.
-            replies: In the same order; fewer if the connection broke.
+            replies: Their replies in the same order. There are fewer if the connection broke.
 
         Returns:
-            The positions without a result, and the reasons: first those of refused commands with their
-            errors, then those
-            that were not answered.
+            The positions that have no result, and the error replies. Rejected commands come first, in the
+            order of their errors, followed by unanswered commands.
         """
         mine = self.replies
         for position, reply in zip(positions, replies, strict=False):
             mine[position] = reply
         unanswered = positions[len(replies) :]
-        # Checking each reply would take longer than storing all of them.
+        # Check each distinct type, because checking each reply would cost more than storing them all.
         if not any(issubclass(kind, ResponseError) for kind in set(map(type, replies))):
             return unanswered, []
         refused = [

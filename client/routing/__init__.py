@@ -1,1 +1,1 @@
-"""Which node gets a command: the slot table, redirects, and several nodes at once."""
+"""Command routing: the slot table, redirects, retries and multi-node batches."""

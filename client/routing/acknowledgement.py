@@ -1,4 +1,6 @@
-"""WAIT and WAITAOF, which are about a connection's last write, while a client has several connections."""
+"""Routing for WAIT and WAITAOF. They apply to one connection's last write, but a client has many
+connections.
+"""
 
 from __future__ import annotations
 
@@ -19,15 +21,17 @@ _NAMES: Final = ("WAIT", "WAITAOF")
 
 
 def is_wait(request: Request[Any]) -> bool:
-    """Whether a request is WAIT or WAITAOF."""
+    """Return whether a request is WAIT or WAITAOF."""
     return request.key is None and bool(request.block_ms) and command_name(request.args) in _NAMES
 
 
 def asking(request: Request[Any], node: Address | None, slots: SlotCache) -> Part:
-    """The request for a node, after a write of its own: replicas that have it have all earlier writes.
+    """Build the part that sends a WAIT or WAITAOF to one node, preceded by a marker write.
+
+    A replica that has acknowledged the marker also has all earlier writes, from any connection.
 
     Raises:
-        UsageError: there are several nodes, and none is named.
+        UsageError: ``node`` is None and there is not exactly one primary.
     """
     if node is None:
         primaries = slots.primaries()
@@ -39,14 +43,14 @@ def asking(request: Request[Any], node: Address | None, slots: SlotCache) -> Par
             )
         (node,) = primaries
     slot = slots.slot_of(node)
-    if slot is not None:  # without a primary's slot, the node replies that it is a replica
+    if slot is not None:  # a node without slots gets no marker and replies that it is a replica
         mark = pack(("SET", f"{{{tag_of_slot(slot)}}}:wait", "", "PX", 1))
         request = attrs.evolve(request, before=(mark,))
     return Part(request, node)
 
 
 def follow(request: Request[Any], queued: Sequence[Any]) -> Request[Any]:
-    """In a pipeline, send the request to the node of the last command with a key before it."""
+    """Route a pipelined WAIT or WAITAOF to the node of the most recently queued command that has a key."""
     if is_wait(request):
         keys = (getattr(operation, "key", None) for operation in reversed(queued))
         request.key = next((key for key in keys if key is not None), None)

@@ -1,4 +1,6 @@
-"""Several commands under way: split by node, replies put in order, and only failed commands sent again."""
+"""Tracks a batch of commands: groups them by node, orders the replies and retries only the failed
+commands.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +29,7 @@ from pycluster.client.routing.redirects import Attempt, GiveUp
 from pycluster.client.routing.router import Router
 
 UNANSWERED: Final = object()
-"""Stands in place of a reply that has not come yet."""
+"""The placeholder for a reply that has not arrived yet."""
 
 ASKING: Final = pack(("ASKING",))
 
@@ -36,21 +38,22 @@ class Item:
     """One command of a batch.
 
     Attributes:
-        payload: Its bytes.
-        slot: Its hash slot; None: any primary.
-        node: The only node that may execute it; None: the one that serves the slot.
-        access: What a repetition would do.
+        payload: The encoded command.
+        slot: Its hash slot, or None for any primary.
+        node: The only node that may execute it, or None to route it by slot.
+        access: Whether the command writes and is safe to retry.
         binary: Whether strings in the reply stay bytes.
-        before: Commands that are sent right before it, each time.
-        unless_known: Sent instead to a node that does not know the script.
+        before: Encoded commands that are sent immediately before it on every attempt.
+        unless_known: The payload to send instead if the node replies NOSCRIPT.
         reply: The reply, the final error, or :data:`UNANSWERED`.
-        attempt: Its history, once something has gone wrong.
-        target: The node to which a redirect sends it next.
+        attempt: Its retry state, created on the first error.
+        target: The node for the next attempt, after a redirect.
         asking: Whether ASKING is sent before it.
-        due_ms: The earliest time to send it.
+        due_ms: The earliest time at which it may be sent.
     """
 
-    # On the class, because a pipeline makes thousands, and few of them ever have other values.
+    # Class-level defaults keep construction cheap: a pipeline creates thousands of items, and few of them
+    # ever change these values.
     before: tuple[bytes, ...] = ()
     unless_known: bytes | None = None
     reply: Any = UNANSWERED
@@ -71,12 +74,12 @@ class Item:
 
 @attrs.define(eq=False)
 class Share:
-    """One node's part of a batch, in one round.
+    """The commands of a batch that go to one node in one round.
 
     Attributes:
         address: The node.
-        items: The commands in the order of their replies; None for a reply that is dropped, such as ASKING's.
-        payloads: The bytes, in the same order.
+        items: The commands in reply order, with None for each reply to discard, such as that of ASKING.
+        payloads: The encoded commands, in the same order.
     """
 
     address: Address
@@ -84,21 +87,21 @@ class Share:
     payloads: list[bytes] = attrs.field(factory=list)
 
     def binary(self) -> Sequence[bool]:
-        """For each reply, whether its strings stay bytes."""
+        """Return, for each reply, whether its strings stay bytes."""
         return [item is not None and item.binary for item in self.items]
 
     def accesses(self) -> Sequence[Access]:
-        """What a repetition of each command would do."""
+        """Return the access kind of each command, which determines whether it is safe to retry."""
         return [item.access for item in self.items if item is not None]
 
 
 @attrs.define(eq=False)
 class VolleyShare(Share):
-    """One node's part of a volley, which has no items.
+    """The commands of a :class:`Volley` that go to one node. ``items`` is empty.
 
     Attributes:
-        volley: All commands.
-        positions: The positions of these commands.
+        volley: All commands, for all nodes.
+        positions: The positions of this node's commands in ``volley``.
     """
 
     volley: Volley = attrs.field(kw_only=True)
@@ -118,13 +121,15 @@ class VolleyShare(Share):
 class Batch:
     """Commands that share a deadline.
 
-    While :meth:`is_more`, the executor repeats this: wait :meth:`wait_ms`, send every share of :meth:`shares`
-    to its node, and :meth:`settle` each with the replies. Commands for one node keep their order.
+    While :meth:`is_more` is true, the executor sleeps for :meth:`wait_ms`, sends each group from
+    :meth:`shares` to its node, and passes the replies to :meth:`settle`. Commands for the same node stay in
+    order.
 
     Attributes:
-        retries_max: How often a command is repeated; None: as the options say.
-        pending: Commands without a reply; those of a volley only once something has gone wrong with them.
-        errors: The errors with which commands have ended.
+        retries_max: The retry limit per command, or None to use the client's setting.
+        pending: The commands that have no reply yet. A command of a :class:`Volley` is added only after its
+            first attempt has failed.
+        errors: The final errors of failed commands.
     """
 
     router: Router
@@ -136,18 +141,18 @@ class Batch:
     _repeated: list[tuple[int, Item]] = attrs.field(factory=list, init=False)
 
     def is_more(self) -> bool:
-        """Whether something remains to be sent."""
+        """Return whether any command remains to be sent."""
         return bool(self.pending) or self._volley is not None
 
     def __len__(self) -> int:
-        """The number of commands that remain to be sent."""
+        """Return the number of commands that remain to be sent."""
         return len(self.pending) + (0 if self._volley is None else len(self._volley.payloads))
 
     def take(self, parts: Sequence[Part]) -> Callable[[], list[Any]]:
-        """Add an operation's commands; returns a function that gives their replies at the end.
+        """Add an operation's commands. Returns a function that collects their replies once the batch is done.
 
         Raises:
-            ArgumentError: one cannot be encoded; then none is added.
+            ArgumentError: A command cannot be encoded. In that case none is added.
         """
         if isinstance(parts, SplitParts):
             return self.take_volley(parts.volley())
@@ -155,7 +160,7 @@ class Batch:
         return lambda: [item.reply for item in items]
 
     def take_volley(self, volley: Volley) -> Callable[[], list[Any]]:
-        """Add many commands, as the only ones of this batch."""
+        """Like :meth:`take`, for a :class:`Volley`. The batch must contain no other commands."""
         self._volley = volley
         repeated = self._repeated
 
@@ -167,16 +172,16 @@ class Batch:
         return replies
 
     def add(self, parts: Iterable[Part]) -> list[Item]:
-        """Add commands; raises ArgumentError if one cannot be encoded, and then adds none."""
+        """Add commands. If one cannot be encoded, raise ``ArgumentError`` and add none."""
         items = [self._item(part.request, part.node, part.slot) for part in parts]
         self.pending += items
         return items
 
     def add_request(self, request: Request[Any]) -> Item:
-        """Add one of several commands; raises ArgumentError.
+        """Add one command of an ordered sequence. Raises ``ArgumentError`` if it cannot be encoded.
 
-        A script is sent whole: its digest might be unknown, and it would have to be sent again, after the
-        later commands.
+        A script is sent as source rather than by digest, because a retry after NOSCRIPT would run it after
+        the commands that follow it.
         """
         item = self._item(request, None)
         if item.unless_known is not None:
@@ -195,17 +200,20 @@ class Batch:
         return item
 
     def wait_ms(self, now_ms: int) -> int:
-        """How long to wait until the next command is due."""
+        """Return the time in milliseconds until the next command is due."""
         return max(0, min((item.due_ms for item in self.pending), default=now_ms) - now_ms)
 
     def skip_waits(self) -> None:
-        """Make every command due now."""
+        """Make every pending command due immediately."""
         for item in self.pending:
             item.due_ms = 0
 
     def shares(self, now_ms: int) -> list[Share]:
-        """Split the due commands by node, always in the same order, so that threads that take connections
-        never deadlock."""
+        """Group the commands that are due by node.
+
+        The groups are sorted by address, so threads always acquire connections in the same order and cannot
+        deadlock.
+        """
         if self._volley is not None:
             volley, self._volley = self._volley, None
             return self._first_shares(volley)
@@ -237,7 +245,7 @@ class Batch:
 
     def _first_shares(self, volley: Volley) -> list[Share]:
         positions_by_node = volley.split(self.router.addresses_for(volley.slots, volley.accesses))
-        # Commands whose slots nobody serves are handled in the next round.
+        # Commands for slots that no known node serves are handled in the next round.
         if uncovered := positions_by_node.pop(None, None):
             self._make_items(volley, uncovered)
         payloads = volley.payloads
@@ -254,7 +262,7 @@ class Batch:
         ]
 
     def _make_items(self, volley: Volley, positions: Iterable[int]) -> list[Item]:
-        """Turn commands of a volley into items, which can be sent again."""
+        """Convert commands of a :class:`Volley` to pending items, so that they can be retried."""
         items = [self._item(volley.request_at(position), None) for position in positions]
         self._repeated += zip(positions, items, strict=True)
         self.pending += items
@@ -263,13 +271,13 @@ class Batch:
     def settle(
         self, share: Share, replies: Sequence[Any], error: ClusterError | None, *, now_ms: int
     ) -> None:
-        """Take the replies of a node.
+        """Process the replies from one node.
 
         Args:
-            share: What was sent.
-            replies: The replies in their order, error replies as ResponseError objects.
-            error: Why there are fewer replies than commands, if there are.
-            now_ms: The time.
+            share: The commands that were sent.
+            replies: The replies in order, with error replies as ``ResponseError`` objects.
+            error: The reason why some replies are missing, or None.
+            now_ms: The current time.
         """
         if isinstance(share, VolleyShare):
             positions, replies = share.volley.take(share.positions, replies)
@@ -283,7 +291,7 @@ class Batch:
                     refused = reply
                 continue
             if isinstance(reply, ResponseError):
-                # EXEC itself only says that an earlier command was refused.
+                # EXECABORT only reports that an earlier command was rejected, so use that command's error.
                 cause = refused if refused is not None and reply.code == "EXECABORT" else reply
                 self._trouble(item, cause, asked=share.address, now_ms=now_ms)
             else:
@@ -296,12 +304,12 @@ class Batch:
         self._drop_finished()
 
     def settle_one(self, item: Item, error: Exception, *, asked: Address | None, now_ms: int) -> None:
-        """Take the error that one command got from ``asked``, or from talking to it."""
+        """Process one command's error, which is an error reply from ``asked`` or a failure to reach it."""
         self._trouble(item, error, asked=asked, now_ms=now_ms)
         self._drop_finished()
 
     def _trouble(self, item: Item, error: Exception, *, asked: Address | None, now_ms: int) -> None:
-        """Decide, by the rules, about a command that got an error instead of an answer."""
+        """Apply the retry rules to a failed command: schedule another attempt or record the final error."""
         if item.unless_known is not None and isinstance(error, NoScriptError):
             item.payload, item.unless_known = item.unless_known, None
             return

@@ -1,9 +1,8 @@
-"""Remembers outages, so that one caller finds out for all others whether they are over.
+"""A circuit breaker that lets callers with a fallback fail fast during an outage.
 
-While a node, or the whole cluster, is away, each command would be repeated until its time is over, and so
-would the next. Callers who can do without the cluster ask the circuit breaker first. The first one who meets
-an outage trips it. While it is open, one caller at a time checks whether the outage is over, and all others
-are told at once that it is not.
+While a node or the entire cluster is down, every command would be retried until it times out. Callers that
+can work without the cluster therefore check the breaker first. The first caller that hits an outage trips it.
+While the breaker is open, one caller at a time probes for recovery and all other callers fail immediately.
 """
 
 from __future__ import annotations
@@ -39,16 +38,16 @@ log = logging.getLogger(__name__)
 REST_MS_MIN: Final = 1_000
 REST_MS_MAX: Final = 10_000
 REST_PER_LOOK: Final = 10
-"""The pause after a check, as a multiple of the check's duration, so that checks cost little time."""
+"""The cooldown after a failed probe, as a multiple of the probe's duration. This bounds the probing cost."""
 
 
 @attrs.frozen
 class Hurry:
-    """How soon a command is given up by a caller who can do without it.
+    """A tighter timeout and retry limit, for a caller that has a fallback if the command fails.
 
     Attributes:
-        limit_ms: The time limit, instead of the client's.
-        retries_max: How often it is repeated, instead of the client's setting.
+        limit_ms: Caps the client's timeout.
+        retries_max: Overrides the client's retry limit.
     """
 
     limit_ms: int
@@ -56,23 +55,23 @@ class Hurry:
 
 
 def limit_s(hurry: Hurry | None, options: ClientOptions) -> float | None:
-    """The time limit of a pipeline; None: as for the client's commands."""
+    """Return the timeout for a pipeline in seconds, or None to use the client's default."""
     return None if hurry is None else min(hurry.limit_ms / 1_000, options.timeout_s)
 
 
 USING: Final = Hurry(1_000, 16)
-"""For ordinary commands: long enough for a replica to take over from a dead primary."""
+"""The limits while the breaker is closed: long enough for a failover after a primary crashes."""
 LOOKING: Final = Hurry(500, 2)
-"""For checking whether an outage is over."""
+"""The limits for probing whether an outage has ended."""
 
 
 @attrs.frozen
 class Look:
-    """A caller's turn to check whether an outage is over, for :meth:`CircuitBreaker.looked`.
+    """Permission for one caller to probe for recovery. Report the result to :meth:`CircuitBreaker.looked`.
 
     Attributes:
-        node: What is away: a node, or None for the whole cluster.
-        began_ms: When the check began.
+        node: The unavailable node, or None for the entire cluster.
+        began_ms: The time at which the probe started.
     """
 
     node: Address | None
@@ -80,30 +79,32 @@ class Look:
 
 
 class CircuitBreaker:
-    """What is away, as far as the callers of one client know. Threads share it.
+    """Tracks which nodes one client has found to be unavailable. It is shared between threads.
 
     Args:
-        router: Knows which node has a key.
+        router: Maps keys to nodes.
         monotonic_ms: The monotonic clock.
     """
 
     def __init__(self, router: Router, monotonic_ms: Callable[[], int] = clock.monotonic_ms) -> None:
         self._router, self._monotonic_ms = router, monotonic_ms
         self._next_look_ms: dict[Address | None, int] = {}
-        self._is_partial = False  # other nodes were found to answer
+        self._is_partial = False  # true once a probe has shown that other nodes respond
 
     @property
     def hurry(self) -> Hurry:
-        """How long to wait for a command: not for long if something is away already."""
+        """The limits for the next command. They are tighter while the breaker is open."""
         return LOOKING if self._next_look_ms else USING
 
     @property
     def is_open(self) -> bool:
-        """Whether anything is away. If not, callers need not ask any further."""
+        """Whether any outage is known. If not, callers can skip :meth:`ask`."""
         return bool(self._next_look_ms)
 
     def ask(self, key: str) -> bool | Look:
-        """Whether the node of this key is there; or a :class:`Look`, if the caller should find out."""
+        """Return whether the key's node is considered available, or a :class:`Look` if the caller should
+        probe it.
+        """
         node = None if None in self._next_look_ms else self._node_of(key)
         next_ms = self._next_look_ms.get(node)
         if next_ms is None:
@@ -111,11 +112,13 @@ class CircuitBreaker:
         now_ms = self._monotonic_ms()
         if now_ms < next_ms:
             return False
-        self._next_look_ms[node] = now_ms + REST_MS_MAX  # until the check has ended
+        self._next_look_ms[node] = now_ms + REST_MS_MAX  # block other probes until this one finishes
         return Look(node, now_ms)
 
     def looked(self, look: Look, *, found: bool) -> None:
-        """Report the result of a check."""
+        """Record the result of a probe: clear the outage if the node responded, otherwise start a
+        cooldown.
+        """
         if found:
             self._next_look_ms.pop(look.node, None)
             self._is_partial = bool(self._next_look_ms)
@@ -125,11 +128,11 @@ class CircuitBreaker:
         self._next_look_ms[look.node] = now_ms + rest_ms
 
     def trip(self, key: str) -> bool:
-        """Report that a command for this key met an outage; returns whether that was unknown."""
+        """Record that a command for ``key`` hit an outage. Returns True if the outage was not yet known."""
         node = self._node_of(key)
         is_second = bool(self._next_look_ms.keys() - {node}) and not self._is_partial
         if self._router.refresh.is_failing or is_second:
-            node = None  # the others are probably away too, which the next check will show
+            node = None  # assume a cluster-wide outage; the next probe will verify it
         is_news = node not in self._next_look_ms
         self._next_look_ms.setdefault(node, self._monotonic_ms() + REST_MS_MIN)
         return is_news
@@ -150,17 +153,17 @@ _OUTAGES: Final = (
 
 
 def is_outage(error: Exception) -> bool:
-    """Whether an error says that the cluster, or a part of it, is away."""
+    """Return whether an error indicates that the cluster or a part of it is unavailable."""
     return isinstance(error, _OUTAGES)
 
 
 def is_crowded(error: Exception) -> bool:
-    """Whether only a free connection was missing, which says nothing about the cluster."""
+    """Return whether a command timed out waiting for a pooled connection, which does not imply an outage."""
     return isinstance(error, DeadlineExceededError) and error.waited_for == FREE_CONNECTION
 
 
 def begin_without(error: ClusterError) -> None:
-    """Continue without the cluster at the start of a program if it is only away; raises any other error."""
+    """Log a connection error at startup if it is only an outage, and raise any other error."""
     causes = [cause for _, cause in error.causes] if isinstance(error, NoNodeReachableError) else [error]
     if not all(is_outage(cause) and not isinstance(cause, (TlsError, ProtocolError)) for cause in causes):
         raise error

@@ -1,4 +1,4 @@
-"""Decides what happens to a command that was redirected or has failed: a table of rules."""
+"""The table-driven retry policy for commands that were redirected or have failed."""
 
 from __future__ import annotations
 
@@ -25,18 +25,19 @@ from pycluster.client.errors import (
 )
 
 HOPS_MAX: Final = 8
-"""How many redirects (MOVED and ASK) one command follows."""
+"""The maximum number of consecutive redirects (MOVED and ASK) that one command follows."""
 HOPS_AT_ONCE: Final = 3
-"""The first redirects are followed at once; later ones mean that nodes disagree, and wait like a failure."""
+"""The number of redirects followed without delay. Further ones mean that nodes disagree, so they back off."""
 BACKOFF_BASE_MS: Final = 8
 BACKOFF_MAX_MS: Final = 512
 BACKOFF_LEVEL_STEPS: Final = 4
-"""A pause before another attempt is between half and all of a step. The first steps have the base length: a
-replica takes over within some ten milliseconds. Then they double up to the maximum."""
+"""The number of initial backoff steps that stay at the base delay, because a failover takes only tens of
+milliseconds. Later steps double up to the maximum. With jitter, each delay is 50 to 100% of its step.
+"""
 
 
 class Event(enum.Enum):
-    """What came instead of an answer."""
+    """The kind of redirect or failure that ended an attempt."""
 
     MOVED = enum.auto()
     ASK = enum.auto()
@@ -53,15 +54,16 @@ class Event(enum.Enum):
 
 @attrs.frozen
 class Rule:
-    """The reaction to an event. A redirect is followed to the node that it names; all else waits and uses the
-    table.
+    """How to react to an :class:`Event`.
+
+    A redirect is followed to its target node. Any other retry backs off and is routed by the slot table.
 
     Attributes:
-        retry: Whether the command is sent again at all.
-        asking: Whether ASKING is sent before it.
-        refresh: Whether the slot table is probably out of date.
-        executed: Whether the command may have been executed already, so that only a repeatable one is sent
-            again.
+        retry: Whether the command is retried.
+        asking: Whether ASKING is sent before the retry.
+        refresh: Whether the slot table is probably stale.
+        executed: Whether the command may already have been executed, in which case it is retried only if that
+            is safe.
     """
 
     retry: bool = True
@@ -72,7 +74,7 @@ class Rule:
 
 RULES: Final = {
     Event.MOVED: Rule(refresh=True),
-    # ASK is about one key of a slot that is being moved; for the others the table stays right.
+    # ASK applies to one key of a migrating slot, so the slot table stays valid for the other keys.
     Event.ASK: Rule(asking=True),
     Event.TRYAGAIN: Rule(),
     Event.CLUSTERDOWN: Rule(refresh=True),
@@ -81,7 +83,7 @@ RULES: Final = {
     Event.UNCOVERED: Rule(refresh=True),
     Event.UNREACHABLE: Rule(refresh=True),
     Event.LOST: Rule(refresh=True, executed=True),
-    # The command's time is over, but the next one should not wait for the same node.
+    # This command has timed out, but a refresh may keep the next one from waiting on the same node.
     Event.SILENT: Rule(retry=False, refresh=True),
     Event.FINAL: Rule(retry=False),
 }
@@ -101,24 +103,24 @@ _EVENTS: Final[dict[type[Exception], Event]] = {
 
 
 _GONE: Final = (Event.UNREACHABLE, Event.LOST)
-"""The node may have died, and its replica knows that before the next slot table does."""
+"""Failures that suggest the node has crashed. Its replica learns of a failover before the slot table does."""
 
 
 def classify(error: Exception) -> Event:
-    """The event for an error; one that is neither a redirect nor temporary is ``FINAL``."""
+    """Map an error to its :class:`Event`. An error that is neither a redirect nor transient is ``FINAL``."""
     return _EVENTS.get(type(error), Event.FINAL)
 
 
 @attrs.frozen
 class Retry:
-    """Send the command again.
+    """The decision to retry a command.
 
     Attributes:
-        address: The node to send it to; None: the one in the slot table.
+        address: The node to send it to, or None to use the slot table.
         asking: Whether ASKING is sent before it.
-        delay_ms: The pause before that.
-        refresh: Whether the slot table should be fetched again when its policy allows.
-        successor: Without an address: whether a replica may have taken over from the primary in the table.
+        delay_ms: The delay before the retry.
+        refresh: Whether to refresh the slot table as soon as the refresh policy allows.
+        successor: Whether to try a replica, which may have been promoted. Only set if ``address`` is None.
     """
 
     address: Address | None
@@ -130,26 +132,28 @@ class Retry:
 
 @attrs.frozen
 class GiveUp:
-    """Return this error to the caller; ``refresh`` as in :class:`Retry`."""
+    """The decision to return ``error`` to the caller. ``refresh`` has the same meaning as in
+    :class:`Retry`.
+    """
 
     error: Exception
     refresh: bool
 
 
 def backoff_ms(step: int, rng: random.Random) -> int:
-    """The pause before attempt ``step`` (0: the first repetition), half of it random."""
+    """Return the backoff delay before retry number ``step`` (starting at 0), with up to 50% jitter."""
     full_ms = min(BACKOFF_BASE_MS << min(max(step + 1 - BACKOFF_LEVEL_STEPS, 0), 16), BACKOFF_MAX_MS)
     return full_ms - rng.randrange(full_ms // 2 + 1)
 
 
 @attrs.define
 class Attempt:
-    """The history of one command through redirects and failures.
+    """The retry state of one command across redirects and failures.
 
     Attributes:
-        repeatable: Whether it may be sent again although it may have been executed.
-        deadline_ms: No attempt starts after this.
-        retries_max: Attempts after failures, not counting redirects.
+        repeatable: Whether the command may be retried even if it may already have been executed.
+        deadline_ms: The time after which no attempt starts.
+        retries_max: The maximum number of retries after failures. Redirects do not count.
     """
 
     repeatable: bool
@@ -162,11 +166,11 @@ class Attempt:
     def next(
         self, error: Exception, *, asked: Address | None, now_ms: int, rng: random.Random
     ) -> Retry | GiveUp:
-        """Decide what follows an error that ``asked`` has answered, or that came from talking to it."""
+        """Decide whether to retry after an error reply from ``asked`` or a failure to reach it."""
         rule = RULES[classify(error)]
         if isinstance(error, ConnectionLostError):
             self._lost = error
-        elif self._lost is not None and error.__cause__ is None:  # that attempt may have been executed
+        elif self._lost is not None and error.__cause__ is None:  # an earlier attempt may have been executed
             error.__cause__ = self._lost
         if not rule.retry or (rule.executed and not self.repeatable):
             return GiveUp(error, rule.refresh)
@@ -183,7 +187,7 @@ class Attempt:
             extra_hops = len(self._hops) - HOPS_AT_ONCE
             delay_ms = backoff_ms(extra_hops, rng) if extra_hops > 0 else 0
         else:
-            # Only redirects in a row are counted.
+            # Only consecutive redirects count towards the limit.
             self._hops.clear()
             self._failures += 1
             if self._failures > self.retries_max:
@@ -198,6 +202,6 @@ class Attempt:
 
 
 def _add_note(error: Exception, note: str) -> None:
-    # The commands of a pipeline share the error of a broken connection, and each would add its note.
+    # All commands of a pipeline share the exception of a broken connection, so avoid duplicate notes.
     if note not in getattr(error, "__notes__", ()):
         error.add_note(note)

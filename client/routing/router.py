@@ -1,4 +1,4 @@
-"""Decides which node gets a command, for both clients. No I/O."""
+"""Sans-I/O routing of commands to nodes, shared by the blocking and async clients."""
 
 from __future__ import annotations
 
@@ -41,13 +41,13 @@ CLUSTER_SLOTS: Final = pack(("CLUSTER", "SLOTS"))
 
 @attrs.define
 class Router:
-    """The slot table, the command table, and the choices based on them; one for each client.
+    """Routes one client's commands, using its slot table and command table.
 
     Attributes:
-        seeds: The nodes that the caller named.
+        seeds: The nodes that the caller configured.
         options: The client's settings.
-        rng: For choices among equal nodes, and for jitter.
-        scripts: Loaded scripts, by their digests.
+        rng: Randomness for choosing among equivalent nodes and for jitter.
+        scripts: The sources of loaded scripts, by digest.
     """
 
     seeds: tuple[Address, ...]
@@ -57,7 +57,7 @@ class Router:
     commands: CommandTable = attrs.field(factory=CommandTable, init=False)
     refresh: RefreshPolicy = attrs.field(factory=RefreshPolicy, init=False)
     scripts: dict[str, Argument] = attrs.field(factory=dict, init=False)
-    # Computed once, as every command needs it.
+    # Precomputed, because every command needs it.
     _replicas_read: bool = attrs.field(init=False)
 
     @_replicas_read.default
@@ -65,23 +65,25 @@ class Router:
         return self.options.read_from is not ReadFrom.PRIMARY
 
     def slot_of(self, request: Request[Any]) -> int | None:
-        """The hash slot that decides where a request is sent; None: to any primary."""
+        """Return the hash slot of a request's key, or None if any primary can serve the request."""
         key = request.key
         if key is None:
             return None
-        if type(key) is str and key.isascii():  # as nearly all keys are
+        if type(key) is str and key.isascii():  # fast path for the usual key
             return key_slot(key.encode())
         return key_slot(encode(key, 1))
 
     def address_of(self, request: Request[Any]) -> Address | None:
-        """The node for a request; quicker than :meth:`slot_of` and :meth:`address_for`, but for a few."""
+        """Return the node for a request. For most keys, faster than :meth:`slot_of` plus
+        :meth:`address_for`.
+        """
         key = request.key
         if type(key) is not str or "{" in key or self._replicas_read:
             return self.address_for(self.slot_of(request), request.access)
         return self.slots.primary(crc_hqx(key.encode("utf-8", "surrogateescape"), 0) & (SLOT_COUNT - 1))
 
     def slots_of(self, requests: Sequence[Request[Any]]) -> Sequence[int | None]:
-        """:meth:`slot_of` for many requests."""
+        """Return the hash slot of each request, like :meth:`slot_of`."""
         keys: list[Any] = [request.key for request in requests]
         if set(map(type, keys)) == {str} and (joined := "".join(keys)).isascii() and "{" not in joined:
             mask = SLOT_COUNT - 1
@@ -91,12 +93,12 @@ class Router:
         return key_slots(encode_all(keys))
 
     def address_for(self, slot: int | None, access: Access, *, primary_only: bool = False) -> Address | None:
-        """The node for a command; None if no node is known to serve its slot.
+        """Return the node for a command, or None if no known node serves its slot.
 
         Args:
-            slot: From :meth:`slot_of`.
-            access: Only reads may be sent to replicas, and only if the options say so.
-            primary_only: Set after a failure: a replica gets one chance.
+            slot: The result of :meth:`slot_of`.
+            access: Only reads go to replicas, and only if ``read_from`` allows it.
+            primary_only: Set for retries, so that only the first attempt may use a replica.
         """
         if slot is None:
             primaries = self.slots.primaries()
@@ -106,13 +108,17 @@ class Router:
         return self.slots.primary(slot)
 
     def addresses_for(self, slots: Sequence[int | None], accesses: Sequence[Access]) -> list[Address | None]:
-        """:meth:`address_for` for many commands."""
+        """Return the node for each command, like :meth:`address_for`."""
         if self._replicas_read or None in slots:
             return [self.address_for(slot, access) for slot, access in zip(slots, accesses, strict=True)]
         return self.slots.owners(slots)  # type: ignore[arg-type]  # none is None
 
     def node_for(self, key: Argument | None, node: tuple[str, int] | None) -> Address:
-        """The named node, or a key's primary, or any primary; raises SlotNotCoveredError."""
+        """Return ``node`` if given, else the primary of ``key``, else any primary.
+
+        Raises ``SlotNotCoveredError`` if the key's primary is unknown, or ``NoNodeReachableError`` if there
+        is no key and no known primary.
+        """
         if node is not None:
             return Address(*node)
         slot = None if key is None else key_slot(encode(key))
@@ -124,11 +130,11 @@ class Router:
     def request_for(
         self, args: tuple[Argument, ...], *, access: Access | None = None, binary: bool = False
     ) -> Request[Any] | None:
-        """Make the request for a command from its words; None: it is unknown, so use :meth:`asking_for`.
+        """Build the request for a command, or return None if the caller must use :meth:`asking_for` instead.
 
         Raises:
-            UnsupportedCommandError: it would change the state of a pooled connection.
-            UsageError: there is not even a name.
+            UnsupportedCommandError: The command would change the state of a pooled connection.
+            UsageError: ``args`` is empty.
         """
         if not args:
             raise UsageError("a command needs a name")
@@ -146,10 +152,10 @@ class Router:
     def asking_for(
         self, args: tuple[Argument, ...], *, access: Access | None = None, binary: bool = False
     ) -> Generator[Request[Any], Any, Request[Any]]:
-        """Make the request for a command that only a server knows.
+        """Build the request for a command whose key position must be queried from a server.
 
-        Yields requests, gets a reply or a ResponseError for each, and returns the request. Raises
-        UnexpectedReplyError.
+        This generator yields the queries, receives a reply or a ``ResponseError`` for each, and returns the
+        request. Raises ``UnexpectedReplyError`` if a reply is malformed.
         """
         spec = self.commands.find(args)
         if spec is None:
@@ -158,20 +164,21 @@ class Router:
         key = spec.first_key(args)
         if spec.ask_server:
             keys = yield _question("COMMAND", "GETKEYS", *args)
-            # An error says that there are no keys, or that the arguments are wrong, which the command itself
-            # will also say.
+            # An error means that the command has no keys, or has invalid arguments, which the server will
+            # report again when it executes the command.
             key = keys[0] if isinstance(keys, list) and keys else None
         return Request(args, key, access or spec.access, binary=binary)
 
     def known_addresses(self) -> frozenset[Address]:
-        """Every node of the slot table, and the seeds."""
+        """Return the addresses of all nodes in the slot table and of the seeds."""
         return frozenset((*self.slots.primaries(), *self.slots.replicas(), *self.seeds))
 
     def refreshing(self) -> Generator[Address, Any, None]:
-        """Fetch the slot table.
+        """Refresh the slot table.
 
-        Yields the node to send :data:`CLUSTER_SLOTS` to, and gets its reply, with strings as bytes, or the
-        error; ends when the table is there. Raises NoNodeReachableError when no node is left to ask.
+        This generator yields each node to send :data:`CLUSTER_SLOTS` to, and receives its reply (with strings
+        as bytes) or the error. It returns once the table is loaded, and raises ``NoNodeReachableError`` if no
+        node supplied one.
         """
         causes: list[tuple[Address, Exception]] = []
         known = (*self.slots.primaries(), *self.slots.replicas())
@@ -191,7 +198,7 @@ class Router:
                 causes.append((address, exc))
                 doubted += best is not None
                 continue
-            # A node that is joining, leaving or cut off knows only some slots, or none.
+            # A node that is joining, leaving or partitioned may know only some slots, or none.
             if best is None or served_slots(table) > served_slots(best):
                 best = table
             if served_slots(best) >= SLOT_COUNT:
@@ -221,6 +228,6 @@ def _question(*args: Argument) -> Request[Any]:
 
 
 def _is_without_cluster(error: ResponseError) -> bool:
-    """Whether this error of CLUSTER SLOTS means that the server is not in a cluster."""
+    """Return whether this error reply to CLUSTER SLOTS means that the server is standalone."""
     message = error.message.lower()
     return "cluster support disabled" in message or "unknown command" in message

@@ -1,4 +1,4 @@
-"""The client's slot table: which nodes serve which slot, as far as it knows."""
+"""The client's cached slot table, which maps slots to nodes, and its refresh policy."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from pycluster.client.slots import SLOT_COUNT
 
 @attrs.frozen
 class Shard:
-    """The nodes that have the same slots."""
+    """A primary and its replicas."""
 
     primary: Address
     replicas: tuple[Address, ...] = ()
@@ -24,9 +24,9 @@ class Shard:
 
 @attrs.frozen
 class SlotRange:
-    """Slots ``start`` to ``end``, both included, as ``CLUSTER SLOTS`` reports them.
+    """The slots from ``start`` to ``end``, inclusive, as reported by ``CLUSTER SLOTS``.
 
-    ``shard`` is None if the server knows that they are served, but not where.
+    ``shard`` is None if the slots are served but the server does not know the primary's address.
     """
 
     start: int = attrs.field(validator=in_(range(SLOT_COUNT)))
@@ -35,16 +35,16 @@ class SlotRange:
 
 
 def parse_cluster_slots(reply: Any, *, asked: Address) -> tuple[SlotRange, ...]:
-    """Read a ``CLUSTER SLOTS`` reply, with strings as bytes.
+    """Parse a ``CLUSTER SLOTS`` reply whose strings are bytes.
 
     Args:
-        reply: Lists of start, end, primary and replicas; a node is a list of host, port and more.
-        asked: The node that answered. If a host is null or empty, it is this node's host, with the given
-            port;
-            ``?`` is a node whose host is not known.
+        reply: One list per range, holding its start, end, primary and replicas. Each node is a list that
+            starts with its host and port.
+        asked: The node that replied. Its host replaces any null or empty host in the reply. The host ``?``
+            marks a node whose address is unknown.
 
     Raises:
-        ValueError: the reply has another form.
+        ValueError: The reply is malformed.
 
     Source: Redis documentation of CLUSTER SLOTS, on the preferred endpoint.
     """
@@ -54,7 +54,7 @@ def parse_cluster_slots(reply: Any, *, asked: Address) -> tuple[SlotRange, ...]:
         return None if host == UNKNOWN_HOST else Address(host or asked.host, port)
 
     try:
-        shards: dict[Shard, Shard] = {}  # one object for all ranges of a shard
+        shards: dict[Shard, Shard] = {}  # share one object among all ranges of a shard
         ranges = []
         for start, end, primary, *replicas in reply:
             known = tuple(node for node in map(address, replicas) if node is not None)
@@ -67,7 +67,7 @@ def parse_cluster_slots(reply: Any, *, asked: Address) -> tuple[SlotRange, ...]:
 
 
 def served_slots(ranges: Iterable[SlotRange]) -> int:
-    """How many slots have a known node in a table."""
+    """Return the number of slots that have a known node in ``ranges``."""
     served = bytearray(SLOT_COUNT)
     for one in ranges:
         if one.shard is not None:
@@ -77,11 +77,11 @@ def served_slots(ranges: Iterable[SlotRange]) -> int:
 
 @attrs.define
 class SlotCache:
-    """The slot table. Looking up a slot is one list index; threads may read while one replaces the table.
+    """The slot table. A lookup is one list index, and threads may read while another replaces the table.
 
     Attributes:
-        loaded: whether the table has been filled at all.
-        sharded: False for one server without cluster mode, where any keys may be used together.
+        loaded: Whether the table has been loaded at least once.
+        sharded: False for a standalone server, which accepts any combination of keys in one command.
     """
 
     loaded: bool = False
@@ -90,7 +90,7 @@ class SlotCache:
     _by_primary: dict[Address, Shard] = attrs.field(factory=dict, init=False)
 
     def replace(self, ranges: Iterable[SlotRange]) -> None:
-        """Replace the table; slots without a known node keep the one they had."""
+        """Replace the table. Ranges whose node has an unknown address keep their previous entries."""
         shards: list[Shard | None] = [None] * SLOT_COUNT
         by_primary: dict[Address, Shard] = {}
         for one in ranges:
@@ -104,27 +104,27 @@ class SlotCache:
         self._shards, self._by_primary, self.sharded, self.loaded = shards, by_primary, True, True
 
     def replace_with_single(self, address: Address) -> None:
-        """Give all slots to one server without cluster mode."""
+        """Assign all slots to one standalone server."""
         shard = Shard(address)
         self._shards, self._by_primary, self.sharded = [shard] * SLOT_COUNT, {address: shard}, False
         self.loaded = True
 
     def move(self, slot: int, primary: Address) -> None:
-        """Apply a MOVED error to its slot; the other slots stay as they are until the table is refreshed."""
+        """Apply a MOVED redirect to one slot. Other slots are unchanged until the next refresh."""
         shard = self._by_primary.get(primary)
         if shard is None:
             shard = Shard(primary)
-            # A new dict, as another thread may be iterating over the old one.
+            # Copy the dict, because another thread may be iterating over the old one.
             self._by_primary = {**self._by_primary, primary: shard}
         self._shards[slot] = shard
 
     def primary(self, slot: int) -> Address | None:
-        """The node for writes to a slot; None if no node is known to serve it."""
+        """Return the primary of a slot, or None if no known node serves it."""
         shard = self._shards[slot]
         return None if shard is None else shard.primary
 
     def slot_of(self, primary: Address) -> int | None:
-        """Any slot that a node serves; None if it serves none."""
+        """Return one slot that ``primary`` serves, or None if it serves none."""
         return next(
             (
                 slot
@@ -135,20 +135,22 @@ class SlotCache:
         )
 
     def owners(self, slots: Iterable[int]) -> list[Address | None]:
-        """:meth:`primary` for many slots."""
+        """Return the primary of each slot, like :meth:`primary`."""
         shards = self._shards
         return [None if (shard := shards[slot]) is None else shard.primary for slot in slots]
 
     def successor(self, slot: int, gone: Address, rng: random.Random) -> Address | None:
-        """A replica that may have taken over from a primary that is gone; None if that was not the slot's
-        primary."""
+        """Pick a random replica that may have been promoted to replace the failed primary ``gone``.
+
+        Returns None if ``gone`` is not the slot's primary or has no replicas.
+        """
         shard = self._shards[slot]
         if shard is None or shard.primary != gone or not shard.replicas:
             return None
         return rng.choice(shard.replicas)
 
     def reader(self, slot: int, read_from: ReadFrom, rng: random.Random) -> Address | None:
-        """A node for reads from a slot; None if no node is known to serve it."""
+        """Pick a node to read a slot from, or return None if no known node serves it."""
         shard = self._shards[slot]
         if shard is None:
             return None
@@ -159,38 +161,37 @@ class SlotCache:
         )
 
     def primaries(self) -> tuple[Address, ...]:
-        """All primaries that own slots, in the order of their first slots."""
+        """Return all primaries that own slots, ordered by their first slot."""
         return tuple(self._by_primary)
 
     def replicas(self) -> tuple[Address, ...]:
-        """All replicas, shard by shard."""
+        """Return all replicas, grouped by shard."""
         return tuple(dict.fromkeys(node for shard in self._by_primary.values() for node in shard.replicas))
 
 
 REFRESH_INTERVAL_MS = 200
-"""The shortest time between two refreshes of the slot table."""
+"""The minimum interval between refreshes of the slot table."""
 REFRESH_INTERVAL_FAILING_MS_MAX = 3_200
-"""The longest time between two refreshes while they fail: it doubles with every failure."""
+"""The maximum refresh interval. The interval doubles after each failed refresh, up to this limit."""
 REFRESH_KNOWN_MAX = 4
-"""How many known nodes one refresh asks before it tries the seeds."""
+"""The maximum number of known nodes that one refresh queries before it tries the seeds."""
 REFRESH_SEEDS_MAX = 16
-"""How many seeds one refresh asks."""
+"""The maximum number of seeds that one refresh queries."""
 REFRESH_DOUBTED_MAX = 3
-"""How many more nodes one refresh asks after a table in which slots are missing."""
+"""The maximum number of additional nodes that one refresh queries after receiving an incomplete table."""
 
 
 @attrs.define
 class RefreshPolicy:
-    """Decides when to fetch the slot table again: on demand, but not more often than an interval allows.
+    """Rate-limits on-demand refreshes of the slot table.
 
-    While slots move, there are many redirects at a time. So each only asks for a refresh, and the interval
-    decides.
+    A slot migration causes bursts of redirects. Each redirect only requests a refresh, and at most one
+    refresh runs per interval.
 
     Attributes:
-        silent: Nodes that have not answered a command since the last table. Others may know who took over
-            from
-            them, so a refresh comes before the next command for them.
-        is_failing: Whether the last refresh found no node that knows the table.
+        silent: The nodes on which a command has timed out since the last refresh. Other nodes may know of a
+            failover, so the table is refreshed before the next command is sent to one of these.
+        is_failing: Whether the last refresh failed to get a table from any node.
     """
 
     silent: frozenset[Address] = attrs.field(default=frozenset(), init=False)
@@ -201,19 +202,23 @@ class RefreshPolicy:
     _next_ms: int | None = attrs.field(default=None, init=False)
 
     def request(self, preferred: Address | None = None, *, silent: Address | None = None) -> None:
-        """Ask for a refresh; ``preferred`` is a node that should have a newer table, ``silent`` one that does
-        not answer."""
+        """Request a refresh.
+
+        ``preferred`` is a node that probably has a newer table, and ``silent`` is a node that timed out.
+        """
         self._wanted = True
         if silent is not None:
             self.silent |= {silent}
         self._preferred = preferred or self._preferred
 
     def due(self, now_ms: int) -> bool:
-        """Whether a refresh was asked for and the interval since the last one is over."""
+        """Return whether a refresh was requested and the interval since the last one has elapsed."""
         return self._wanted and (self._next_ms is None or now_ms >= self._next_ms)
 
     def finish(self, *, succeeded: bool, now_ms: int) -> None:
-        """A refresh has ended; after a failure it is still wanted."""
+        """Record the outcome of a refresh. After a failure, the request stays pending and the interval
+        doubles.
+        """
         self._wanted = self.is_failing = not succeeded
         if succeeded:
             self.silent = frozenset()
@@ -224,8 +229,11 @@ class RefreshPolicy:
     def candidates(
         self, known: Iterable[Address], seeds: Iterable[Address], rng: random.Random
     ) -> list[Address]:
-        """The nodes to ask, the best first: the preferred node, a few known nodes at random, a few seeds, and
-        only then silent nodes."""
+        """Return the nodes to query, best first.
+
+        The order is the preferred node, a few random known nodes, a few seeds, and finally unresponsive
+        nodes.
+        """
         shuffled = sorted(set(known))
         rng.shuffle(shuffled)
         shuffled.sort(key=self.silent.__contains__)
