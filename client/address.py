@@ -44,7 +44,7 @@ class Address(NamedTuple):
         port = int(port_text) if port_text else PORT_DEFAULT
         host = host or host_default
         if not host or not 0 < port < 65_536:
-            raise ValueError(f"{text!r} is not HOST:PORT")
+            raise ValueError(f"{text!r} is not a valid HOST:PORT address")
         return cls(host, port)
 
     def __str__(self) -> str:

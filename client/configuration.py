@@ -40,12 +40,12 @@ def _checked(node: Address) -> Address:
     error.
     """
     if not isinstance(node.host, str):
-        raise UsageError(f"a host has to be a str, not {type(node.host).__name__}")
+        raise UsageError(f"host must be a str, not {type(node.host).__name__}")
     if "://" in node.host or "@" in node.host:  # do not echo it: it may contain a password
-        raise UsageError("a URL is no host: it is for from_url(), or the argument url")
+        raise UsageError("host must not be a URL: use from_url() or the url argument")
     _name, _, port = node.host.partition(":")
     if port.isdecimal():
-        raise UsageError(f"{node.host!r} has a port in it, which is an argument of its own")
+        raise UsageError(f"host {node.host!r} includes a port: pass the port as a separate argument")
     return node
 
 
@@ -95,7 +95,8 @@ def _translated(settings: dict[str, Any]) -> dict[str, Any]:
             context = make_context(**tls)
         except TypeError:
             raise TypeError(
-                f"a client has no argument among {', '.join(f'ssl_{name}' for name in tls)}"
+                "at least one of these TLS arguments is not supported: "
+                f"{', '.join(f'ssl_{name}' for name in tls)}"
             ) from None
     if context is not None:
         options["ssl_context"] = context
@@ -104,9 +105,9 @@ def _translated(settings: dict[str, Any]) -> dict[str, Any]:
     for name, value in settings.items():
         ours = OTHER_NAMES.get(name, name)
         if ours not in _NAMES:
-            raise TypeError(f"a client has no argument {name!r}")
+            raise TypeError(f"unknown client argument {name!r}")
         if ours in options or (ours != name and ours in settings):
-            raise UsageError(f"{name} and {ours} mean the same: give one")
+            raise UsageError(f"{name} is an alias of {ours}: specify only one of them")
         if value is not None or ours == name:
             options[ours] = value
     return options

@@ -65,7 +65,9 @@ class ArgumentError(UsageError, TypeError):
     def __init__(self, position: int, value: object) -> None:
         kind = type(value).__name__
         why = " (bool and None are ambiguous)" if value is None or isinstance(value, bool) else ""
-        super().__init__(f"argument {position} is {kind}; send bytes, str, int or float{why}")
+        super().__init__(
+            f"argument {position} has the unsupported type {kind}; use bytes, str, int or float{why}"
+        )
         self.position, self.kind = position, kind
 
 
@@ -85,7 +87,7 @@ class UnsupportedCommandError(UsageError):
     """The command would change the state of a shared connection."""
 
     def __init__(self, command: str) -> None:
-        super().__init__(f"{command} changes the state of its connection and cannot go through the pools")
+        super().__init__(f"{command} changes connection state and cannot be sent over a pooled connection")
         self.command = command
 
 
@@ -93,7 +95,7 @@ class PipelineFullError(UsageError):
     """The pipeline has reached its maximum number of commands. Execute it before queueing more."""
 
     def __init__(self, depth_max: int) -> None:
-        super().__init__(f"the pipeline already holds {depth_max} commands")
+        super().__init__(f"the pipeline is full: it already holds {depth_max} commands")
         self.depth_max = depth_max
 
 
@@ -281,7 +283,7 @@ class NoNodeReachableError(ClusterError):
     def __init__(self, causes: Sequence[tuple[Address, Exception]]) -> None:
         # A NodeError already includes the address; prefix it to other errors.
         said = [str(exc) if isinstance(exc, NodeError) else f"{address}: {exc}" for address, exc in causes]
-        super().__init__("no node of the cluster can be reached: " + ("; ".join(said) or "none is known"))
+        super().__init__("no cluster node is reachable: " + ("; ".join(said) or "no node address is known"))
         self.causes = tuple(causes)
 
 
@@ -295,7 +297,7 @@ class DeadlineExceededError(ClusterError, TimeoutError):
     """
 
     def __init__(self, waited_for: str, address: Address | None, *, maybe_executed: bool) -> None:
-        super().__init__(f"time ran out waiting for {waited_for}" + (f" of {address}" if address else ""))
+        super().__init__(f"timed out waiting for {waited_for}" + (f" (node {address})" if address else ""))
         self.waited_for, self.address, self.maybe_executed = waited_for, address, maybe_executed
 
 

@@ -62,7 +62,9 @@ class UnixSockets:
         place, seen_address = _read(reply)
         if own_address.startswith("/"):
             if place is None or place != self._places.get(address):
-                raise ConnectionFailedError(address, f"another process listens at {own_address}")
+                raise ConnectionFailedError(
+                    address, f"another process is listening on the node's Unix socket {own_address}"
+                )
         elif place is not None and seen_address == own_address:
             self._places[address] = place
 

@@ -23,7 +23,7 @@ def _truth(text: str) -> bool:
     try:
         return _TRUTH[text.lower()]
     except KeyError:
-        raise ValueError(f"{text!r} is neither true nor false") from None
+        raise ValueError(f"{text!r} is not a boolean: use true or false") from None
 
 
 _QUERY_SETTINGS: dict[str, Callable[[str], Any]] = {
@@ -79,11 +79,11 @@ def parse_url(url: str) -> ParsedUrl:
     scheme, separator, rest = url.strip().partition("://")
     if separator and scheme in ("unix", "redis+unix"):
         raise UsageError(
-            "a URL has to start with redis:// or rediss://: name a node's port, "
-            "and the client finds the Unix sockets of nodes on this machine by itself"
+            "the URL must start with redis:// or rediss://: specify a node's TCP port, and the "
+            "client will discover the Unix sockets of local nodes automatically"
         )
     if not separator or scheme not in ("redis", "rediss"):
-        raise UsageError("a URL has to start with redis:// or rediss://")
+        raise UsageError("the URL must start with redis:// or rediss://")
     rest, _, query = rest.partition("?")
     authority, _, path = rest.partition("/")
     credentials, _, hosts = authority.rpartition("@")
@@ -101,8 +101,8 @@ def parse_url(url: str) -> ParsedUrl:
         if "@" in path + query:
             # Hide the cause: the text parsed as a port, database or setting may be part of a password.
             raise UsageError(
-                "malformed URL: only host, database and settings may follow the last @; "
-                "a / or ? in a password has to be written as %2F or %3F"
+                "malformed URL: only the host, database and settings may follow the last @; encode "
+                "/ and ? in a password as %2F and %3F"
             ) from None
         raise UsageError(f"malformed URL: {exc}") from exc
     return ParsedUrl(seeds, settings)
@@ -113,7 +113,7 @@ def _seeds(hosts: str) -> tuple[Address, ...]:
     try:
         return tuple(Address.parse(host.strip()) for host in hosts.split(","))
     except ValueError:
-        raise ValueError("an address is not HOST:PORT, or the text after its colon is not a port") from None
+        raise ValueError("an address is not HOST:PORT, or its port is invalid") from None
 
 
 def _database(path: str) -> int:
@@ -127,11 +127,11 @@ def _query_settings(query: str) -> dict[str, Any]:
     settings: dict[str, Any] = {}
     for name, text in parse_qsl(query, keep_blank_values=True):
         if name not in _QUERY_SETTINGS:
-            raise ValueError(f"there is no setting {name!r}; there are {', '.join(_QUERY_SETTINGS)}")
+            raise ValueError(f"unknown setting {name!r}; valid settings are {', '.join(_QUERY_SETTINGS)}")
         try:
             settings["database" if name == "db" else name] = _QUERY_SETTINGS[name](text)
         except ValueError as exc:
-            raise ValueError(f"setting {name}: {exc}") from exc
+            raise ValueError(f"invalid value for {name}: {exc}") from exc
     return settings
 
 
@@ -142,7 +142,7 @@ def parse_urls(urls: str | Iterable[str]) -> ParsedUrl:
     """
     parsed = [parse_url(url) for url in (BETWEEN_URLS.split(urls) if isinstance(urls, str) else urls)]
     if not parsed:
-        raise UsageError("at least one URL is needed")
+        raise UsageError("at least one URL is required")
     settings: dict[str, Any] = {}
     for one in reversed(parsed):
         settings.update(one.settings)

@@ -56,7 +56,7 @@ def one_of(**given: Any) -> None:
     """Raise ``UsageError`` if more than one of these mutually exclusive options is set."""
     names = [name for name, value in given.items() if value is not None and value is not False]
     if len(names) > 1:
-        raise UsageError(f"{' and '.join(names)} exclude each other")
+        raise UsageError(f"{' and '.join(names)} are mutually exclusive")
 
 
 def seconds(span: Span) -> int:
@@ -93,7 +93,9 @@ def expiry(
     if pxat is not None:
         given.append(("PXAT", unix_milliseconds(pxat)))
     if len(given) > 1:
-        raise UsageError(f"give one expiry, not {' and '.join(str(name) for name, _ in given)}")
+        raise UsageError(
+            f"specify only one expiry option, not {' and '.join(str(name) for name, _ in given)}"
+        )
     return given[0] if given else ()
 
 

@@ -33,13 +33,13 @@ def _within(
 
 def _count(count: int | None, any_: bool) -> tuple[Argument, ...]:
     if any_ and count is None:
-        raise UsageError("any needs a count")
+        raise UsageError("the 'any' option requires 'count'")
     return options(count=count) + flags(any=any_)
 
 
 def _sorted(order: str | None) -> tuple[Argument, ...]:
     if order not in (None, "ASC", "DESC"):
-        raise UsageError(f"sort is ASC or DESC, not {order!r}")
+        raise UsageError(f"sort must be ASC or DESC, not {order!r}")
     return () if order is None else (order,)
 
 
@@ -58,12 +58,12 @@ def _area(
     elif member is None and longitude is not None and latitude is not None:
         centre = ("FROMLONLAT", longitude, latitude)
     else:
-        raise UsageError("give a member, or longitude and latitude")
+        raise UsageError("specify either a member, or both longitude and latitude")
     if radius is not None and width is None and height is None:
         return (*centre, "BYRADIUS", radius, unit)
     if radius is None and width is not None and height is not None:
         return (*centre, "BYBOX", width, height, unit)
-    raise UsageError("give a radius, or width and height")
+    raise UsageError("specify either a radius, or both width and height")
 
 
 class GeoCommands(CommandSet[V]):
@@ -79,7 +79,7 @@ class GeoCommands(CommandSet[V]):
         """
         one_of(nx=nx, xx=xx)
         if len(values) % 3:
-            raise UsageError("values are longitude, latitude and name in turns")
+            raise UsageError("values must be a flat sequence of longitude, latitude and name triples")
         return request("GEOADD", name, *flags(nx=nx, xx=xx, ch=ch), *values)
 
     @command

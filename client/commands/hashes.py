@@ -35,13 +35,13 @@ def _fields(
     words = (() if items is None else listed(items)) + (() if key is None else (key, _given(value)))
     words += pairs(mapping) if mapping else ()
     if not words:
-        raise UsageError("no field is given")
+        raise UsageError("at least one field is required")
     return words
 
 
 def _given(value: Argument | None) -> Argument:
     if value is None:
-        raise UsageError("a field needs a value")
+        raise UsageError("a field requires a value")
     return value
 
 

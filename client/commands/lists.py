@@ -17,7 +17,7 @@ def _sort_words(
     start: int | None, num: int | None, by: Argument | None, get: Some | None, *, desc: bool, alpha: bool
 ) -> tuple[Argument, ...]:
     if (start is None) != (num is None):
-        raise UsageError("start and num are given together")
+        raise UsageError("start and num must be specified together")
     words: tuple[Argument, ...] = () if by is None else ("BY", by)
     if start is not None and num is not None:
         words += ("LIMIT", start, num)
@@ -208,7 +208,7 @@ class ListCommands(CommandSet[V]):
         """
         size = 0 if get is None else len(listed(get))
         if groups and (size < 2 or isinstance(get, (str, bytes))):
-            raise UsageError("groups needs at least two patterns in get")
+            raise UsageError("groups requires at least two patterns in get")
         words = _sort_words(start, num, by, get, desc=desc, alpha=alpha) + options(store=store)
         return request("SORT", name, *words, decode=replies.grouped(size) if groups else None)
 

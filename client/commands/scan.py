@@ -45,7 +45,7 @@ class ScanCursor:
 def key_cursor(match: Argument | None, count: int | None, type: str | None, _type: str | None) -> ScanCursor:
     """Create the cursor for a new key scan. ``_type`` is redis-py's name for ``type``."""
     if type is not None and _type is not None:
-        raise UsageError("type and _type mean the same: give one")
+        raise UsageError("_type is an alias of type: specify only one of them")
     return ScanCursor(match, count, type or _type)
 
 

@@ -21,7 +21,7 @@ def _limit(start: int | None, num: int | None) -> tuple[Argument, ...]:
     if start is None and num is None:
         return ()
     if start is None or num is None:
-        raise UsageError("an offset and a number are given together")
+        raise UsageError("start (or offset) and num must be specified together")
     return ("LIMIT", start, num)
 
 
@@ -37,7 +37,7 @@ def _sources(keys: Keys, aggregate: str | None) -> tuple[Argument, ...]:
 
 def _end(min: bool, max: bool) -> str:
     if min == max:
-        raise UsageError("give either min or max")
+        raise UsageError("specify exactly one of min and max")
     return "MIN" if min else "MAX"
 
 
@@ -75,7 +75,7 @@ class SortedSetCommands(CommandSet[V]):
         one_of(nx=nx, xx=xx)
         one_of(nx=nx, gt=gt, lt=lt)
         if not mapping or (incr and len(mapping) > 1):
-            raise UsageError("mapping needs at least one member, with incr exactly one")
+            raise UsageError("mapping must have at least one member, and exactly one with incr")
         words = flags(nx=nx, xx=xx, gt=gt, lt=lt, ch=ch, incr=incr)
         members = tuple(word for member, score in mapping.items() for word in (score, member))
         decode = replies.number_or_none if incr else None

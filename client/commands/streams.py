@@ -34,7 +34,7 @@ def _read(
 ) -> Request[Any]:
     """Build an XREAD or XREADGROUP request. ``block`` is in milliseconds; 0 blocks indefinitely."""
     if not streams:
-        raise UsageError("name at least one stream")
+        raise UsageError("at least one stream is required")
     words += (*options(count=count, block=block), *more, "STREAMS", *streams, *streams.values())
     return blocking(*words, decode=replies.streams)
 
@@ -67,7 +67,7 @@ class StreamCommands(CommandSet[V]):
             limit: The maximum number of entries that trimming removes.
         """
         if not fields:
-            raise UsageError("an entry needs a field")
+            raise UsageError("a stream entry requires at least one field")
         words = flags(nomkstream=nomkstream) + _trim(maxlen, minid, limit, approximate=approximate)
         return request("XADD", name, *words, id, *pairs(fields))
 
@@ -137,7 +137,7 @@ class StreamCommands(CommandSet[V]):
     ) -> Request[int]:
         """Trim a stream and return the number of entries removed. See :meth:`xadd` for the options."""
         if maxlen is None and minid is None:
-            raise UsageError("give maxlen or minid")
+            raise UsageError("specify maxlen or minid")
         return request("XTRIM", name, *_trim(maxlen, minid, limit, approximate=approximate))
 
     @command

@@ -80,7 +80,7 @@ class ReplyLimits:
     def _check_continuation(self, data: bytes) -> None:
         """Check a chunk that continues an incomplete element."""
         if self._has_failed:
-            raise hiredis.ProtocolError("an earlier reply was refused")
+            raise hiredis.ProtocolError("an earlier reply on this connection was rejected")
         buffered = self._reader.len()
         self._track_head(buffered)
         if self._since_head <= HEAD_BYTES:
@@ -134,8 +134,10 @@ def _check_headers(data: bytes) -> int:
         kind, count = header[1], int(header[2])
         if kind in b"$=":
             if count > BULK_BYTES_MAX:
-                raise hiredis.ProtocolError(f"a reply announces a string of {count} bytes")
+                raise hiredis.ProtocolError(
+                    f"a reply declares a string of {count} bytes, which exceeds the limit"
+                )
             offset += count + 2
         elif (elements := elements + count) > ELEMENTS_MAX or (kind == b">" and count > PUSH_ELEMENTS_MAX):
-            raise hiredis.ProtocolError(f"a reply announces {elements} elements")
+            raise hiredis.ProtocolError(f"a reply declares {elements} elements, which exceeds the limit")
     return offset

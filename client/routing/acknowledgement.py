@@ -38,8 +38,8 @@ def asking(request: Request[Any], node: Address | None, slots: SlotCache) -> Par
         if len(primaries) != 1:
             name = command_name(request.args)
             raise UsageError(
-                f"{name} asks one node about its replicas: say which, as in node=cluster.primary_of(key), or "
-                "queue it in a pipeline behind the write"
+                f"{name} applies to the replicas of one node: specify the node, for example "
+                "node=cluster.primary_of(key), or queue the command in a pipeline after the write"
             )
         (node,) = primaries
     slot = slots.slot_of(node)

@@ -167,4 +167,4 @@ def begin_without(error: ClusterError) -> None:
     causes = [cause for _, cause in error.causes] if isinstance(error, NoNodeReachableError) else [error]
     if not all(is_outage(cause) and not isinstance(cause, (TlsError, ProtocolError)) for cause in causes):
         raise error
-    log.warning("started without the cluster: %s", error)
+    log.warning("the cluster is unavailable at startup; continuing without it: %s", error)

@@ -191,11 +191,11 @@ class Attempt:
             self._hops.clear()
             self._failures += 1
             if self._failures > self.retries_max:
-                _add_note(error, f"given up after {self._failures} tries")
+                _add_note(error, f"gave up after {self._failures} attempts")
                 return GiveUp(error, rule.refresh)
             delay_ms = backoff_ms(self._failures - 1, rng)
         if now_ms + delay_ms >= self.deadline_ms:
-            _add_note(error, "given up because the command's time is over")
+            _add_note(error, "gave up because the command would exceed its timeout")
             return GiveUp(error, rule.refresh)
         successor = address is None and classify(error) in _GONE
         return Retry(address, rule.asking and address is not None, delay_ms, rule.refresh, successor)

@@ -137,7 +137,7 @@ class Router:
             UsageError: ``args`` is empty.
         """
         if not args:
-            raise UsageError("a command needs a name")
+            raise UsageError("a command name is required")
         spec = self.commands.find(args)
         if spec is None or spec.ask_server:
             return None
