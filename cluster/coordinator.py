@@ -1,4 +1,6 @@
-"""The coordinator's work on a host: it looks after shards and hosts, and shows the others that it leads."""
+"""The coordinator's duties in addition to Paxos: running the controller, fencing hosts and sending
+heartbeats.
+"""
 
 from collections.abc import Iterable
 
@@ -15,13 +17,13 @@ BEAT_MS = 250
 
 
 class CoordinatorDuties:
-    """One host's coordinator, as far as there is one: :attr:`caretaker` exists while the host leads.
+    """The work that a host does while it is the coordinator. :attr:`caretaker` is None at all other times.
 
     Args:
-        host_id: The host.
-        rules: The same on all hosts.
-        coordinator: Has changes made, if the host is the one that makes them.
-        outbox: Takes what others have to hear.
+        host_id: This host.
+        rules: The failover rules, which are the same on all hosts.
+        coordinator: The Paxos proposer, which commits changes while this host is the leader.
+        outbox: Collects outgoing messages.
         now_ms: The monotonic time.
     """
 
@@ -38,15 +40,17 @@ class CoordinatorDuties:
         self._beat_ms = now_ms
 
     def handle_report(self, sender: HostId, report: VoterReport) -> None:
-        """Take over a voter's report on the other hosts."""
+        """Record a voter's report on the other hosts."""
         self._hosts.handle_report(sender, report)
 
     def handle_answer(self, sender: HostId, *, now_ms: int) -> None:
-        """Note that another host hears this one."""
+        """Record that a host has responded, which shows that it receives this host's messages."""
         self._voters.handle_answer(sender, now_ms=now_ms)
 
     def greet(self, host_id: HostId, request: LeaseRequest, charter: Charter, *, now_ms: int) -> None:
-        """Tell a host who is the coordinator, if it is this one."""
+        """Handle a lease request as the coordinator: send a heartbeat if the requester follows a different
+        ballot.
+        """
         if not self._coordinator.leads or host_id == self._host_id:
             return
         if request.is_answered:
@@ -55,9 +59,9 @@ class CoordinatorDuties:
             self._beat(host_id, charter)
 
     def lead(self, charter: Charter, report: VoterReport | None, *, now_ms: int) -> None:
-        """Do what is due while this host is the coordinator.
+        """Run the duties that are due. Call this only while this host is the coordinator.
 
-        ``report`` is this host's own view of the others; None if there are none.
+        `report` is this host's own voter report, or None in a single-host cluster.
         """
         if self.caretaker is None:
             self.caretaker = Caretaker(self._rules)
@@ -67,8 +71,9 @@ class CoordinatorDuties:
             self._beat_ms = now_ms + BEAT_MS
             self._beat_all(charter.hosts_by_id, charter)
         elif now_ms >= self._beat_ms:
-            # The others only need to know who leads, and show that they do when they ask for their leases.
-            # One that does not ask may have continued without this host, and then says so.
+            # Heartbeats go only to voters and unresponsive hosts. The others confirm the coordinator's ballot
+            # in their lease requests. A host that sends none may have moved on to a higher ballot, and
+            # replies with a nack.
             self._beat_ms = now_ms + BEAT_MS
             unheard = self._voters.unheard(charter, now_ms=now_ms)
             self._beat_all({*charter.voters, *charter.voters_before, *unheard}, charter)
@@ -83,20 +88,24 @@ class CoordinatorDuties:
             self._coordinator.handle_time(charter, now_ms=now_ms)
 
     def leave(self) -> None:
-        """Stop: another host is the coordinator now."""
+        """Stop the controller and fail its pending requests, because this host is no longer the
+        coordinator.
+        """
         if self.caretaker is not None:
             self.caretaker.give_up()
             self.caretaker = None
 
     def next_deadline_ms(self, *, has_peers: bool) -> int | None:
-        """When :meth:`lead` has something to do."""
+        """Return when :meth:`lead` must next be called, or None if no timer is pending."""
         if self.caretaker is None:
             return None
         deadlines = [self.caretaker.next_deadline_ms(), self._beat_ms if has_peers else None]
         return min((each for each in deadlines if each is not None), default=None)
 
     def _judge_hosts(self, caretaker: Caretaker, charter: Charter, report: VoterReport, now_ms: int) -> None:
-        """Put out a host that a majority of the voters doesn't hear, and let it in again when they do."""
+        """Fence hosts that a quorum cannot reach, unfence those that have recovered, and adjust the
+        voters.
+        """
         self._hosts.handle_report(self._host_id, report)
         verdict = self._hosts.judge(charter)
         for change in verdict.changes:

@@ -1,7 +1,7 @@
-"""Compares copies of a shard's data: the one measure for all who ask how good a copy is.
+"""Replication positions: the only measure by which replicas and data files are compared.
 
-Only places are compared. The time of a file, the number of keys and a link that is up prove nothing: a copy
-that is rightly empty at a later place is newer.
+File times, key counts and link state prove nothing. For example, an empty dataset at a later position is
+newer than a full one at an earlier position.
 """
 
 from typing import TYPE_CHECKING
@@ -13,18 +13,20 @@ if TYPE_CHECKING:
     from pycluster.cluster.messages.runs import RunReport
 
 COUNTS_WITHIN_MS = 1_000
-"""A copy counts while it has at least what the owner had this long ago. The engine uses the same number."""
+"""A replica is up to date if it has everything that the primary had this long ago. The engine uses the same
+value.
+"""
 
 
 @attrs.frozen(kw_only=True)
 class Place:
-    """How far a copy is in its shard's data.
+    """A position in a shard's replication history.
 
     Attributes:
-        version: The newest version of the shard's entry in which the data was the owner's; 0: unknown, as an
-            earlier release does not say it.
-        history: The replication id that ``offset`` counts in. Each owner begins one of its own.
-        offset: Bytes of the stream that it has.
+        version: The latest shard entry version in which this data matched the primary's. It is 0 if unknown,
+            because earlier releases do not record it.
+        history: The replication id that `offset` refers to. Each primary starts a new one.
+        offset: The number of bytes of the replication stream that the data includes.
     """
 
     version: int
@@ -32,21 +34,22 @@ class Place:
     offset: int
 
     def has_more_than(self, other: "Place") -> bool:
-        """Whether a shard loses less if it continues from here than from the other place."""
+        """Whether this position is ahead of `other`, so that continuing from it loses fewer writes."""
         if self.history == other.history:
             return self.offset > other.offset
-        # An owner's history ends where the next owner's begins, so no version belongs to both.
+        # One primary's stream ends where the next one's begins, so no entry version belongs to both.
         return (self.version, self.offset) > (other.version, other.offset)
 
 
 def counts(copy: "RunReport | None", leader: "Run | None", owner: "RunReport | None") -> bool:
-    """Whether a replica's copy counts now: it follows the owner's run, and the owner confirms that it keeps
+    """Whether a replica is up to date: it replicates from the current primary, which confirms that it keeps
     up.
 
     Args:
-        copy: What is known of the replica's present run; None: nothing.
-        leader: The run that owns the shard; None: none does, so nobody has a copy of what it has.
-        owner: What is known of that run; None: its host is away, so a link that is up has to do.
+        copy: The report on the replica's current incarnation, or None if there is none.
+        leader: The shard's primary incarnation. If None, no replica is up to date.
+        owner: The report on the primary. If None, its host is unreachable, and a connected replication link
+            is accepted as sufficient.
     """
     if copy is None or leader is None or not copy.is_connected or copy.data is None:
         return False

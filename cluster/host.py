@@ -1,8 +1,8 @@
-"""One host's bus as a state machine, which both the bus process and the simulator run.
+"""One host's bus as a sans-I/O state machine, run by both the bus process and the simulator.
 
-It does no I/O and reads no clock. After each event, the caller calls :meth:`Host.poll_step` and does what the
-step says: first it sends everything in ``send``, then it saves, then it sends ``then_send``, and then it
-calls :meth:`Host.handle_saved`.
+It does no I/O and reads no clock. After each event, the caller gets a step from :meth:`Host.poll_step` and
+executes it in this order: send the messages in `send`, persist `save`, send the messages in `then_send`, and
+call :meth:`Host.handle_saved`.
 """
 
 import random
@@ -54,20 +54,21 @@ from pycluster.cluster.votes.outbox import Outbox
 from pycluster.cluster.votes.versions import Versions
 
 NUMBERS_PER_INCARNATION = 2**32
-"""How many numbers each start of the bus has for its reports and views. The next start continues above them,
-even if none was saved."""
+"""The range of sequence numbers that each start of the bus reserves for its reports and views. The next start
+continues above this range, so the numbers themselves need not be persisted.
+"""
 LATE_MS = 100
-"""A bus that wakes up this much later than it wanted was frozen, and has missed what others said."""
+"""A bus that wakes up this long after its deadline was stalled, and may have missed messages."""
 
 
 class Host:
-    """One host of a cluster.
+    """The state machine of one host: consensus, leases, gossip and, on the coordinator, the controller.
 
     Args:
-        memory: From disk, or new.
-        rules: The same on all hosts.
-        rng: Spreads what several hosts would otherwise do at the same moment.
-        now_ms: The monotonic time, which counts suspended time too.
+        memory: The persistent state, either loaded from disk or newly created.
+        rules: The failover rules, which are the same on all hosts.
+        rng: The source of jitter, which keeps hosts from acting at the same moment.
+        now_ms: The monotonic time, including time spent suspended.
     """
 
     def __init__(self, memory: Memory, rules: Rules, rng: random.Random, *, now_ms: int) -> None:
@@ -78,7 +79,7 @@ class Host:
         self._outbox.must_save = True
         self._agenda = Agenda(self.host_id, self._outbox)
         self.charter = memory.known
-        """The newest version that is known to count."""
+        """The latest cluster map that is known to be committed."""
         self._versions = Versions(self.host_id, self.charter, self._outbox)
         self.nodes = NodeHealth(self._members(), node_timeout_ms=rules.node_timeout_ms, now_ms=now_ms)
         self._agreement = Agreement(
@@ -94,14 +95,17 @@ class Host:
         self._replication = ReplicationHealth(rules.copies)
         self._wanted_wake_ms: int | None = None
         self._is_counted = False
-        """Whether this start is on disk. If it is not, the next start would give its news the same
-        numbers."""
+        """Whether this start has been persisted. Until it has, the next start would reuse its sequence
+        numbers.
+        """
 
-    # What the caller may read
+    # State that the caller may read
 
     @property
     def lease_until_ms(self) -> int | None:
-        """Until when this host's primaries may accept writes; None: for as long as the charter names them."""
+        """The time until which this host's primaries may accept writes, or None if the host needs no
+        lease.
+        """
         return self._lease.until_ms(self.charter, self._agreement.voter.vote.accepted)
 
     @property
@@ -110,12 +114,12 @@ class Host:
 
     @property
     def lives(self) -> Mapping[NodeId, NodeLife | NodeNews]:
-        """The health of the nodes of all hosts, as far as it is known here."""
+        """The health of the nodes of all hosts, as known to this host."""
         return self._gossip.lives(self.charter, self.nodes.lives) if self._has_peers else self.nodes.lives
 
     @property
     def lives_changes(self) -> int:
-        """Grows with every change of :attr:`lives`."""
+        """A counter that increases with every change of :attr:`lives`."""
         return self.nodes.changes + self._gossip.changes
 
     @property
@@ -125,47 +129,54 @@ class Host:
 
     @property
     def coordinator(self) -> HostId:
-        """The host that is the coordinator, as far as is known here."""
+        """The current coordinator, as known to this host."""
         return self._coordinator.coordinator
 
     @property
     def uninformed(self) -> tuple[HostRecord, ...]:
-        """The hosts that have yet to show that they follow the newest version; empty if this host doesn't
-        lead."""
+        """The hosts that have not yet confirmed the latest map version. Empty unless this host is the
+        coordinator.
+        """
         return self._versions.uninformed() if self.leads else ()
 
     @property
     def waits(self) -> dict[ShardId, str]:
-        """The shards without an owner and what they wait for; empty if this host doesn't lead."""
+        """The shards that cannot accept writes, with what each awaits. Empty unless this host is the
+        coordinator.
+        """
         return {} if self._duties.caretaker is None else self._duties.caretaker.waits()
 
     @property
     def incarnation(self) -> int:
-        """How often this host's bus has started."""
+        """The number of times that this host's bus has started."""
         return self._incarnation
 
     def memory(self) -> Memory:
-        """What has to be on disk."""
+        """Return the state that must be persisted."""
         accepted = self._agreement.voter.vote.accepted
         return Memory(
             host_id=self.host_id,
             incarnation=self._incarnation,
             vote=self._agreement.voter.vote,
-            # Compared as a whole: a charter that never counted may have the same version.
+            # Compare the complete maps: one that was accepted but never committed may have the same version.
             charter=None if accepted == self.charter else self.charter,
         )
 
     def take_owner_changes(self) -> list[OwnerChange]:
-        """Take the changes of owner that count since the last call; empty if this host doesn't lead."""
+        """Take the primary changes committed since the last call. Empty unless this host is the
+        coordinator.
+        """
         if (caretaker := self._duties.caretaker) is None:
             return []
         entered, caretaker.entered = caretaker.entered, []
         return entered
 
-    # Events. After those of nodes (``nodes.handle_...``), call `handle_time`.
+    # Events. After passing a node event to `nodes.handle_...`, call `handle_time`.
 
     def propose(self, change: Change, *, now_ms: int) -> Proposal | None:
-        """Propose a change of the charter; None if this host isn't the coordinator."""
+        """Propose a map change. Return None if this host is not the coordinator or its proposal queue is
+        full.
+        """
         proposal = self._coordinator.propose(change)
         self.handle_time(now_ms=now_ms)
         return proposal
@@ -173,7 +184,7 @@ class Host:
     def begin_handover(
         self, shard_id: ShardId, target: NodeId | None, *, is_forced: bool = False, now_ms: int
     ) -> Handover | None:
-        """Have the owner of a shard hand over to a copy; None if this host isn't the coordinator."""
+        """Start a switchover of a shard. Return None if this host is not the coordinator."""
         if (caretaker := self._duties.caretaker) is None:
             return None
         handover = caretaker.begin_handover(shard_id, target, is_forced=is_forced, now_ms=now_ms)
@@ -181,7 +192,9 @@ class Host:
         return handover
 
     def begin_move(self, node_id: NodeId, shard_id: ShardId | None, *, now_ms: int) -> ReplicaMove | None:
-        """Move a replica to another shard, or out of the cluster; None if this host isn't the coordinator."""
+        """Start moving a replica to another shard or out of the cluster. Return None if not the
+        coordinator.
+        """
         if (caretaker := self._duties.caretaker) is None:
             return None
         move = caretaker.begin_move(node_id, shard_id, now_ms=now_ms)
@@ -189,7 +202,7 @@ class Host:
         return move
 
     def begin_migration(self, transfer: Transfer, *, now_ms: int) -> Migration | None:
-        """Move slots with their data to another shard; None if this host isn't the coordinator."""
+        """Start a slot migration. Return None if this host is not the coordinator."""
         if (caretaker := self._duties.caretaker) is None:
             return None
         migration = caretaker.begin_migration(transfer.source, transfer.target, transfer.slots, now_ms=now_ms)
@@ -197,20 +210,22 @@ class Host:
         return migration
 
     def handle_message(self, sender: HostId, message: object, *, now_ms: int) -> None:
-        """Take a message of another host."""
+        """Handle a message from another host."""
         self._notice_lateness(now_ms)
         self._handle(sender, message, now_ms)
         self.handle_time(now_ms=now_ms)
 
     def handle_saved(self, *, now_ms: int) -> None:
-        """The last step's ``save`` is on disk, and its ``then_send`` has left."""
+        """Continue after the last step's `save` has become durable and its `then_send` has been sent."""
         self._is_counted = True
         for envelope in self._agenda.take_saved():
             self._handle(self.host_id, envelope.message, now_ms)
         self.handle_time(now_ms=now_ms)
 
     def look_at_nodes(self, awake: Container[NodeId], *, now_ms: int, unix_ms: int) -> None:
-        """Check the nodes as :meth:`NodeHealth.look` does, and end those that hang and are not spared."""
+        """Run a health check (:meth:`NodeHealth.look`), and schedule hung nodes to be killed unless
+        spared.
+        """
         hanging = self.nodes.look(awake, now_ms=now_ms, unix_ms=unix_ms)
         has_lease = self.lease_until_ms is not None
         spared = [
@@ -226,13 +241,13 @@ class Host:
         self.handle_time(now_ms=now_ms)
 
     def handle_time(self, *, now_ms: int) -> None:
-        """Do what is due. Also to be called at :meth:`next_deadline_ms`."""
+        """Run all work that is due. Must also be called at :meth:`next_deadline_ms`."""
         self._notice_lateness(now_ms)
         if self._replication.needs_check(self.nodes, self.charter):
             self._replication.check(self.nodes, self.charter, self.lives, now_ms=now_ms)
         if self._has_peers:
-            # The voters see by these requests that the host is there. So the only voter asks itself as well,
-            # though it needs no lease.
+            # Lease requests also serve as the host's heartbeat to the voters. A sole voter therefore sends
+            # one to itself, although it needs no lease.
             self._lease.handle_time(self.charter, self._coordinator.ballot, now_ms=now_ms)
             peers = [host.host_id for host in self.charter.hosts if host.host_id != self.host_id]
             if self._is_counted:
@@ -246,11 +261,11 @@ class Host:
             self._reporter.handle_time(self.nodes, self.charter, self._coordinator.ballot, now_ms=now_ms)
         self._deliver_own(now_ms)
         deadline_ms = self.next_deadline_ms()
-        # If something is due already, the next event is not late.
+        # Clamp to now, so that a deadline that has already passed does not make the next event look late.
         self._wanted_wake_ms = None if deadline_ms is None else max(deadline_ms, now_ms)
 
     def next_deadline_ms(self) -> int | None:
-        """When :meth:`handle_time` has something to do; None if never."""
+        """Return when :meth:`handle_time` must next be called, or None if no timer is pending."""
         deadlines = [self._agreement.next_deadline_ms(self.charter)]
         if self._is_counted:
             deadlines.append(self._reporter.next_deadline_ms())
@@ -262,7 +277,9 @@ class Host:
         return min((each for each in deadlines if each is not None), default=None)
 
     def poll_step(self) -> Step | None:
-        """The next step to be done; None if there is nothing. One save is under way at a time."""
+        """Return the next step to execute, or None if there is none. At most one save is in flight at a
+        time.
+        """
         return self._agenda.next_step(self.memory)
 
     # Helpers
@@ -318,7 +335,9 @@ class Host:
 
     @property
     def _newest(self) -> Charter:
-        """What this host has accepted as a voter, or a later version that has come to count without it."""
+        """The map that this host has accepted as a voter, or a later one that was committed without its
+        vote.
+        """
         return max(self._agreement.voter.vote.accepted, self.charter, key=lambda each: each.version)
 
     def _agree(self, sender: HostId, message: AgreementMessage, now_ms: int) -> None:
@@ -330,12 +349,13 @@ class Host:
         had_lease = self.lease_until_ms is not None
         self._agree(sender, message, now_ms)
         if not had_lease and self.lease_until_ms is not None:
-            # Others vote from now on, so this host's primaries get a lease before anybody hears of that.
+            # This host stops being the sole voter. Start its lease before the other voters learn of the
+            # change.
             self._lease.begin(now_ms=now_ms)
 
     def _report(self, now_ms: int) -> VoterReport:
-        """This host's report on the others if it votes, otherwise an empty one: nobody asks it for leases."""
-        # Made even if it is not used: it notes since when this host votes.
+        """Return this host's voter report. It is empty for a non-voter, which receives no lease requests."""
+        # Compute the report even if it is discarded: doing so records when the set of voters changed.
         report = self._judge(now_ms)
         votes = self.host_id in (*self.charter.voters, *self._agreement.voter.vote.accepted.voters)
         return report if votes else VoterReport()
@@ -346,7 +366,7 @@ class Host:
         )
 
     def _announce(self, charter: Charter) -> None:
-        """Tell the others of a version that this host, as the coordinator, has made count."""
+        """Adopt and broadcast a map version that this host has committed as the coordinator."""
         self._follow(charter)
         self._versions.announce()
 
@@ -356,13 +376,13 @@ class Host:
             self._versions.enter(charter)
             self.nodes.handle_members(self._members())
             if not charter.has_majority({self.host_id}):
-                # Without this, a restart could go back to an older version.
+                # Persist the committed map, or a restart could revert to an older version.
                 self._outbox.must_save = True
             if self._duties.caretaker is not None:
                 self._duties.caretaker.handle_charter(charter)
 
     def _members(self) -> list[NodeId]:
-        """The nodes of this host."""
+        """Return the ids of this host's nodes."""
         return [each.node_id for each in self.charter.members if each.host_id == self.host_id]
 
     def _lead(self, now_ms: int) -> None:
@@ -370,7 +390,7 @@ class Host:
         self._duties.lead(self.charter, report, now_ms=now_ms)
 
     def _deliver_own(self, now_ms: int) -> None:
-        """Deliver the messages of this host to itself, and those that result from them."""
+        """Deliver this host's messages to itself, until they produce no further ones."""
         while own := self._outbox.take_own(self.host_id):
             for envelope in own:
                 self._handle(self.host_id, envelope.message, now_ms)

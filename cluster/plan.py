@@ -1,4 +1,4 @@
-"""The plan of a new cluster: its nodes, and which of them replicate which."""
+"""The plan of a new cluster: its nodes and their replication roles."""
 
 import attrs
 from attrs.validators import instance_of, optional
@@ -7,17 +7,20 @@ from pycluster.cluster.view import NodeId, is_hex_id, is_host, is_port
 
 
 class PlanError(ValueError):
-    """The plan describes no cluster: roles that do not divide, a replica without a primary, or an id
-    twice."""
+    """The plan is invalid: the nodes do not divide into shards, a replica has no primary, or an id is
+    duplicated.
+    """
 
 
 @attrs.frozen(kw_only=True)
 class PlannedNode:
-    """A node as the supervisor plans it; ``replica_of`` is the id of its primary, None in a primary.
+    """A node as planned by the supervisor.
 
-    ``bus_port`` is where other hosts reach the bus of the node's host, 0 if they can't; ``bus_host`` is
-    ``host`` unless it is given. ``plain_port`` is the port in front of the node's shard, 0 in a node with
-    slots.
+    Attributes:
+        replica_of: The id of its primary; None for a primary.
+        bus_host, bus_port: The address at which other hosts reach its bus. `bus_host` defaults to `host`, and
+        `bus_port` is 0 if the bus does not listen for other hosts.
+        plain_port: The plain port of its shard; 0 if the shard serves slots.
     """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
@@ -33,15 +36,16 @@ class PlannedNode:
 
 
 def assign_roles(node_count: int, replica_count: int) -> tuple[int | None, ...]:
-    """Assign roles: for every node the index of its primary, or None for a primary itself.
+    """Return, for every node, the index of its primary, or None if the node is a primary.
 
-    Primaries come first; replicas are dealt round, so neighbours in the list serve different shards.
+    Primaries come first. Replicas are assigned round-robin, so adjacent nodes belong to different shards.
 
     Args:
-        node_count: Nodes in all, at least 1.
-        replica_count: Replicas of every primary, 0 or more.
+        node_count: The total number of nodes, at least 1.
+        replica_count: The number of replicas per primary, 0 or more.
+
     Raises:
-        PlanError: the nodes cannot be divided into shards of ``1 + replica_count`` members.
+        PlanError: the nodes cannot be divided into shards of `1 + replica_count` members.
     """
     if node_count < 1 or replica_count < 0:
         raise PlanError(f"a cluster cannot have {node_count} nodes with {replica_count} replicas each")

@@ -1,18 +1,20 @@
-"""The settings by which the coordinator looks after shards."""
+"""The settings that govern the controller's failover and replica decisions."""
 
 import attrs
 
 
 @attrs.frozen(kw_only=True)
 class Rules:
-    """How a host wants the writes of its primaries to be kept.
+    """A host's durability and failover settings.
 
     Attributes:
-        copies: Copies that a confirmed write needs; 0 in eventual mode.
-        files_first: Files hold more than replicas can, since every write is synced before its reply.
-        node_timeout_ms: How long a process may be away until it is given up.
-        copies_kept: Replicas that a shard keeps when one of them goes to a shard that has none.
-        accepts_loss: A person wants whoever is there to lead, whatever others have.
+        copies: The number of replicas that must acknowledge a write; 0 in eventual mode.
+        files_first: Every write is fsynced before its reply, so a primary's files can be ahead of its
+            replicas.
+        node_timeout_ms: How long a process may be unresponsive before it is considered failed.
+        copies_kept: The number of replicas that a shard must keep when it donates one to an orphaned shard.
+        accepts_loss: An operator has forced a failover: promote an available node even if others have more
+            data.
     """
 
     copies: int = 0

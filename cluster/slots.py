@@ -1,4 +1,4 @@
-"""Hash slots: which slot a key belongs to, ranges of slots, and their even split over primaries."""
+"""Hash slots: mapping keys to slots, operations on slot ranges, and the even split across primaries."""
 
 import math
 import re
@@ -34,7 +34,7 @@ def key_slot(key: bytes) -> int:
 
 @attrs.frozen(order=True)
 class SlotRange:
-    """Slots ``start`` to ``end``, both included, as ``CLUSTER SLOTS`` reports them."""
+    """An inclusive range of slots, as reported by `CLUSTER SLOTS`."""
 
     start: int = attrs.field(validator=and_(instance_of(int), ge(0), lt(SLOT_COUNT)))
     end: int = attrs.field(validator=and_(instance_of(int), ge(0), lt(SLOT_COUNT)))
@@ -53,12 +53,12 @@ class SlotRange:
         return isinstance(slot, int) and self.start <= slot <= self.end
 
     def __str__(self) -> str:
-        """As the lines of ``CLUSTER NODES`` write it: ``0-5460``, or ``7`` for one slot alone."""
+        """Format the range as `CLUSTER NODES` does: `0-5460`, or `7` for a single slot."""
         return str(self.start) if self.start == self.end else f"{self.start}-{self.end}"
 
 
 def compress(slots: Iterable[int]) -> tuple[SlotRange, ...]:
-    """The fewest ranges that hold exactly these slots, in ascending order; repeats count once."""
+    """Return the fewest ascending ranges that cover exactly these slots. Duplicates are ignored."""
     ranges: list[SlotRange] = []
     start = previous = -1
     for slot in sorted(set(slots)):
@@ -73,7 +73,7 @@ def compress(slots: Iterable[int]) -> tuple[SlotRange, ...]:
 
 
 def bits_of(ranges: Iterable[SlotRange]) -> int:
-    """Slots as an integer with one bit for each, which makes comparing and joining sets fast."""
+    """Convert ranges to an integer bitset with one bit per slot, which makes set operations fast."""
     bits = 0
     for slots in ranges:
         bits |= ((1 << len(slots)) - 1) << slots.start
@@ -81,55 +81,57 @@ def bits_of(ranges: Iterable[SlotRange]) -> int:
 
 
 def ranges_of(bits: int) -> tuple[SlotRange, ...]:
-    """The ranges of slots in such an integer, in the normal form of :func:`compress`."""
-    # The lowest bit comes first in the reversed digits.
+    """Convert a bitset to normalized ranges, as produced by :func:`compress`."""
+    # Reverse the binary digits, so that a string index equals a slot number.
     return tuple(SlotRange(run.start(), run.end() - 1) for run in _RUNS.finditer(f"{bits:b}"[::-1]))
 
 
 def normal(ranges: Iterable[SlotRange]) -> tuple[SlotRange, ...]:
-    """The same slots as ranges that ascend, do not overlap and do not touch."""
+    """Return the same slots as normalized ranges: ascending, disjoint and not adjacent."""
     return ranges_of(bits_of(ranges))
 
 
 def lowest_of(bits: int) -> int:
-    """The lowest slot in a non-zero integer of :func:`bits_of`."""
+    """Return the lowest slot in a non-empty bitset (see :func:`bits_of`)."""
     return (bits & -bits).bit_length() - 1
 
 
 def bitmap(ranges: Iterable[SlotRange]) -> bytes:
-    """A bit for each slot, 2048 bytes in all; slot 0 is the lowest bit of the first."""
+    """Return a 2048-byte bitmap of the slots. Slot 0 is the least significant bit of the first byte."""
     return bits_of(ranges).to_bytes(SLOT_COUNT // 8, "little")
 
 
 def are_within(ranges: Iterable[SlotRange], others: tuple[SlotRange, ...]) -> bool:
-    """Whether all slots of ``ranges`` are in ``others``, which are normal (see :func:`are_normal`)."""
+    """Whether every slot of `ranges` is in `others`, which must be normalized (see :func:`are_normal`)."""
     return all(
         any(outer.start <= inner.start and inner.end <= outer.end for outer in others) for inner in ranges
     )
 
 
 def first_overlap(ranges: Iterable[SlotRange]) -> int | None:
-    """The lowest slot that is in two of the ranges, in any order; None if there is none."""
-    # Compares numbers: comparing ranges as objects takes ten times as long, on a thread that serves clients.
+    """Return the lowest slot that is in two of the ranges, or None. The ranges may be in any order."""
+    # Sort by integer key: comparing range objects is ten times slower, and this runs on the serving thread.
     ordered = sorted(ranges, key=attrgetter("start"))
     return next((right.start for left, right in pairwise(ordered) if right.start <= left.end), None)
 
 
 def are_normal(ranges: tuple[SlotRange, ...]) -> bool:
-    """Whether the ranges ascend, do not overlap and do not touch, as :func:`compress` makes them."""
+    """Whether the ranges are ascending, disjoint and not adjacent, as produced by :func:`compress`."""
     return all(left.end + 1 < right.start for left, right in pairwise(ranges))
 
 
 def split_evenly(primary_count: int) -> tuple[SlotRange, ...]:
-    """All slots, one range a primary, sizes equal within one: as ``redis-cli --cluster create`` deals.
+    """Split all slots into one range per primary, as `redis-cli --cluster create` does.
+
+    The sizes of the ranges differ by at most one.
 
     Raises:
-        ValueError: ``primary_count`` is not between 1 and 16384.
+        ValueError: `primary_count` is not between 1 and 16384.
     """
     if not 1 <= primary_count <= SLOT_COUNT:
         raise ValueError(f"{SLOT_COUNT} slots cannot be dealt to {primary_count} primaries")
     share = SLOT_COUNT / primary_count
-    # Halves are rounded up, where Python's round() would go to the even neighbour.
+    # Round halves up; Python's `round()` would round them to even.
     ends = [math.floor(share * (index + 1) - 1 + 0.5) for index in range(primary_count)]
     starts = [0, *(end + 1 for end in ends[:-1])]
     return tuple(SlotRange(start, end) for start, end in zip(starts, ends, strict=True))

@@ -1,4 +1,6 @@
-"""What a host's core wants done by whoever runs it: messages, a save, errands, and runs to be ended."""
+"""The output of a host's state machine: messages to send, state to persist, directives, and processes to
+kill.
+"""
 
 from collections.abc import Callable, Iterable
 
@@ -12,14 +14,14 @@ from pycluster.cluster.votes.outbox import Envelope, Outbox
 
 @attrs.frozen(kw_only=True)
 class Step:
-    """What has to be done now.
+    """The I/O that the caller must perform now.
 
     Attributes:
-        send: Messages that need no disk.
-        save: Put this on disk; None: nothing has to be saved.
-        then_send: What may leave only after that.
-        errands: What is wanted of runs of this host.
-        end: Runs of this host whose processes have to be killed: they show no sign of life.
+        send: Messages that can be sent immediately.
+        save: The state to persist, or None if nothing has to be saved.
+        then_send: Messages that may be sent only after `save` is durable.
+        errands: Directives for this host's nodes.
+        end: Hung local incarnations whose processes must be killed.
     """
 
     send: tuple[Envelope, ...] = ()
@@ -30,11 +32,11 @@ class Step:
 
 
 class Agenda:
-    """Collects what has to be done, and hands it out as steps. One save is under way at a time.
+    """Collects pending I/O and returns it as steps. At most one save is in flight at a time.
 
     Args:
         host_id: This host.
-        outbox: Has the messages, and knows when the memory has to be saved.
+        outbox: Holds the outgoing messages, and tracks whether the state must be persisted.
     """
 
     def __init__(self, host_id: HostId, outbox: Outbox) -> None:
@@ -45,15 +47,17 @@ class Agenda:
         self._hanging: list[Run] = []
 
     def add_errand(self, errand: Errand | ExportErrand) -> None:
-        """Pass an errand on to a run of this host."""
+        """Queue a directive for a local incarnation."""
         self._errands.append(errand)
 
     def end(self, runs: Iterable[Run]) -> None:
-        """Have the processes of these runs killed."""
+        """Queue these incarnations to be killed."""
         self._hanging += runs
 
     def next_step(self, memory: Callable[[], Memory]) -> Step | None:
-        """What has to be done now; None if nothing. ``memory`` makes what is saved, if it has to be."""
+        """Return the next step, or None if nothing is pending. `memory` is called only if a save is
+        needed.
+        """
         send = tuple(self._outbox.take_free())
         errands, self._errands = tuple(self._errands), []
         end, self._hanging = tuple(self._hanging), []
@@ -69,6 +73,6 @@ class Agenda:
         return Step(send=send, save=save, then_send=then_send, errands=errands, end=end)
 
     def take_saved(self) -> list[Envelope]:
-        """The memory is on disk: the messages of this host to itself that waited for that."""
+        """Mark the save as complete, and return this host's messages to itself that were waiting for it."""
         own, self._saving = self._saving or [], None
         return own

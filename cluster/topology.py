@@ -1,4 +1,6 @@
-"""Turns a view into what a node's engine needs: who serves which slot, and whether it may serve at all."""
+"""Converts a view into the engine's routing table: the owner of each slot, and whether the cluster is
+down.
+"""
 
 import enum
 from array import array
@@ -16,7 +18,7 @@ NOT_COVERED = "The cluster is down"
 
 
 class EndpointType(enum.Enum):
-    """How a node names others to its clients: its setting ``cluster-preferred-endpoint-type``."""
+    """The kind of address that a node gives to clients, set by `cluster-preferred-endpoint-type`."""
 
     IP = "ip"
     HOSTNAME = "hostname"
@@ -25,13 +27,15 @@ class EndpointType(enum.Enum):
 
 @attrs.frozen(kw_only=True)
 class Topology:
-    """The arguments of ``Engine.set_topology``.
+    """The arguments of `Engine.set_topology`.
 
-    An empty host stands for the address that the client has connected to, None for one that the client has to
-    know itself. ``importing`` are the slots on their way here as a whole, as
-    :func:`~pycluster.cluster.slots.bitmap` has them; None if the shard's slots are unknown, or it has none by
-    design. ``open_slots`` are those that a tool moves key by key, each with the index of the other endpoint
-    and whether it is an import.
+    Attributes:
+        endpoints: Host and port pairs. An empty host means the address that the client connected to, and None
+            means an unknown endpoint.
+        importing: A :func:`~pycluster.cluster.slots.bitmap` of the slots that are being imported atomically.
+            None if the shard's slots are unknown or the shard serves a plain port.
+        open_slots: The slots that a tool is migrating key by key, each with the index of the other endpoint
+            and whether the slot is being imported.
     """
 
     slot_owners: bytes
@@ -44,7 +48,7 @@ class Topology:
 
 
 def vacant_reason(me: NodeRecord) -> str:
-    """Why a shard without an owner is not served."""
+    """Return the CLUSTERDOWN message for a shard that has no primary."""
     return f"The cluster is down: this shard waits for {me.waits_for}" if me.waits_for else UNDECIDED
 
 
@@ -55,7 +59,7 @@ UNHEARD = Topology(
     replica=False,
     down_reason=NOT_HEARD,
 )
-"""For a node without a view yet: it owns nothing."""
+"""The topology of a node that has not received a view yet. It owns no slots."""
 
 
 def topology_of(
@@ -65,18 +69,18 @@ def topology_of(
     require_full_coverage: bool = False,
     endpoint_type: EndpointType = EndpointType.IP,
 ) -> Topology:
-    """Make the topology for one node.
+    """Build the topology for one node.
 
-    A slot whose primary is down stays that primary's. Its clients are sent there and retry until it is back,
-    which after a crash takes well under a second. The other slots are served meanwhile, unless
-    ``require_full_coverage`` is set (Redis's ``cluster-require-full-coverage yes``): then no node serves
-    until every slot is served.
+    A slot stays assigned to its primary while that primary is down. Clients are redirected there and retry
+    until the shard recovers, which takes well under a second after a crash. The other slots are still served,
+    unless `require_full_coverage` is set (Redis's `cluster-require-full-coverage yes`). In that case no node
+    serves requests until every slot is covered.
 
     Args:
         view: The node's view.
-        node_id: The node.
+        node_id: The node to build the topology for.
         require_full_coverage: Whether an uncovered slot stops the whole cluster.
-        endpoint_type: How clients are directed to nodes.
+        endpoint_type: The kind of address used in redirects.
     """
     owners = array("H", [NOBODY]) * SLOT_COUNT
     for index, owner in enumerate(view.owners):
@@ -107,7 +111,9 @@ def _importing(primary: NodeRecord | None) -> bytes | None:
 
 
 def _other_ends(view: ClusterView, primary: NodeRecord) -> dict[OpenSlot, NodeRecord]:
-    """The node at the other end of each open slot now; the one that was named may have handed over since."""
+    """Return the current primary at the other end of each open slot. The node originally named may have been
+    demoted.
+    """
     found: dict[OpenSlot, NodeRecord] = {}
     for opened in primary.open_slots:
         other = view.get(opened.other)
@@ -117,7 +123,7 @@ def _other_ends(view: ClusterView, primary: NodeRecord) -> dict[OpenSlot, NodeRe
 
 
 def endpoint(record: NodeRecord, endpoint_type: EndpointType) -> str | None:
-    """The host that clients are sent to, in the form of :class:`Topology`; ``?`` for a missing name."""
+    """Return the host for client redirects, as described in :class:`Topology`; `?` for a missing hostname."""
     match endpoint_type:
         case EndpointType.IP:
             return shown_ip(record)
@@ -128,18 +134,19 @@ def endpoint(record: NodeRecord, endpoint_type: EndpointType) -> str | None:
 
 
 def shown_ip(record: NodeRecord) -> str:
-    """The address shown to clients; empty if only the one that they have connected to is known to be
-    right."""
+    """Return the IP address advertised to clients. Empty means the address that the client connected to."""
     return record.announced.ip or _own_host(record)
 
 
 def shown_port(record: NodeRecord) -> int:
-    """The port shown to clients."""
+    """Return the port advertised to clients."""
     return record.announced.port or record.port
 
 
 def reachable_host(record: NodeRecord) -> str:
-    """The address of a member from its own host: one that listens at all addresses is reached at loopback."""
+    """Return the address at which a node is reached from its own host: loopback if it binds a wildcard
+    address.
+    """
     return _own_host(record) or ("::1" if record.host == "::" else "127.0.0.1")
 
 

@@ -1,6 +1,6 @@
-"""The view of a cluster: its nodes, who owns which slot in which epoch, and the health of all.
+"""The cluster view that nodes and clients see: the nodes, their slots and epochs, and their health.
 
-A view is immutable; every change makes a new one with a higher version.
+A view is immutable. Every change creates a new view with a higher version.
 """
 
 import enum
@@ -21,7 +21,7 @@ COUNTER_MAX = 2**63 - 1
 HOST_CHARS_MAX = 255
 NODE_COUNT_MAX = 1_000
 WILDCARD_HOSTS = frozenset({"", "0.0.0.0", "::", "*"})
-"""Addresses that mean all addresses of the machine."""
+"""Bind addresses that mean all interfaces of the machine."""
 
 NodeId = str
 ShardId = str
@@ -30,7 +30,7 @@ _HEX_ID = re.compile(r"[0-9a-f]{40}")
 
 
 class UnknownNodeError(LookupError):
-    """No node of the view has this id."""
+    """The view has no node with this id."""
 
     def __init__(self, node_id: NodeId) -> None:
         super().__init__(f"unknown node {node_id}")
@@ -38,13 +38,13 @@ class UnknownNodeError(LookupError):
 
 
 def is_hex_id(_instance: object, attribute: "attrs.Attribute[Any]", value: object) -> None:
-    """An attrs validator: forty lower-case hexadecimal digits, as all our ids are."""
+    """An attrs validator for ids, which are 40 lower-case hexadecimal digits."""
     if not isinstance(value, str) or not _HEX_ID.fullmatch(value):
         raise ValueError(f"{attribute.name} has to be forty hexadecimal digits, not {value!r:.60}")
 
 
 def is_host(_instance: object, attribute: "attrs.Attribute[Any]", value: object) -> None:
-    """An attrs validator: a host name or address without spaces; empty means all addresses of the host."""
+    """An attrs validator for a host name or address without spaces. Empty means all interfaces."""
     if (
         not isinstance(value, str)
         or len(value) > HOST_CHARS_MAX
@@ -68,16 +68,16 @@ class Health(enum.Enum):
     """The health of a node as the cluster sees it."""
 
     LOADING = "loading"
-    """The member has yet to say hello: it is about to start, or has not been heard since the bus started."""
+    """The node has not sent its hello yet: it is starting, or has not reconnected since the bus started."""
     ONLINE = "online"
     PFAIL = "pfail"
-    """Silent, as this bus sees it; the others may disagree."""
+    """Possibly failed: this bus sees no heartbeat, but others may disagree."""
     FAIL = "fail"
-    """Down by agreement, or because its process is known to have ended."""
+    """Failed: a quorum agrees that the node is down, or its process is known to have exited."""
 
 
 class LinkState(enum.Enum):
-    """Whether the bus of the node's host has a connection with it."""
+    """Whether a node is connected to the bus of its host."""
 
     CONNECTED = "connected"
     DISCONNECTED = "disconnected"
@@ -85,9 +85,9 @@ class LinkState(enum.Enum):
 
 @attrs.frozen(kw_only=True)
 class Announced:
-    """The addresses that clients should see, from a node's settings ``cluster-announce-*``.
+    """The address that a node advertises to clients, from its `cluster-announce-*` settings.
 
-    Empty, or 0, means that the known address is shown.
+    An empty string or 0 means that the actual address is used.
     """
 
     ip: str = attrs.field(default="", validator=is_host)
@@ -100,10 +100,10 @@ NOTHING_ANNOUNCED = Announced()
 
 @attrs.frozen(kw_only=True)
 class SlotImport:
-    """Slots on their way to a shard, all at once: they belong to ``source`` until the import ends.
+    """An atomic slot migration into a shard. The slots belong to `source` until the import completes.
 
-    ``number`` is never used again. The source may be asked to pause writes to them in the version ``since``,
-    and resumes when there is a later one here, or the import is over.
+    `number` is a unique id that is never reused. The source may be directed to pause writes to the slots for
+    map version `since`. It resumes when `since` advances or the import ends.
     """
 
     number: int = attrs.field(validator=is_counter)
@@ -119,9 +119,9 @@ class SlotImport:
 
 @attrs.frozen(kw_only=True)
 class OpenSlot:
-    """A slot whose keys a tool moves one by one: ``CLUSTER SETSLOT slot IMPORTING`` or ``MIGRATING``.
+    """A slot that a tool migrates key by key, set by `CLUSTER SETSLOT slot IMPORTING` or `MIGRATING`.
 
-    ``other`` is the node that the keys come from in an import, and the one that they go to otherwise.
+    `other` is the source node if `is_import` is true, and the target node otherwise.
     """
 
     slot: int = attrs.field(validator=and_(instance_of(int), ge(0), lt(SLOT_COUNT)))
@@ -131,18 +131,22 @@ class OpenSlot:
 
 @attrs.frozen(kw_only=True)
 class NodeRecord:
-    """One member of the cluster.
+    """One node of the cluster, as it appears in the view.
 
-    ``host`` and ``port`` are for clients, ``bus_host`` and ``bus_port`` for other hosts' buses; a host may
-    be empty or a wildcard address, and is then named by the address that the asking client used. ``slots``
-    are normal (see :func:`pycluster.cluster.slots.are_normal`) and empty in a replica. ``run_id`` is the run
-    that may accept writes in a primary, and the current one in a replica; None if there is none.
-    ``entry_version`` is the version of the charter that last changed something in its shard, ``counts``
-    whether its copy may lead next. ``changed_unix_ms`` is when its link or health changed last, 0 if never.
-    ``waits_for`` is what has to happen before the shard of a primary can be written to; empty if it can.
-    ``plain_port`` is where clients that know nothing of clusters reach the node's shard, which has no slots
-    then; 0 in all other nodes. ``imports`` and ``open_slots`` are slots on their way to or from the shard
-    of a primary; empty in a replica.
+    Attributes:
+        host, port: The address for clients. If the host is empty or a wildcard address, clients are given the
+        address that they connected to.
+        bus_host, bus_port: The address for the buses of other hosts.
+        slots: Normalized ranges (see :func:`pycluster.cluster.slots.are_normal`); empty for a replica.
+        run_id: For a primary, the incarnation that may accept writes. For a replica, the current incarnation.
+            None if there is none.
+        changed_unix_ms: When the link state or health last changed; 0 if never.
+        entry_version: The cluster map version that last changed the node's shard.
+        counts: The node is in its shard's in-sync set, and so can be promoted.
+        waits_for: For a primary, what its shard is waiting for before it can accept writes; otherwise empty.
+        plain_port: The port at which clients that are not cluster-aware reach the node's shard, which then
+            has no slots. 0 for all other nodes.
+        imports, open_slots: For a primary, the slots that are migrating to or from its shard.
     """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
@@ -186,10 +190,11 @@ class NodeRecord:
 
 @attrs.frozen(kw_only=True)
 class ClusterView:
-    """All members in a stable order, with the highest epoch that any of them has heard of.
+    """All nodes in a stable order, with the cluster's current (highest) epoch.
 
     Raises:
-        ValueError: two nodes share an id, two primaries a slot or shard, an epoch is beyond the current one.
+        ValueError: two nodes share an id, two primaries share a slot or shard, or a config epoch exceeds the
+            current epoch.
     """
 
     cluster_id: str = attrs.field(validator=is_hex_id)
@@ -227,16 +232,16 @@ class ClusterView:
 
     @cached_property
     def sharded(self) -> "ClusterView":
-        """The view without the nodes behind plain ports, as clients of the cluster see it."""
+        """The view that cluster clients see, which omits the nodes behind plain ports."""
         nodes = tuple(node for node in self.nodes if not node.plain_port)
         return self if len(nodes) == len(self.nodes) else attrs.evolve(self, nodes=nodes)
 
     def get(self, node_id: NodeId) -> NodeRecord | None:
-        """The node of this id, or None."""
+        """Return the node with this id, or None."""
         return self._by_id.get(node_id)
 
     def node(self, node_id: NodeId) -> NodeRecord:
-        """The node of this id; raises UnknownNodeError."""
+        """Return the node with this id. Raises `UnknownNodeError` if there is none."""
         record = self._by_id.get(node_id)
         if record is None:
             raise UnknownNodeError(node_id)
@@ -244,26 +249,28 @@ class ClusterView:
 
     @cached_property
     def owners(self) -> tuple[NodeRecord, ...]:
-        """The primaries that own slots, in the order of their lowest slot."""
+        """The primaries that own slots, sorted by their lowest slot."""
         return tuple(
             sorted((node for node in self.nodes if node.slots), key=lambda node: node.slots[0].start)
         )
 
     def shard(self, shard_id: ShardId) -> tuple[NodeRecord, ...]:
-        """The shard's primary, if it has one, and then its replicas."""
+        """Return the shard's primary, if it has one, followed by its replicas."""
         return self._by_shard.get(shard_id, ())
 
     def primary_of(self, record: NodeRecord) -> NodeRecord | None:
-        """The primary of the node's shard (the node itself, if it is one); None while the shard has none."""
+        """Return the primary of the node's shard, which may be the node itself, or None if the shard has
+        none.
+        """
         members = self.shard(record.shard_id)
         return members[0] if members and members[0].role is Role.PRIMARY else None
 
     def replicas_of(self, primary: NodeRecord) -> tuple[NodeRecord, ...]:
-        """The replicas in the node's shard."""
+        """Return the replicas in the node's shard."""
         return tuple(node for node in self.shard(primary.shard_id) if node.role is Role.REPLICA)
 
     def owner_of(self, slot: int) -> NodeRecord | None:
-        """The primary that owns a slot, or None; linear in the number of ranges."""
+        """Return the primary that owns a slot, or None. Takes time linear in the number of ranges."""
         return next((node for node in self.owners if any(slot in slots for slots in node.slots)), None)
 
     @property
@@ -278,7 +285,9 @@ class ClusterView:
         return covered == SLOT_COUNT
 
     def with_node(self, record: NodeRecord) -> "ClusterView":
-        """The next version, with the node of this id replaced; raises UnknownNodeError."""
+        """Return the next view version with one node's record replaced. Raises `UnknownNodeError` for a new
+        id.
+        """
         self.node(record.node_id)
         nodes = tuple(record if node.node_id == record.node_id else node for node in self.nodes)
         return attrs.evolve(self, version=self.version + 1, nodes=nodes)

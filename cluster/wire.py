@@ -1,10 +1,10 @@
-"""Converts attrs classes to plain CBOR values and back, by their annotations; checks all that peers send.
+"""Converts attrs classes to and from plain CBOR values by their type annotations, and validates all input.
 
-A field may be ``bool``, ``int`` (64 bits, signed), ``str``, ``bytes``, an enum (its value), a slot range
-(``[start, end]``), an attrs class (a map of its fields), ``X | None``, ``tuple[X, ...]`` (an array) or
-``Mapping[str, X]``. Values of the wrong type, missing fields, and values that a class's own validators refuse
-all raise :class:`MessageError`, which names the field. Unknown fields come from a later version, which works
-without them, so they are ignored.
+A field may be `bool`, `int` (signed, 64 bits), `str`, `bytes`, an enum (its value), a slot range
+(`[start, end]`), an attrs class (a map of its fields), `X | None`, `tuple[X, ...]` (an array) or
+`Mapping[str, X]`. A value of the wrong type, a missing field, or a value that a validator rejects raises
+:class:`MessageError`, which names the field. Unknown fields are ignored for forward compatibility: they come
+from a later release, which must work without them.
 """
 
 import enum
@@ -19,8 +19,9 @@ import attrs
 from pycluster.cluster.slots import SlotRange
 
 LATER = "later"
-"""A key in the metadata of fields that were added later. Such a field is left out if it has its default, so
-that running processes of the previous version still understand the rest."""
+"""The metadata key that marks a field added in a later release. Such a field is omitted while it has its
+default value, so that processes of the previous release can still decode the message.
+"""
 
 INT_MIN, INT_MAX = -(2**63), 2**63 - 1
 
@@ -28,44 +29,45 @@ T = TypeVar("T")
 
 
 class MessageError(ValueError):
-    """The message of a peer, or the body of a state file, does not have the agreed shape."""
+    """A peer's message or the body of a state file does not match its schema."""
 
 
 class _MismatchError(Exception):
-    """A value of the wrong shape; on its way up, the exception collects where in the message it is."""
+    """A value does not match its type. The path to the value is built up as the exception propagates."""
 
     def __init__(self, text: str) -> None:
         super().__init__(text)
         self.text, self.path = text, ""
 
     def step_out(self, part: str) -> None:
-        """Add the name of the part that contains the value."""
+        """Prepend the name or index of the enclosing field to the path."""
         self.path = part + self.path
 
 
 @attrs.frozen
 class Codec:
-    """Writes and reads values of one type; ``decode`` raises :class:`_MismatchError`."""
+    """The encoder and decoder for one type. `decode` raises :class:`_MismatchError` for invalid input."""
 
     encode: Callable[[Any], Any]
     decode: Callable[[Any], Any]
 
 
 def to_plain(record: object) -> dict[str, Any]:
-    """Turn an attrs object into a map of plain CBOR values."""
+    """Convert an attrs object to a map of plain CBOR values."""
     plain: dict[str, Any] = codec_of(typing.cast(Any, type(record))).encode(record)
     return plain
 
 
 def from_plain(kind: type[T], plain: object, name: str) -> T:
-    """Make an object of an attrs class from the map of its fields.
+    """Build an instance of an attrs class from the map of its fields.
 
     Args:
         kind: The attrs class.
-        plain: What came off the wire; anything at all.
-        name: What errors call it.
+        plain: The decoded CBOR value, which is untrusted and may have any type.
+        name: The name of the value in error messages.
+
     Raises:
-        MessageError: ``plain`` is no such map.
+        MessageError: `plain` does not match the class.
     """
     try:
         record: T = codec_of(typing.cast(Any, kind)).decode(plain)
@@ -76,7 +78,7 @@ def from_plain(kind: type[T], plain: object, name: str) -> T:
 
 @cache
 def codec_of(kind: Any) -> Codec:
-    """The codec of a type; raises TypeError for a type that messages cannot have."""
+    """Return the codec for a type. Raises `TypeError` if the type is not supported in messages."""
     if kind in _SCALARS:
         return _scalar(kind)
     if kind is SlotRange:
@@ -100,7 +102,7 @@ _SCALARS = (bool, int, str, bytes)
 
 def _scalar(kind: type) -> Codec:
     def decode(plain: object) -> object:
-        # type(), not isinstance(): a bool is an int to Python but not to us.
+        # Use `type()`, because `isinstance()` would accept a bool as an int.
         if type(plain) is not kind:
             raise _MismatchError(f"has to be {kind.__name__}, not {type(plain).__name__}")
         return plain
@@ -191,16 +193,16 @@ def _record(kind: type[attrs.AttrsInstance]) -> Codec:
         try:
             return kind(**values)
         except (ValueError, TypeError) as exc:
-            # Attrs' own validators raise with field and class as further arguments; the first is the
-            # sentence.
+            # The built-in attrs validators pass extra arguments to the exception; only the first is the
+            # message.
             raise _MismatchError(f"is wrong: {exc.args[0] if exc.args else exc}") from exc
 
     return Codec(encode, decode)
 
 
 def _decode_items(plain: dict[str, Any], codecs: Mapping[str, Codec], place: str) -> dict[str, Any]:
-    # A loop rather than a comprehension that gives each decoder its name: making thousands of names that no
-    # error will ever show is what took longest in reading a large view.
+    # Format the path only on an error. Formatting one for every item used to dominate the time to decode a
+    # large view.
     values: dict[str, Any] = {}
     key = ""
     try:

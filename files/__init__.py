@@ -1,1 +1,1 @@
-"""The formats of files and shared pages that several processes of a host use."""
+"""The formats of the files and shared-memory pages that several processes of a host use."""

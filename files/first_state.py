@@ -1,4 +1,4 @@
-"""Makes the file ``bus.state`` for a new cluster, and again for one that has lost it."""
+"""Creates `bus.state` for a new cluster, and rebuilds it if it has been lost."""
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -27,17 +27,19 @@ class NothingKnownError(Exception):
 
 
 class OtherHostsError(Exception):
-    """The cluster has nodes on other hosts, which may have decided more than is known here."""
+    """The cluster has nodes on other hosts, which may have committed newer cluster maps than this host
+    knows.
+    """
 
 
 def create_state(
     directory: Path, cluster_id: str, nodes: Sequence[PlannedNode], *, has_slots: bool = True
 ) -> None:
-    """Write the state of a new cluster; its slots, if it has any, are dealt to its primaries.
+    """Write the state file of a new cluster. If `has_slots` is true, the slots are split among the primaries.
 
     Raises:
-        PlanError: the plan describes no cluster.
-        OSError: it cannot be written.
+        PlanError: the plan is invalid.
+        OSError: the file cannot be written.
     """
     host_id = clock.new_node_id()
     charter = first_charter(cluster_id, nodes, host_id, new_id=clock.new_node_id)
@@ -47,14 +49,14 @@ def create_state(
 
 
 def add_members(directory: Path, nodes: Sequence[PlannedNode]) -> None:
-    """Add all planned nodes to the state; the bus must not be alive.
+    """Add the planned nodes directly to the state file. The bus must not be running.
 
-    The host decides that alone while it is the only voter.
+    This is only possible while this host is the sole voter.
 
     Raises:
-        PlanError: they do not fit the cluster.
-        StateFileError: the state is damaged.
-        OSError: it cannot be read or written.
+        PlanError: the nodes conflict with the cluster map, or there are other voters.
+        StateFileError: the file is corrupt.
+        OSError: the file cannot be read or written.
     """
     state_file, saved = load(directory / STATE_NAME)
     memory = memory_of(saved, clock.new_node_id)
@@ -69,21 +71,22 @@ def add_members(directory: Path, nodes: Sequence[PlannedNode]) -> None:
 def rebuild_state(
     directory: Path, cluster_id: str, nodes: Mapping[NodeId, Path], common: Sequence[CommonSetting] = ()
 ) -> int:
-    """Recreate the state from the newest view that a node has saved; returns its version.
+    """Rebuild the state file from the newest view that a node has saved, and return that view's epoch.
 
-    It is unknown now which copies were whole. So all nodes of a shard show what their files contain, and the
-    one with the most leads.
+    The in-sync sets cannot be recovered. All nodes of a shard therefore report the position of their files,
+    and the one with the most data is promoted.
 
     Args:
-        directory: Where the state belongs.
-        cluster_id: The cluster's.
-        nodes: The folders of this host's nodes, which are all that the cluster has.
-        common: The settings that the cluster has given all nodes, in the order of their names.
+        directory: The directory of the state file.
+        cluster_id: The id of the cluster.
+        nodes: The directories of this host's nodes, which must be all nodes of the cluster.
+        common: The cluster-wide settings, sorted by name.
+
     Raises:
-        NothingKnownError: no node has saved one.
-        OtherHostsError: there are more nodes than these. If each host decided alone, there would be several
-            clusters.
-        OSError: the state cannot be written.
+        NothingKnownError: no node has saved a view.
+        OtherHostsError: the cluster has nodes on other hosts. Rebuilding on each host would cause a split
+            brain.
+        OSError: the file cannot be written.
     """
     views = [view for each in nodes.values() if (view := load_view(each)) is not None]
     newest = max(
@@ -99,7 +102,8 @@ def rebuild_state(
     charter = charter_of_view(newest, host_id)
     if common:
         settings = CommonSettings(version=max(each.version for each in common), entries=tuple(common))
-        # Later settings are told from these by their versions.
+        # The map version must not be below the settings version, or later changes would not be recognized as
+        # newer.
         version = max(charter.version, settings.version)
         charter = attrs.evolve(charter, version=version, common=settings)
     StateFile(directory / STATE_NAME).save(first_memory(charter, host_id))

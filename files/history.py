@@ -1,4 +1,4 @@
-"""``history.jsonl``: each change of owner, for people: why, what may be lost, and how long each step took."""
+"""`history.jsonl`: a record of every change of primary, with its cause, possible data loss and timing."""
 
 import json
 import logging
@@ -19,32 +19,33 @@ log = logging.getLogger(__name__)
 
 HISTORY_NAME = "history.jsonl"
 EARLIER_NAME = "history.log"
-"""The name of the file in earlier versions. Tools that rotate all logs removed it, and the history was
-lost."""
+"""The file's name in earlier releases. It was changed because log rotation tools deleted the history."""
 HISTORY_BYTES_MAX = 16 * 1024 * 1024
-"""The file is renamed at this size, and one earlier file is kept."""
+"""The file is rotated at this size, and one rotated file is kept."""
 
 
 @attrs.frozen(kw_only=True)
 class Passage:
-    """One line of the file.
+    """The record of one failover or switchover: one line of the file.
 
     Attributes:
-        unix_ms: When the change counted.
-        slots: The shard's, such as ``0-5460``; or ``port 6379``, if it is behind a plain port.
-        reason: ``handed over``, ``exited``, ``hung``, ``not heard`` (its host is not), or ``unreachable``
-            (its replicas cannot connect to it). After a stop of all processes, ``started`` if the old owner
-            leads again, and else ``stopped``. A first owner has ``started`` too.
-        before: The old owner's name; None if there was none.
-        after: The new owner's name.
-        command: What the old owner was doing when it ended; empty if nothing or unknown.
-        offsets: Of the copies that were compared, by name.
-        lost_bytes: What the old owner had and the new one lacks; None if that is not known.
-        decided_ms: From the end (or the request) to the choice.
-        counted_ms: To when the change counted.
-        first_write_ms: To the new owner's first write; None if none came within a second.
-        before_id: The old owner, where the cluster has several hosts; and ``after_id`` the new one.
-        before_at: Where it was reached, as ``HOST:PORT``; and ``after_at`` the new one.
+        unix_ms: When the change was committed.
+        slots: The shard's slots, such as `0-5460`, or its plain port, such as `port 6379`.
+        reason: `handed over` (a switchover), `exited`, `hung`, `not heard` (the primary's host is
+            unreachable) or `unreachable` (its replicas cannot connect to it). After a full stop, it is
+            `started` if the same node is primary again, and `stopped` otherwise. A shard's first primary also
+            has `started`.
+        before: The old primary's name, or None if there was none.
+        after: The new primary's name.
+        command: The command that the old primary was executing when it failed; empty if none or unknown.
+        offsets: The offsets of the candidates that were compared, by name.
+        lost_bytes: How much of the old primary's replication stream the new primary lacks; None if unknown.
+        decided_ms: The time from the failure (or the request) to the choice of the new primary.
+        counted_ms: The time from the same start to the commit.
+        first_write_ms: The time from the same start to the new primary's first write; None if there was no
+            write within a second.
+        before_id, after_id: The node ids of the old and new primary, if the cluster has several hosts.
+        before_at, after_at: Their addresses as `HOST:PORT`, if the cluster has several hosts.
     """
 
     unix_ms: int
@@ -65,7 +66,7 @@ class Passage:
 
 
 def passage(change: OwnerChange, charter: Charter, **seen: object) -> Passage:
-    """The entry for a change; ``seen`` are the fields that the core doesn't know."""
+    """Build the record of a primary change. `seen` supplies the fields that the controller does not know."""
     names = {member.node_id: member.name for member in charter.members}
     shard = charter.shards_by_id[change.shard_id]
     before_id = "" if change.before is None else change.before.node_id
@@ -89,13 +90,13 @@ def passage(change: OwnerChange, charter: Charter, **seen: object) -> Passage:
 
 
 class HistoryFile:
-    """Appends lines; if the disk refuses one, only that line is lost."""
+    """Appends JSON lines to a file. A write error is logged and loses only that line."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
 
     def append(self, line: attrs.AttrsInstance) -> None:
-        """Write a line."""
+        """Append one record, after rotating the file if it is full."""
         text = json.dumps(attrs.asdict(line, filter=_is_written), ensure_ascii=False) + "\n"
         try:
             if self.path.exists() and self.path.stat().st_size > HISTORY_BYTES_MAX:
@@ -107,11 +108,11 @@ class HistoryFile:
 
 
 def read_history(path: Path, *, bytes_max: int = HISTORY_BYTES_MAX) -> list[Passage]:
-    """Read all valid lines, oldest first; a line that was cut off by a crash is left out.
+    """Read all valid records, oldest first. A line that was truncated by a crash is skipped.
 
     Args:
-        path: The file; earlier ones beside it are read too.
-        bytes_max: How much of the end of each is read.
+        path: The history file. Rotated and legacy files in the same directory are read too.
+        bytes_max: The maximum number of bytes to read from the end of each file.
     """
     earlier = path.with_name(EARLIER_NAME)
     files = (_full(earlier), earlier, _full(path), path)
@@ -119,40 +120,43 @@ def read_history(path: Path, *, bytes_max: int = HISTORY_BYTES_MAX) -> list[Pass
 
 
 def newest_lines(path: Path, bytes_max: int) -> list[str]:
-    """The last lines of the file, and of earlier ones while there is room for them."""
+    """Return the last lines of the file, preceded by those of the legacy file, up to `bytes_max` in total."""
     lines = last_lines(path, bytes_max)
     left = bytes_max - sum(len(line.encode()) + 1 for line in lines)
     return [*last_lines(path.with_name(EARLIER_NAME), left), *lines] if left > 0 else lines
 
 
 def _full(path: Path) -> Path:
-    """The name that a file gets when it has reached its full size."""
+    """Return the path to which a full file is rotated."""
     return path.with_name(f"{path.name}.1")
 
 
 def passages_of(lines: Iterable[str]) -> list[Passage]:
-    """The entries in lines of such files, oldest first."""
+    """Parse history lines into records, oldest first."""
     known = {field.name for field in attrs.fields(Passage)}
     passages: list[Passage] = []
     for line in lines:
         try:
-            # A later version may have more fields.
+            # Ignore fields that a later release has added.
             fields = {name: value for name, value in json.loads(line).items() if name in known}
             passages.append(Passage(**fields))
         except (ValueError, TypeError, AttributeError):
             log.warning("left out a damaged line of the history: %.80s", line)
-    # Some are written late, after waiting for the first write.
+    # Lines may be out of order, because a record is written only after waiting for the first write.
     return sorted(passages, key=lambda each: each.unix_ms)
 
 
 def _is_written(field: "attrs.Attribute[Any]", value: object) -> bool:
-    """Whether a field is written. Those for several hosts are left out at their defaults, as the first
-    version skips lines with fields that it does not know."""
+    """Whether to serialize a field. The multi-host fields are omitted at their defaults, because the first
+    release skips lines with unknown fields.
+    """
     return LATER not in field.metadata or value != field.default
 
 
 def last_lines(path: Path, bytes_max: int) -> list[str]:
-    """The complete lines in the last bytes of a file; none if it does not exist."""
+    """Return the complete lines within the last `bytes_max` bytes of a file; empty if the file does not
+    exist.
+    """
     if not path.exists():
         return []
     with path.open("rb") as file:

@@ -1,7 +1,7 @@
-"""The page in shared memory that tells all nodes of a host until when their primaries may accept writes.
+"""The shared-memory page that holds a host's lease: the time until which its primaries may accept writes.
 
-The bus writes it, and the engine reads it (``ownership/lease.rs``). The page outlives the bus, so a lease
-that is not renewed ends by itself. On a cluster's only host there is no page.
+The bus writes it, and the engine reads it (`ownership/lease.rs`). The page outlives the bus, so a lease that
+is not renewed simply expires. A single-host cluster has no page.
 """
 
 import mmap
@@ -17,16 +17,16 @@ ENDLESS = 2**64 - 1
 
 
 class LeasePage:
-    """The page of one host, which is made if it does not exist."""
+    """The writer's mapping of a host's lease page."""
 
     def __init__(self, path: Path) -> None:
-        """Raises OSError if it cannot be made."""
+        """Map the page, creating it if necessary. Raises `OSError` on failure."""
         self.path = path
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             if os.fstat(descriptor).st_size < PAGE_BYTES:
-                # Written, not just extended: touching a page without space on the disk would kill the
-                # process.
+                # Write zeros instead of extending the file: touching a sparse page on a full disk raises
+                # SIGBUS.
                 os.pwrite(descriptor, bytes(PAGE_BYTES), 0)
             self._memory = mmap.mmap(descriptor, PAGE_BYTES)
         finally:
@@ -34,17 +34,20 @@ class LeasePage:
         self._numbers = memoryview(self._memory)[:16].cast("Q")
 
     def write(self, until_ms: int | None) -> None:
-        """Set the end of the lease, on the clock that counts suspended time; None: it has no end."""
+        """Set the lease expiry, on the clock that includes suspended time. None means that it never
+        expires.
+        """
         self._numbers[0] = ENDLESS if until_ms is None else until_ms
 
     @property
     def until_ms(self) -> int:
-        """The end of the lease, which may be past; :data:`ENDLESS` if it has no end."""
+        """The lease expiry, which may be in the past, or :data:`ENDLESS` if the lease never expires."""
         return self._numbers[0]
 
     def explain(self, text: str) -> None:
-        """Set the text that clients get while the lease is over."""
-        # The text that nodes may be reading stays intact.
+        """Set the error message that clients receive while the lease is expired."""
+        # Double buffering: write to the inactive slot, so that the message that nodes may be reading stays
+        # intact.
         other = 1 - self._numbers[1] % 2
         start = (1 + other) * TEXT_BYTES
         whole = text.encode()[: TEXT_BYTES - 1]
@@ -52,16 +55,18 @@ class LeasePage:
         self._numbers[1] = other
 
     def close(self) -> None:
-        """Unmap the memory; nodes can still read it."""
+        """Unmap the page. Nodes can still read it."""
         self._numbers.release()
         self._memory.close()
 
 
 def read_page(directory: Path) -> tuple[int | None, str]:
-    """The end of a host's lease, which may be past, None if it has no end; and the text for clients after it.
+    """Return a host's lease expiry, and the error message that clients receive after it.
+
+    The expiry may be in the past. It is None if the lease never expires or there is no page.
 
     Raises:
-        OSError: it cannot be read.
+        OSError: the page cannot be read.
     """
     try:
         page = (directory / PAGE_NAME).read_bytes()
@@ -73,6 +78,6 @@ def read_page(directory: Path) -> tuple[int | None, str]:
 
 
 def remove_page(directory: Path) -> None:
-    """Remove the page: the host's nodes need no lease, as no other host can decide anything."""
+    """Remove the page, for a host whose nodes need no lease because no other host can replace them."""
     with suppress(FileNotFoundError):
         (directory / PAGE_NAME).unlink()

@@ -1,4 +1,4 @@
-"""Reads the signs of life that a node writes to shared memory; see ``Engine.life_page``."""
+"""Reads the heartbeat page that a node writes to shared memory; see `Engine.life_page`."""
 
 import os
 import sys
@@ -11,15 +11,14 @@ _NUMBERS, _NUMBER_BYTES, _NAMES_OFFSET = 4, 8, 64
 
 @attrs.frozen(kw_only=True)
 class Signs:
-    """The last signs of life of a node.
+    """One reading of a node's heartbeat page.
 
     Attributes:
-        turns: Grows with the node's work; odd while it works.
-        command: The command that it executes; empty if none.
-        stream_end: The length of its replication stream in bytes.
-        counted_end: How much of it a copy needs to count: its length ``COUNTS_WITHIN_MS`` before. 0: a node
-            of an
-            earlier version does not say.
+        turns: A counter that advances with the node's event loop. It is odd while the node is working.
+        command: The command being executed; empty if none.
+        stream_end: The node's replication offset, in bytes.
+        counted_end: The offset `COUNTS_WITHIN_MS` earlier, which a replica must have reached to be up to
+            date. 0 if the node runs an earlier release that does not report it.
     """
 
     turns: int
@@ -29,20 +28,20 @@ class Signs:
 
     @property
     def is_asleep(self) -> bool:
-        """Whether it was waiting for something to do."""
+        """Whether the node was idle, waiting for events."""
         return self.turns % 2 == 0
 
 
 class LifePage:
-    """The page of one process, which stays readable when the process has ended."""
+    """The heartbeat page of one process. It stays readable after the process has exited."""
 
     def __init__(self, pid: int, descriptor: int) -> None:
-        """Raises OSError if the process is gone, or has no such descriptor."""
+        """Open the page. Raises `OSError` if the process has exited or has no such file descriptor."""
         self._file = os.open(f"/proc/{pid}/fd/{descriptor}", os.O_RDONLY | os.O_CLOEXEC)
         self._names = os.pread(self._file, 1 << 20, _NAMES_OFFSET).decode("ascii", "replace").splitlines()
 
     def read(self) -> Signs:
-        """Read the present signs."""
+        """Read the current heartbeat."""
         data = os.pread(self._file, _NUMBERS * _NUMBER_BYTES, 0)
         turns, command, stream_end, counted_end = (
             int.from_bytes(data[start : start + _NUMBER_BYTES], sys.byteorder)
@@ -52,6 +51,5 @@ class LifePage:
         return Signs(turns=turns, command=name, stream_end=stream_end, counted_end=counted_end)
 
     def close(self) -> None:
-        """Close the descriptor."""
         with suppress(OSError):
             os.close(self._file)

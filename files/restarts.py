@@ -1,5 +1,6 @@
-"""``restarts.jsonl``: the restarts of a host's processes, written by the supervisor, and its hung nodes,
-written by the bus."""
+"""`restarts.jsonl`: a host's process restarts (written by the supervisor) and hung nodes (written by the
+bus).
+"""
 
 import json
 from collections.abc import Iterable
@@ -13,12 +14,12 @@ KILLED, SPARED, RESUMED = "killed", "spared", "resumed"
 
 @attrs.frozen(kw_only=True)
 class Restart:
-    """One line of the file.
+    """The record of one process restart.
 
     Attributes:
-        unix_ms: When the process ended.
-        process: Its name: a node's port, or ``bus``.
-        reason: Why it ended, such as ``SIGKILL`` or ``as asked for``.
+        unix_ms: When the process exited.
+        process: The process name: a node's port, or `bus`.
+        reason: Why it exited, such as `SIGKILL` or `as asked for`.
     """
 
     unix_ms: int
@@ -45,12 +46,12 @@ Entry = TypeVar("Entry", Restart, Hang)
 
 
 def restarts_of(lines: Iterable[str]) -> list[Restart]:
-    """The entries among lines, which may also be those of a host's history."""
+    """Parse the `Restart` records in `lines`, skipping other kinds, such as failover records."""
     return _entries(lines, Restart)
 
 
 def hangs_of(lines: Iterable[str]) -> list[Hang]:
-    """The `Hang` entries among lines of any kind."""
+    """Parse the `Hang` records in `lines`, skipping other kinds."""
     return _entries(lines, Hang)
 
 
@@ -61,6 +62,6 @@ def _entries(lines: Iterable[str], kind: type[Entry]) -> list[Entry]:
             fields = json.loads(line)
             found.append(kind(**{name: fields[name] for name in attrs.fields_dict(kind)}))
         except (ValueError, KeyError, TypeError):
-            # Another kind of line, or one that was cut off by a crash.
+            # Skip other kinds of record, and lines that were truncated by a crash.
             continue
     return found

@@ -1,4 +1,4 @@
-"""The file ``bus.state``, which is written in place, so that a change costs one sync and no space."""
+"""Reads and writes `bus.state`. It is updated in place, so a save takes one fsync and no new disk space."""
 
 import os
 from pathlib import Path
@@ -19,7 +19,7 @@ from pycluster.runtime.files import sync_directory
 
 
 class StateFile:
-    """The state file of one host; it may have one writer at a time."""
+    """The state file of one host. Only one writer may use it at a time."""
 
     def __init__(self, path: Path, *, number: int = 0, area_bytes: int = 0, version: int = 0) -> None:
         self.path = path
@@ -28,7 +28,11 @@ class StateFile:
         self._area_bytes = area_bytes
 
     def save(self, memory: Memory) -> None:
-        """Save a memory; after a crash at any moment, the file has this one or the last. Raises OSError."""
+        """Persist the state atomically: after a crash, the file holds the new or the previous state.
+
+        Raises:
+            OSError: the file cannot be written.
+        """
         body, version = body_of(memory), version_for(memory)
         content = area(self._number + 1, body)
         if len(content) > self._area_bytes or version != self._version:
@@ -42,12 +46,14 @@ class StateFile:
         self._number += 1
 
     def _replace(self, body: bytes, version: int) -> None:
-        """Write a new file of this version, with areas that are large enough."""
+        """Atomically replace the file with one in this format version, whose areas are large enough for
+        `body`.
+        """
         area_bytes, number = area_bytes_for(body), self._number + 1
         temporary = self.path.with_suffix(".tmp")
         with temporary.open("wb") as file:
             file.write(header(area_bytes, version))
-            # Real zeros, not a hole: a later change must not need space.
+            # Write real zeros instead of leaving a hole, so that later saves cannot fail on a full disk.
             file.write(bytes(2 * area_bytes))
             file.seek(area_offset(number, area_bytes))
             file.write(area(number, body))
@@ -59,11 +65,11 @@ class StateFile:
 
 
 def load(path: Path) -> tuple[StateFile, Memory | ViewState]:
-    """Read a file; returns its contents, and the file for further changes.
+    """Read a state file. Return a `StateFile` for further saves, and the file's contents.
 
     Raises:
-        StateFileError: it is damaged, or of an unknown version.
-        OSError: it cannot be read.
+        StateFileError: the file is corrupt or has an unknown format version.
+        OSError: the file cannot be read.
     """
     saved = parse(path.read_bytes())
     if isinstance(saved, Saved):

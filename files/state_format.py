@@ -1,28 +1,28 @@
-"""The bytes of ``bus.state``: a header, and two areas that are written in turn.
+"""The on-disk format of `bus.state`: a header, followed by two areas that are written alternately.
 
-The newest whole one counts: a crash in the middle of writing leaves the other. The file has its full size
-from the beginning, so that a change needs no space on the disk.
+The valid area with the higher sequence number is current, so a torn write leaves the previous state intact.
+The file is preallocated, so a save needs no new disk space.
 
 =====  =====================================================
 bytes  header, 4096 bytes
 =====  =====================================================
 8      ``PYCLBUS`` and a line feed
 4      format version, big endian
-4      bytes of each area, big endian
-16     BLAKE2b over the bytes before
+4      size of each area in bytes, big endian
+16     BLAKE2b of the preceding bytes
 =====  =====================================================
 
 =====  =====================================================
 bytes  area
 =====  =====================================================
-8      number, big endian; the higher one is newer
+8      sequence number, big endian; higher is newer
 4      length of the body, big endian
-16     BLAKE2b over the bytes before and the body
+16     BLAKE2b of the preceding bytes and the body
 rest   the body: the fields of :class:`Memory` in CBOR
 =====  =====================================================
 
-A file with settings that all nodes have is of version 3: a program that would drop them does not open it.
-Version 1 had one body, the members and owners as a view: it is read, and never written.
+A file with cluster-wide settings has format version 3, so that releases that would drop the settings refuse
+to open it. Version 1 had a single body that stored a view; it is still read, but never written.
 """
 
 import hashlib
@@ -52,12 +52,12 @@ T = TypeVar("T")
 
 
 class StateFileError(Exception):
-    """The bytes are no state file of a known version, or were cut or changed since they were written."""
+    """The data is not a state file of a known format version, or is truncated or corrupt."""
 
 
 @attrs.frozen(kw_only=True)
 class ViewState:
-    """The contents of a file of version 1."""
+    """The contents of a state file in format version 1."""
 
     incarnation: int = attrs.field(validator=[instance_of(int), is_counter])
     view: ClusterView
@@ -65,7 +65,7 @@ class ViewState:
 
 @attrs.frozen(kw_only=True)
 class Saved:
-    """The contents of a state file, and what its next change needs to know."""
+    """The contents of a state file, with the layout information needed for the next save."""
 
     memory: Memory
     number: int
@@ -74,7 +74,9 @@ class Saved:
 
 
 def memory_of(saved: Memory | ViewState, new_id: Callable[[], str]) -> Memory:
-    """A host's memory, also from a file of version 1, for which ``new_id`` makes a host's id."""
+    """Return the persistent state, converting it from format version 1 if needed with a host id from
+    `new_id`.
+    """
     if isinstance(saved, Memory):
         return saved
     host_id = new_id()
@@ -82,7 +84,7 @@ def memory_of(saved: Memory | ViewState, new_id: Callable[[], str]) -> Memory:
 
 
 def area_bytes_for(body: bytes) -> int:
-    """The size of an area in which a body of this size can grow."""
+    """Return an area size that leaves room for `body` to at least double."""
     size = AREA_BYTES_MIN
     while size < 2 * (len(body) + _FRAME_BYTES):
         size *= 2
@@ -90,39 +92,39 @@ def area_bytes_for(body: bytes) -> int:
 
 
 def version_for(memory: Memory) -> int:
-    """The format version of a file with this memory."""
+    """Return the format version needed to store this state."""
     charters = (memory.vote.accepted, memory.charter)
     has_settings = any(charter is not None and charter.has_settings for charter in charters)
     return FORMAT_WITH_SETTINGS if has_settings else FORMAT_VERSION
 
 
 def header(area_bytes: int, version: int = FORMAT_VERSION) -> bytes:
-    """The header of a file with areas of this size."""
+    """Encode the header of a file with areas of this size."""
     prefix = MAGIC + version.to_bytes(4, "big") + area_bytes.to_bytes(4, "big")
     return (prefix + _digest(prefix)).ljust(HEADER_BYTES, b"\0")
 
 
 def body_of(memory: Memory) -> bytes:
-    """The body for a memory."""
+    """Encode the persistent state as CBOR."""
     return cbor2.dumps(to_plain(memory))
 
 
 def area(number: int, body: bytes) -> bytes:
-    """An area's content."""
+    """Encode an area: sequence number, length, checksum and body."""
     prefix = number.to_bytes(8, "big") + len(body).to_bytes(4, "big")
     return prefix + _digest(prefix + body) + body
 
 
 def area_offset(number: int, area_bytes: int) -> int:
-    """Where the area of this number begins in the file."""
+    """Return the file offset of the area that this sequence number is written to."""
     return HEADER_BYTES + number % 2 * area_bytes
 
 
 def parse(data: bytes) -> Saved | ViewState:
-    """Read a state file.
+    """Parse the contents of a state file.
 
     Raises:
-        StateFileError: the text says what is wrong.
+        StateFileError: the data is invalid; the message gives the reason.
     """
     if len(data) < _PREFIX_BYTES + _DIGEST_BYTES:
         raise StateFileError(f"{len(data)} bytes are too few for a state file")

@@ -1,5 +1,6 @@
-"""The newest view that a node has heard, in its own directory, from which a lost ``bus.state`` can be
-recreated."""
+"""The latest view that a node has received, saved in its directory so that a lost `bus.state` can be
+rebuilt.
+"""
 
 import hashlib
 from pathlib import Path
@@ -16,7 +17,7 @@ _DIGEST_BYTES = 16
 
 
 def save_view(directory: Path, view: ClusterView) -> None:
-    """Replace the saved view; raises OSError. After a crash, one of the two is there."""
+    """Replace the saved view by an atomic rename, without fsync. Raises `OSError` on failure."""
     body = cbor2.dumps(to_plain(view))
     temporary = directory / f"{VIEW_NAME}.tmp"
     temporary.write_bytes(hashlib.blake2b(body, digest_size=_DIGEST_BYTES).digest() + body)
@@ -24,7 +25,7 @@ def save_view(directory: Path, view: ClusterView) -> None:
 
 
 def load_view(directory: Path) -> ClusterView | None:
-    """Read the view that a node has saved; None if there is none, or it is damaged."""
+    """Read the view that a node has saved. Return None if it is missing or corrupt."""
     try:
         fields = _load(directory)
         return None if fields is None else from_plain(ClusterView, fields, "view")
@@ -33,15 +34,19 @@ def load_view(directory: Path) -> ClusterView | None:
 
 
 def kept_version(directory: Path, cluster_id: str) -> int:
-    """The charter's version in the saved view, which costs less to read than the whole; 0 if there is none of
-    this cluster."""
+    """Return the cluster map version of the saved view, or 0 if no view of this cluster is saved.
+
+    This is cheaper than :func:`load_view`.
+    """
     fields = _load(directory) or {}
     version = fields.get("current_epoch")
     return version if fields.get("cluster_id") == cluster_id and isinstance(version, int) else 0
 
 
 def kept_shard(directory: Path, node_id: NodeId) -> ShardId | None:
-    """The shard of a node in its saved view; None if there is none, or the node is not in it."""
+    """Return a node's shard according to its saved view, or None if there is no view or the node is not in
+    it.
+    """
     nodes = (_load(directory) or {}).get("nodes", ())
     shard_id = next((each["shard_id"] for each in nodes if each["node_id"] == node_id), None)
     return None if shard_id is None else str(shard_id)

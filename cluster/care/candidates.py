@@ -1,7 +1,8 @@
-"""Compares what the nodes of a shard have when its owner has ended, by places.
+"""Ranks the nodes of a shard by replication position to choose a new primary.
 
-A copy counted if it had what the owner had a second before its end. In acknowledged mode, and where files
-hold more than copies can, a successor needs all of the data.
+In eventual mode, a replica is eligible for promotion if it has everything that the primary had one second
+before it failed. In acknowledged mode it needs every acknowledged write, and under `appendfsync always` it
+needs the primary's complete stream.
 """
 
 from collections.abc import Iterable, Mapping
@@ -14,18 +15,20 @@ from pycluster.cluster.messages.runs import RunData, RunReport
 from pycluster.cluster.rules import Rules
 
 FILE_SLACK_MS = 2_000
-"""Files of processes that ended together are written within this time of each other."""
+"""Files whose write times differ by no more than this are treated as equally recent, because processes that
+stop together write their files at about the same time.
+"""
 
 
 @attrs.frozen(kw_only=True)
 class Candidates:
-    """What the nodes of a shard without an owner have shown so far.
+    """The positions that the nodes of a shard without a primary have reported so far.
 
     Attributes:
-        shown: Runs that take nothing more from anybody, and what they have.
-        unasked: Runs that have yet to show it.
-        whole: Those of the first that have enough to lead at once: nobody has more than the shard may lose.
-        barred: Replicas that don't lead by themselves, as `cluster-replica-no-failover` says.
+        shown: Incarnations that no longer receive data from the old primary, with their replication state.
+        unasked: Incarnations that have not yet confirmed the fence and reported their final offset.
+        whole: The subset of `shown` that can be promoted at once without losing more than the mode allows.
+        barred: Replicas that `cluster-replica-no-failover` excludes from automatic promotion.
     """
 
     shown: Mapping[Run, RunData]
@@ -34,14 +37,14 @@ class Candidates:
     barred: frozenset[Run] = frozenset()
 
     def best(self, shard: ShardRecord) -> Run:
-        """The run to lead next: a whole copy that accepts writes if there is one, otherwise the copy with the
-        most.
+        """Return the incarnation to promote: the most advanced one in the first non-empty group.
 
-        There must be at least one that isn't barred.
+        The groups are eligible candidates that accept writes, all eligible candidates, and all candidates. At
+        least one candidate must not be barred.
         """
         whole = self.whole - self.barred
         able = [run for run in whole if not self.shown[run].refuses]
-        # The previous owner is treated like any other node with as much data.
+        # On a tie, prefer the previous primary's node.
         those = able or whole or self.shown.keys() - self.barred
         candidates = sorted(those, key=lambda run: (run.node_id != shard.owner, run))
         best = candidates[0]
@@ -51,9 +54,10 @@ class Candidates:
         return best
 
     def beside(self, best: Run, rules: Rules) -> tuple[Run, ...]:
-        """The runs whose copies count from the beginning if ``best`` leads."""
+        """Return the initial in-sync set for the case that `best` is promoted."""
         most = self.shown[best]
-        # In acknowledged mode, a copy that lacks confirmed writes must not count until it has them.
+        # In acknowledged mode, a replica that lacks acknowledged writes must catch up before it joins the
+        # set.
         return tuple(
             run
             for run, data in self.shown.items()
@@ -64,7 +68,7 @@ class Candidates:
 
 
 def look_at(shard: ShardRecord, members: Iterable[MemberRecord], runs: RunTable, rules: Rules) -> Candidates:
-    """Sort the runs of these nodes by what they have shown."""
+    """Classify the current incarnations of `members` by the replication state that they have reported."""
     shown: dict[Run, RunData] = {}
     unasked = []
     for member in members:
@@ -72,7 +76,7 @@ def look_at(shard: ShardRecord, members: Iterable[MemberRecord], runs: RunTable,
         if report is None or not report.is_connected:
             continue
         data, was_copy = report.data, report.run in shard.sync_set
-        # A run that started after the owner's end has received nothing from it, so there is nothing to stop.
+        # An incarnation that started after the primary failed never replicated from it and needs no fencing.
         may_take = was_copy or (data is not None and data.follows == shard.owner_run is not None)
         if may_take and (data is None or data.seal != shard.entry_version):
             unasked.append(report)
@@ -96,33 +100,33 @@ def look_at(shard: ShardRecord, members: Iterable[MemberRecord], runs: RunTable,
 def with_acknowledged_writes(
     shard: ShardRecord, replicas: Mapping[Run, RunData], runs: RunTable, rules: Rules
 ) -> frozenset[Run]:
-    """The `replicas` that would have every acknowledged write if they were sealed at their reported
-    offsets."""
+    """Return the `replicas` that would have every acknowledged write if fenced at their reported offsets."""
     return _confirmed(shard, replicas, runs, rules)
 
 
 def has_more(data: RunData, than: RunData) -> bool:
-    """Whether a shard loses less if it continues from this copy than from the other."""
+    """Whether promoting the node with `data` loses fewer writes than promoting the node with `than`."""
     if data.history == than.history or (data.data_version and than.data_version):
         return data.place.has_more_than(than.place)
-    # Last resort: one of them has no files, or those of an earlier release, which don't say how far they are.
+    # Fallback when a position is unknown: one node has no files, or an earlier release wrote its files
+    # without a position.
     if not data.keys_count or not than.keys_count:
         return (data.keys_count, data.data_version) > (than.keys_count, than.data_version)
     return (data.written_unix_ms or 0) > (than.written_unix_ms or 0) + FILE_SLACK_MS
 
 
 def copies_needed(shard: ShardRecord, rules: Rules) -> int:
-    """How many copies have to be heard in acknowledged mode so that one of them has every confirmed write."""
+    """Return how many in-sync replicas must report so that at least one has every acknowledged write."""
     return len(shard.sync_set) - rules.copies + 1
 
 
 def _counted(run: Run, data: RunData, shard: ShardRecord, runs: RunTable, rules: Rules) -> bool:
-    """Whether a copy counted when the last owner ended."""
+    """Whether a replica was up to date when the last primary failed."""
     if shard.leader is None:
         return False
     end = runs.end_of(shard.leader)
     if end is None or not end.history:
-        # The owner has gone with its host or bus, so its last report decides.
+        # The primary's final offset was lost with its host or bus, so use its last report.
         return run in shard.sync_set and not rules.files_first and runs.counted_last(run, shard.leader)
     needed = end.offset if rules.files_first or end.is_kept else end.counted_offset
     return data.history == end.history and data.offset >= needed
@@ -131,7 +135,7 @@ def _counted(run: Run, data: RunData, shard: ShardRecord, runs: RunTable, rules:
 def _confirmed(
     shard: ShardRecord, shown: Mapping[Run, RunData], runs: RunTable, rules: Rules
 ) -> frozenset[Run]:
-    """The runs that certainly have every confirmed write."""
+    """Return the incarnations that are guaranteed to have every acknowledged write."""
     end = None if shard.leader is None else runs.end_of(shard.leader)
     back: dict[Run, RunData] = {}
     if end is not None and end.history:
@@ -139,17 +143,18 @@ def _confirmed(
     whole = {run for run, data in back.items() if end is not None and data.offset >= end.offset}
     copies = {run: shown[run] for run in shard.sync_set if run in shown}
     if rules.files_first:
-        # Each write is synced before its reply, so files have as much as memory had, and the owner's have
-        # all.
+        # Every write is fsynced before its reply, so a restarted node has lost nothing, and the old primary's
+        # files hold every write.
         nodes = {run.node_id for run in shard.sync_set}
         copies |= {run: data for run, data in back.items() if run.node_id in nodes}
         whole |= {run for run in back if run.node_id == shard.owner}
     if copies and len(copies) >= copies_needed(shard, rules):
-        # At least so many of the runs that answered have each confirmed write.
+        # Quorum intersection: each acknowledged write is on at least this many of the replicas that reported.
         holders = min(rules.copies - len(shard.sync_set) + len(copies), len(copies))
         offsets = sorted((data.offset for data in copies.values()), reverse=True)
         whole |= {run for run, data in copies.items() if data.offset >= offsets[holders - 1]}
-    # Who is further in the same history has all that these have, and maybe writes that nobody has confirmed.
+    # A node that is further along the same replication stream has all these writes too, and possibly
+    # unacknowledged ones.
     least: dict[str, int] = {}
     for data in (shown[run] for run in whole):
         least[data.history] = min(data.offset, least.get(data.history, data.offset))

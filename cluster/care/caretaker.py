@@ -1,4 +1,4 @@
-"""The coordinator's care for all shards, and for the members in them."""
+"""The controller's top level: reconciles every shard and its members with the cluster map."""
 
 from collections.abc import Iterable, Iterator, Sequence
 
@@ -22,7 +22,9 @@ from pycluster.cluster.votes.ballots import NOT_DECIDED
 
 
 class Caretaker:
-    """Looks after the shards that something has happened to, and those for which some time has passed."""
+    """Runs on the coordinator and reconciles each shard whose state has changed or whose timer has
+    expired.
+    """
 
     def __init__(self, rules: Rules) -> None:
         self._rules = rules
@@ -34,10 +36,10 @@ class Caretaker:
         self._migrations = Migrations()
         self.runs = RunTable()
         self.entered: list[OwnerChange] = []
-        """Changes of owner that count; the caller takes and logs them."""
+        """Committed primary changes that the caller has not yet taken for logging."""
 
     def handle_charter(self, charter: Charter) -> None:
-        """Take over a new version of the charter."""
+        """Adopt a newly committed cluster map, and mark the shards that it changes for reconciliation."""
         before, self._charter = self._charter, charter
         known = {} if before is None else before.shards_by_id
         for shard in charter.shards:
@@ -49,15 +51,18 @@ class Caretaker:
         self._cares = {shard.shard_id: self._cares[shard.shard_id] for shard in charter.shards}
 
     def handle_report(self, host_id: HostId, report: HostReport) -> int:
-        """Take over a host's report on its runs; returns the number of the host's newest report."""
+        """Record a host's report on its incarnations. Return the highest sequence number seen from that
+        host.
+        """
         changed = self.runs.handle_report(host_id, report)
         self._moved |= changed
         self._touch(changed)
         return self.runs.newest_report(host_id)
 
     def handle_hosts(self, *, silent: frozenset[HostId], over: frozenset[HostId]) -> None:
-        """Take over what the voters agree on: which hosts are silent, and for which the last lease is
-        over."""
+        """Record the quorum's verdict: which hosts are unreachable, and which fenced hosts' leases have
+        expired.
+        """
         changed = (silent ^ self.runs.silent) | (over ^ self.runs.over)
         self.runs.silent, self.runs.over = silent, over
         if changed and self._charter is not None:
@@ -66,13 +71,15 @@ class Caretaker:
     def begin_handover(
         self, shard_id: ShardId, target: NodeId | None, *, is_forced: bool = False, now_ms: int
     ) -> Handover:
-        """Have the owner of a shard hand over. If a hand-over is under way, the caller gets that one."""
+        """Start a switchover of a shard, or return the one that is already in progress."""
         shard = None if self._charter is None else self._charter.shards_by_id.get(shard_id)
         self._restless.add(shard_id)
         return self._cares[shard_id].begin_handover(shard, target, is_forced=is_forced, now_ms=now_ms)
 
     def begin_move(self, node_id: NodeId, shard_id: ShardId | None, *, now_ms: int) -> ReplicaMove:
-        """Move a replica to another shard, or out of the cluster; one at a time can leave a shard."""
+        """Start moving a replica to another shard or out of the cluster. Only one can leave a shard at a
+        time.
+        """
         assert self._charter is not None, "who leads has a charter"
         left = self._charter.members_by_id[node_id].shard_id
         self._restless.add(left)
@@ -81,21 +88,21 @@ class Caretaker:
     def begin_migration(
         self, source: ShardId, target: ShardId, slots: Sequence[SlotRange], *, now_ms: int
     ) -> Migration:
-        """Move slots of one shard to another, with their data."""
+        """Start migrating slots and their keys from `source` to `target`."""
         return self._migrations.begin(source, target, slots, now_ms=now_ms)
 
     def give_up(self) -> None:
-        """End everything that was asked for, as another host is the coordinator now."""
+        """Fail all pending requests because this host is no longer the coordinator."""
         self._migrations.give_up(NOT_DECIDED)
         for care in self._cares.values():
             care.give_up()
 
     def waits(self) -> dict[ShardId, str]:
-        """Shards that cannot be written to, and what they wait for."""
+        """Return the shards that cannot accept writes, each with a description of what it is waiting for."""
         return {shard_id: care.waits_for for shard_id, care in self._cares.items() if care.waits_for}
 
     def look(self, *, now_ms: int) -> tuple[list[Change], list[Errand | ExportErrand]]:
-        """Decide what has to be changed in the charter, and what is wanted of runs."""
+        """Reconcile all dirty or due shards. Return the map changes to propose and the directives to send."""
         if self._charter is None:
             return [], []
         due = {
@@ -126,7 +133,7 @@ class Caretaker:
         return changes, errands
 
     def next_deadline_ms(self) -> int | None:
-        """When :meth:`look` has something to do."""
+        """Return when :meth:`look` must next be called, or None if no timer is pending."""
         if self._restless:
             return 0
         deadlines = [care.wake_ms for care in self._cares.values()]
@@ -134,7 +141,7 @@ class Caretaker:
         return min((each for each in deadlines if each is not None), default=None)
 
     def _update_addresses(self, charter: Charter) -> Iterator[Change]:
-        """Change the addresses of members that have reported new ones."""
+        """Yield a change for each member whose reported address differs from the one in the cluster map."""
         for node_id in sorted(self._moved):
             member, report = charter.members_by_id.get(node_id), self.runs.get(node_id)
             if member is None or report is None or not report.port:
@@ -152,7 +159,7 @@ class Caretaker:
             self.entered.append(change)
 
     def _is_calm(self, shard_id: ShardId) -> bool:
-        """Whether a shard has an owner, and is not about to get another."""
+        """Whether a shard has a primary and no failover or switchover in progress."""
         care = self._cares.get(shard_id)
         return care is not None and care.is_calm
 

@@ -1,4 +1,4 @@
-"""Turns a charter and the health of the nodes into the view that nodes and clients see."""
+"""Combines the cluster map with node health to build the view that nodes and clients see."""
 
 from collections.abc import Iterator, Mapping
 from types import MappingProxyType
@@ -14,7 +14,7 @@ from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeId, NodeReco
 NO_WAITS: Mapping[ShardId, str] = MappingProxyType({})
 
 Records = dict[NodeId, tuple[tuple[object, ...], NodeRecord]]
-"""Records made for the previous view, each with the values it was made from."""
+"""A cache of the previous view's node records, each stored with the inputs that it was built from."""
 
 
 def view_of(
@@ -26,17 +26,17 @@ def view_of(
     records: Records | None = None,
     host_id: HostId | None = None,
 ) -> ClusterView:
-    """Make the view of a charter.
+    """Build the view of a cluster map.
 
     Args:
-        charter: Says who owns what.
-        lives: How nodes are, as far as that is known.
-        version: The view's own: it changes with health too.
-        waits: What shards wait for that cannot be written to.
-        records: Of the view before, which are kept in this one where nothing has changed, and updated: most
-            changes are one node's.
-        host_id: The host whose nodes see it: others' that listen at all addresses are reached where their
-            host is.
+        charter: The cluster map, which determines roles and slot ownership.
+        lives: The health of each node, where known.
+        version: The view's own version, which also advances when only health changes.
+        waits: For each shard that cannot accept writes, what it is waiting for.
+        records: The record cache, updated in place. Unchanged records are reused, because most updates affect
+            a single node.
+        host_id: The host whose nodes receive the view. Nodes of other hosts that bind a wildcard address are
+            listed under their host's bus address.
     """
     records = {} if records is None else records
     nodes: list[NodeRecord] = []
@@ -68,7 +68,7 @@ def view_of(
 
 
 def missed_data(charter: Charter, waits: Mapping[ShardId, str]) -> Iterator[ShardWait]:
-    """Shards that cannot be written to; one that owns nothing is left out, as nobody misses it."""
+    """Yield the shards that cannot accept writes, except those with neither slots nor a plain port."""
     for shard_id, waits_for in waits.items():
         shard = charter.shards_by_id[shard_id]
         if shard.slots or shard.plain_port:
@@ -76,11 +76,11 @@ def missed_data(charter: Charter, waits: Mapping[ShardId, str]) -> Iterator[Shar
 
 
 _UNKNOWN = NodeLife(node_id="")
-"""Stands in for a node that no host has reported yet."""
+"""A placeholder for a node that no host has reported yet."""
 
 
 def _with_address(member: MemberRecord, host: HostRecord, *, is_here: bool) -> MemberRecord:
-    """A member with the address of its host; if this host is alone in the cluster, it has no bus address."""
+    """Return `member` with its host's bus address filled in. The host of a single-host cluster has none."""
     if not host.bus_port:
         return member
     reached = attrs.evolve(member, bus_host=host.bus_host, bus_port=host.bus_port)

@@ -1,4 +1,6 @@
-"""Runs that lost their shard while their host was unreachable, and may not know it yet."""
+"""Tracks deposed primaries: incarnations that were replaced while their host was unreachable, and that may
+still believe they are primary.
+"""
 
 from typing import Protocol
 
@@ -8,30 +10,32 @@ from pycluster.cluster.view import LinkState, NodeId
 
 
 class Following(Protocol):
-    """The part of a host's core that knows what was decided, and what the host's nodes have heard of it."""
+    """The part of a host's state that `Deposed` reads: the committed cluster map and the local nodes."""
 
     charter: Charter
     nodes: NodeHealth
 
 
 class Deposed:
-    """The deposed runs of one host. While there is one, the host must not renew its lease, or that run would
-    go on writing.
+    """The deposed primaries of one host. While one exists, the host must not renew its lease, or that node
+    would resume accepting writes.
 
-    A host that was frozen learns on its return who has taken over. Its nodes learn it one after the other,
-    and one that hangs at that moment only when it continues. A bus that has just started cannot know what its
-    predecessor has told them, so each process that is older than the bus first has to report what it knows.
+    A host that was frozen learns of the failover when it resumes. Its nodes are informed one by one, and a
+    hung node only when it runs again. A freshly started bus does not know which map version the previous bus
+    delivered, so every node process that predates the bus must first report its version.
     """
 
     def __init__(self) -> None:
         self._charter: Charter | None = None
         self._heard_from: dict[Run, int] = {}
-        """For each run, the version of its shard's entry from which on it knows that it does not lead."""
+        """For each deposed incarnation, the first shard entry version in which it is no longer the
+        primary.
+        """
         self._unheard: set[NodeId] = set()
-        """Nodes that have not reported yet, since the bus started, what they know."""
+        """Nodes that have not reported their shard entry version since the bus started."""
 
     def are_any(self, host: Following) -> bool:
-        """Whether this host has a deposed run; call it after each event."""
+        """Whether this host has a deposed primary. Must be called after every event."""
         before, self._charter = self._charter, host.charter
         if before is None:
             self._unheard = set(host.nodes.lives)
@@ -46,14 +50,14 @@ class Deposed:
         return bool(self._heard_from) or (bool(self._unheard) and self._may_one_be_behind(host))
 
     def _may_one_be_behind(self, host: Following) -> bool:
-        """Whether a process that is older than the bus may go by an earlier charter."""
+        """Whether a node process that predates the bus may still be acting on an older cluster map."""
         lives = {node_id: host.nodes.lives.get(node_id) for node_id in self._unheard}
         behind = {node_id: _is_behind(life, host.charter) for node_id, life in lives.items()}
         self._unheard = {node_id for node_id, is_behind in behind.items() if is_behind is not False}
         return any(behind.values())
 
     def _note(self, before: Charter, host: Following) -> None:
-        """Find the runs that the previous charter named as owners and the present one does not."""
+        """Record the local incarnations that were primaries in `before` but are not in the current map."""
         leaders = {shard.leader for shard in host.charter.shards}
         for shard in before.shards:
             leader = shard.leader
@@ -65,21 +69,23 @@ class Deposed:
 
 
 def _knows(run: Run, version: int, nodes: NodeHealth) -> bool:
-    """Whether a run is certain not to write any more, whatever the lease says."""
+    """Whether a deposed incarnation is guaranteed to accept no more writes, even with a valid lease."""
     life = nodes.lives.get(run.node_id)
     if life is None or life.run != run:
-        # The run has ended: the supervisor reports those that live.
+        # The incarnation has exited: the supervisor reports every live one.
         return True
     if life.data is None:
         return False
-    # Earlier versions do not report what they have heard.
+    # Earlier releases do not report their entry version (it is 0).
     return bool(life.data.pause) or not life.data.entry_version or life.data.entry_version >= version
 
 
 def _is_behind(life: NodeLife | None, charter: Charter) -> bool | None:
-    """Whether a node may go by an earlier entry of its shard; None: it has no process yet, or loads."""
+    """Whether a node may be acting on an outdated shard entry. None if it has no process yet or is
+    loading.
+    """
     if life is None or life.ended_runs:
-        # A process that starts now owns nothing until it is told.
+        # A newly started process owns nothing until it receives a view.
         return False
     if life.run_id is None:
         return None

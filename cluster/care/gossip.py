@@ -1,9 +1,9 @@
-"""Spreads the health of all nodes from host to host. No change of the charter depends on it.
+"""Spreads node health between hosts by gossip. No change of the cluster map depends on it.
 
-A change is sent to a few random hosts at once, and whoever learns something new from it passes it on. Lost
-messages are made up for by comparing with one random host now and then: first a digest, and the versions if
-the digests differ. So the number of messages grows with the number of changes, not with that of nodes or
-hosts.
+A host pushes each update to a few random peers at once, and a peer forwards any update that is new to it.
+Periodic anti-entropy with one random peer repairs lost messages: the hosts compare a digest, and then their
+version vectors if the digests differ. The number of messages therefore grows with the number of changes, not
+with the number of nodes or hosts.
 """
 
 import hashlib
@@ -19,28 +19,28 @@ from pycluster.cluster.view import Health, LinkState, NodeId
 from pycluster.cluster.votes.outbox import Outbox
 
 PASSED_ON_TO = 3
-"""To how many hosts news is passed on at once."""
+"""The number of peers to which each update is pushed."""
 COMPARE_MS = 500
 FIRST_NUMBERS = 2**31
-"""Of so many numbers, the time of its start says which one a host begins with."""
+"""The range of the clock-derived offset that is added to a host's first sequence number."""
 DIGEST_BYTES = 8
 
 
 @attrs.define
 class _Known:
-    """What is known of one host's nodes; ``number`` is that of its newest change."""
+    """The known state of one host's nodes. `number` is the sequence number of that host's latest update."""
 
     number: int = 0
     nodes: dict[NodeId, NodeNews] = attrs.field(factory=dict)
 
 
 class Gossip:
-    """What one host knows of other hosts' nodes, and tells them of its own.
+    """One host's gossip state: it collects the health of remote nodes and publishes that of local nodes.
 
     Args:
         host_id: This host.
-        first_number: Above all numbers that this host's changes had before its bus started.
-        now_ms: The monotonic time of the start.
+        first_number: A sequence number above any that this host used before its bus started.
+        now_ms: The monotonic start time.
     """
 
     def __init__(
@@ -49,18 +49,18 @@ class Gossip:
         self._host_id = host_id
         self._outbox = outbox
         self._rng = rng
-        # A host that was restored from a copy begins as often as before. If its news had the same numbers as
-        # what others have heard, they would go on with the old.
+        # A host restored from a backup repeats an earlier start count. Without the clock-derived offset it
+        # would reuse sequence numbers, and its peers would keep their stale state.
         self._own = _Known(number=first_number + now_ms % FIRST_NUMBERS)
         self._known = {host_id: self._own}
         self._peers: Sequence[HostId] = ()
         self._looked_at = -1
         self._compare_ms = now_ms
         self.changes = 0
-        """Counts everything that was learned of other hosts."""
+        """Incremented for every update received about another host."""
 
     def lives(self, charter: Charter, own: Mapping[NodeId, NodeLife]) -> dict[NodeId, NodeLife | NodeNews]:
-        """The health of all known nodes; those of a host that is out of the cluster are down."""
+        """Return the health of all known nodes. Nodes of a fenced host are reported as down."""
         lives: dict[NodeId, NodeLife | NodeNews] = {}
         for host in charter.hosts:
             if host.host_id != self._host_id and host.host_id in self._known:
@@ -70,10 +70,10 @@ class Gossip:
         return lives
 
     def handle_time(self, nodes: NodeHealth, peers: Sequence[HostId], *, now_ms: int) -> None:
-        """Send what has changed here, and compare with another host if it is time to.
+        """Push local changes, and start an anti-entropy round if one is due.
 
         Args:
-            nodes: Those of this host.
+            nodes: This host's nodes.
             peers: The other hosts.
             now_ms: The monotonic time.
         """
@@ -89,18 +89,18 @@ class Gossip:
             self._outbox.send(self._rng.choice(peers), digest, otherwise=self._versions())
 
     def next_deadline_ms(self) -> int:
-        """When :meth:`handle_time` has something to do."""
+        """Return when :meth:`handle_time` must next be called."""
         return self._compare_ms
 
     def handle_news(self, sender: HostId, news: News) -> None:
-        """Take over another host's news about nodes."""
+        """Apply a gossip update from a peer, and forward it if it is new."""
         if news.host_id not in self._peers:
             return
         known = self._known.setdefault(news.host_id, _Known())
         if news.number <= known.number:
             return
         if news.since > known.number:
-            # A change in between was lost.
+            # An earlier update was lost: start anti-entropy with the sender.
             self._compare(sender)
             return
         before, known.number = known.number, news.number
@@ -111,15 +111,18 @@ class Gossip:
         self._pass_on(news.host_id, since=before, but=sender)
 
     def handle_digest(self, sender: HostId, message: NewsDigest) -> None:
-        """Answer another host's digest if it differs from that of this host."""
+        """Reply with this host's version vector if the peer's digest differs from the local one."""
         if message.digest != self._digest():
             self._compare(sender)
 
     def handle_versions(self, sender: HostId, message: NewsVersions) -> None:
-        """Another host lists how much it knows: send it what it lacks, and ask for what is missing here."""
+        """Compare a peer's version vector: send the updates that the peer lacks, and request those missing
+        here.
+        """
         theirs = {each.host_id: each.number for each in message.versions}
         if theirs.get(self._host_id, 0) > self._own.number:
-            # This host's memory was restored from a copy: number its news above what others have seen.
+            # This host's state was restored from a backup: continue above the sequence number that peers have
+            # seen.
             self._own.number = theirs[self._host_id]
             self._own.nodes.clear()
             self._looked_at = -1
@@ -131,7 +134,7 @@ class Gossip:
             self._compare(sender, is_answer=True)
 
     def _note(self, lives: Iterable[NodeLife]) -> None:
-        """Queue news of own nodes whose state has changed."""
+        """Queue an update for the local nodes whose state has changed."""
         number, before = self._own.number + 1, self._own.number if self._own.nodes else 0
         changed = False
         for life in lives:
@@ -173,7 +176,7 @@ class Gossip:
         return NewsVersions(versions=versions, is_answer=is_answer)
 
     def _digest(self) -> bytes:
-        # A host without nodes has no news, so the others don't know its number.
+        # Skip hosts without nodes: they send no updates, so peers do not know their sequence numbers.
         numbers = sorted((key, each.number) for key, each in self._known.items() if each.nodes)
         return hashlib.blake2b(repr(numbers).encode(), digest_size=DIGEST_BYTES).digest()
 

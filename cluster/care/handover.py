@@ -1,8 +1,7 @@
-"""A planned change of owner: the owner stops accepting writes, a copy reaches its offset, and then that one
-leads.
+"""Switchover (planned failover): the primary pauses writes, a replica reaches its offset and is promoted.
 
-Nothing is lost, in either mode. A paused owner resumes only when a later version of the charter names it,
-never because time has passed: if no copy catches up in time, the old owner is entered again.
+No writes are lost in either mode. A paused primary resumes only when a later cluster map names it, never on a
+timeout. If no replica catches up in time, the old primary is committed again.
 """
 
 import enum
@@ -19,15 +18,19 @@ from pycluster.cluster.view import NodeId
 from pycluster.cluster.votes.ballots import NOT_DECIDED
 
 HANDOVER_MS = 5_000
-"""How long writes may pause at most; a copy that is further behind cannot take over."""
+"""The longest time for which writes may be paused. A replica that needs longer to catch up is not
+promoted.
+"""
 
 
 CHOOSE_MS = 1_000
-"""How long to wait for a copy that counted a moment ago to count again, as after another change of owner."""
+"""How long to wait for a member of the in-sync set to be up to date again, for example after a failover."""
 
 
 class Outcome(enum.Enum):
-    """How a hand-over ended, for its caller."""
+    """The result of a switchover. Values other than `DONE` are sent to the requester as the error text, and
+    nodes compare some of them, so they must stay stable across releases.
+    """
 
     DONE = "done"
     NO_COPY = "no replica of this shard has all data and is connected"
@@ -41,12 +44,12 @@ class Outcome(enum.Enum):
 
 @attrs.define(kw_only=True)
 class Handover:
-    """One planned change of a shard's owner.
+    """One switchover of a shard.
 
     Attributes:
-        before: The run that hands over.
-        target: The node that is to lead; None: whichever copy is there first.
-        is_forced: Without an owner, the best copy that is there leads, although others may have more.
+        before: The incarnation that is primary when the switchover starts.
+        target: The node to promote, or None for the first replica that catches up.
+        is_forced: If the primary is down, promote the best available replica even if that loses data.
     """
 
     before: Run | None
@@ -56,13 +59,14 @@ class Handover:
     outcome: Outcome | None = None
 
     _candidates: frozenset[Run] | None = attrs.field(default=None, init=False)
-    """The runs whose copies counted at the beginning: they stop following when they are asked for their
-    offsets."""
+    """The replicas that were up to date at the start. They are remembered because a fenced replica stops
+    replicating and would no longer qualify.
+    """
 
     def decide(
         self, shard: ShardRecord, members: Sequence[MemberRecord], runs: RunTable, *, now_ms: int
     ) -> Decision:
-        """Take the next step towards the end of the hand-over; :attr:`outcome` is set when there is one."""
+        """Advance the switchover by one step. Sets :attr:`outcome` once it has finished."""
         leader = shard.leader
         if leader is None or leader != self.before:
             is_done = shard.owner == self.target if self.target else shard.leader is not None
@@ -80,19 +84,19 @@ class Handover:
             ]
             choose_ms = self.deadline_ms - HANDOVER_MS + CHOOSE_MS
             if not counting and now_ms < choose_ms and self._is_one_coming(shard, runs):
-                # Writes go on while a copy is chosen.
+                # The primary keeps accepting writes until there is a candidate.
                 return Decision(wake_ms=choose_ms)
             self._candidates = frozenset(counting)
         candidates = [report for run in sorted(self._candidates) if (report := runs.live(run)) is not None]
-        # Whether it could write is asked anew, together with its offset.
+        # A replica reports again, with its offset, whether it could accept writes.
         copies = [report for report in candidates if not _refuses(report)]
         if not copies and _refuses(owner):
-            # It makes no difference for writes.
+            # The current primary refuses writes too, so such a replica is no worse.
             copies = candidates
         if not copies or now_ms >= self.deadline_ms:
             missing = Outcome.REFUSES if candidates else self._why_no_copy(shard, members, runs)
             self.outcome = Outcome.TOO_LATE if copies else missing
-            # Copies that have shown their offsets also resume when they see the new version.
+            # The new entry version also releases the fenced replicas.
             return Decision(change=_enter(shard, leader, shard.sync_set)) if is_paused else Decision()
         if not is_paused or owner.data is None:
             errand = Errand(run=leader, pause=shard.entry_version)
@@ -112,7 +116,9 @@ class Handover:
         return Decision(errands=errands, wake_ms=self.deadline_ms, waits_for="a replica to catch up")
 
     def _is_one_coming(self, shard: ShardRecord, runs: RunTable) -> bool:
-        """Whether a replica exists that is expected to have all data soon, even if it has yet to connect."""
+        """Whether the in-sync set has a live, promotable replica, even if it has not yet reconnected to the
+        primary.
+        """
         copies = (runs.live(run) for run in shard.sync_set)
         return any(copy is not None and self._may_lead(copy) for copy in copies)
 
@@ -120,19 +126,19 @@ class Handover:
         if self.target is None and any(runs.copies_of(shard, members)):
             return Outcome.BARRED
         reports = [runs.get(each.node_id) for each in members if self.target in (None, each.node_id)]
-        # The owner has loaded its own files by then.
+        # A node without a data report is a loading replica: the primary has finished loading by now.
         is_loading = any(each is not None and each.is_connected and each.data is None for each in reports)
         return Outcome.LOADING if is_loading else Outcome.NO_COPY
 
     def _may_lead(self, copy: RunReport) -> bool:
-        """Whether a copy is the one that a person has named, or may lead without being named."""
+        """Whether a replica is the requested target or, without a target, allows automatic promotion."""
         if self.target is not None:
             return self.target == copy.run.node_id
         return copy.data is None or not copy.data.no_failover
 
 
 def _refuses(report: RunReport) -> bool:
-    """Whether a run does not accept writes, or would not as the owner."""
+    """Whether an incarnation refuses writes, or would refuse them as primary."""
     return report.data is not None and bool(report.data.refuses)
 
 

@@ -1,8 +1,9 @@
-"""The health of the nodes of one host, judged by its own bus alone.
+"""The failure detector for the nodes of one host. Only that host's bus is involved.
 
-The end of a process is seen through its descriptor, and is final. Silence is judged by signs of life, which
-cost the nodes nothing: a node without any for the node timeout is PFAIL, and its process is killed if it
-still exists, so that it cannot come back while another node leads; `last_copies.py` says when that waits.
+A process exit is detected through its pidfd and is final. A hang is detected through heartbeats in shared
+memory, which cost the nodes nothing. A node without a heartbeat for the node timeout becomes PFAIL, and its
+process is killed so that it cannot resume after another node has been promoted. The kill is deferred while
+the node may hold the only current data; see :func:`is_spared`.
 """
 
 from collections import deque
@@ -17,27 +18,32 @@ from pycluster.cluster.messages.runs import EndsInOrder, RunData, RunEnd, RunRep
 from pycluster.cluster.view import NOTHING_ANNOUNCED, Announced, Health, LinkState, NodeId
 
 ENDED_RUNS_MAX = 16
-"""How many ended runs of a node are remembered; an old process can linger for a few restarts of its node at
-most."""
+"""How many exited incarnations are remembered per node. An old process can linger for at most a few
+restarts.
+"""
 
 LOOKS_PER_TIMEOUT = 10
-"""How often the nodes are checked within the node timeout."""
+"""How many health checks run per node timeout."""
 
 
 class HelloRefusedError(Exception):
-    """The process may not speak for this node: the node is no member here, or this run is known to have
-    ended."""
+    """A process's hello was rejected: its node is not a member on this host, or its incarnation has
+    exited.
+    """
 
 
 @attrs.define(kw_only=True)
 class NodeLife:
-    """One member of this host, and its present process as far as known.
+    """The known state of one local node and its current process.
 
-    ``has_begun``: this bus has seen a process of it begin. ``host`` and ``port`` are where clients reach it,
-    port 0 before it has said so. ``silent_ms`` is how long it has been seen to show no sign of life.
-    ``history`` is what its stream counts in, and ``order`` what it has said before its end.
-    ``is_spared``: it hangs, and is not killed yet as it may have data that no other node has.
-    ``replication_fault`` is set by `replication_health.py`.
+    Attributes:
+        has_begun: This bus has seen a process of the node start.
+        host, port: The address for clients. The port is 0 until the node has reported it.
+        silent_ms: How long the node has been observed without a heartbeat.
+        is_spared: The node is hung, but is not killed yet because it may hold the only current data.
+        replication_fault: Set by :class:`ReplicationHealth`.
+        history: The replication id that the node's offsets refer to.
+        order: The clean-shutdown notice that the process sent before exiting, if any.
     """
 
     node_id: NodeId
@@ -63,12 +69,12 @@ class NodeLife:
 
     @property
     def run(self) -> Run | None:
-        """The present run, if there is one."""
+        """The current incarnation, or None if the node has no process."""
         return None if self.run_id is None else Run(node_id=self.node_id, run_id=self.run_id)
 
     @property
     def is_silent(self) -> bool:
-        """Whether it showed no sign of life at the last look."""
+        """Whether the last health check found no heartbeat."""
         return self.silent_ms > 0
 
     @property
@@ -78,8 +84,10 @@ class NodeLife:
 
     @property
     def report(self) -> RunReport | None:
-        """The report on the present run for other hosts. It is cached until something changes, as each change
-        of a node is sent with the reports of all."""
+        """The report on the current incarnation for the coordinator.
+
+        It is cached until the state changes, because a change to any node resends the reports of all nodes.
+        """
         is_connected = self.link is LinkState.CONNECTED
         state = (self.run_id, self.host, self.port, is_connected, self.is_silent, self.is_spared, self.data)
         if state != self._reported[0]:
@@ -102,12 +110,12 @@ class NodeLife:
 
 
 class NodeHealth:
-    """Tracks the nodes of one host.
+    """Tracks the processes and health of one host's nodes.
 
     Args:
-        nodes: Their ids.
-        node_timeout_ms: How long one may show no sign of life.
-        now_ms: The monotonic time of the start.
+        nodes: The ids of the nodes.
+        node_timeout_ms: How long a node may go without a heartbeat before it is PFAIL.
+        now_ms: The monotonic start time.
     """
 
     def __init__(self, nodes: Iterable[NodeId], *, node_timeout_ms: int, now_ms: int) -> None:
@@ -115,7 +123,7 @@ class NodeHealth:
         self._looked_ms = now_ms
         self.lives = {node_id: NodeLife(node_id=node_id) for node_id in nodes}
         self.changes = 0
-        """Counts all changes that other hosts may need to know."""
+        """Incremented on every change that may have to be reported to other hosts."""
 
     def handle_members(self, nodes: Collection[NodeId]) -> None:
         """Set which nodes are the members on this host."""
@@ -133,8 +141,9 @@ class NodeHealth:
         *,
         unix_ms: int,
     ) -> None:
-        """Take the first message of a node's process; raises HelloRefusedError if it may not speak for the
-        node."""
+        """Register a node process's first message. Raises `HelloRefusedError` if the process is not
+        accepted.
+        """
         life = self.lives.get(run.node_id)
         if life is None:
             raise HelloRefusedError(f"node {run.node_id} is not a member of this cluster on this host")
@@ -147,18 +156,21 @@ class NodeHealth:
         self._change(life, Health.ONLINE, LinkState.CONNECTED, unix_ms)
 
     def handle_started(self, run: Run, pid: int, *, unix_ms: int) -> None:
-        """The supervisor has started this run, or found it alive. The run itself has yet to say hello."""
+        """Record that the supervisor has started or adopted an incarnation, which has not sent its
+        hello yet.
+        """
         life = self.lives.get(run.node_id)
-        # The notice may come late: a run that has said hello is the current one.
+        # This notice may arrive late; an incarnation that has sent its hello takes precedence.
         if life is None or run.run_id in life.ended_runs or life.link is LinkState.CONNECTED:
             return
         self._begin(life, run.run_id, pid)
-        # A failed node stays failed until its new run says hello, so that no client is sent to it too early.
+        # A failed node stays FAIL until its new incarnation sends a hello, so that clients are not routed to
+        # it too early.
         health = Health.FAIL if life.health is Health.FAIL else Health.LOADING
         self._change(life, health, LinkState.DISCONNECTED, unix_ms)
 
     def handle_ended(self, run: Run, end: RunEnd | None = None, *, unix_ms: int) -> None:
-        """A run has ended, for good; ``end`` is what its process left behind of its stream."""
+        """Record that an incarnation has exited. `end` is the final stream position that it left behind."""
         life = self.lives.get(run.node_id)
         if life is None:
             return
@@ -172,38 +184,41 @@ class NodeHealth:
             self._change(life, Health.FAIL, LinkState.DISCONNECTED, unix_ms)
 
     def handle_link_lost(self, run: Run, *, unix_ms: int) -> None:
-        """The connection of a run was lost; its process may have ended or not."""
+        """Record that an incarnation's connection to the bus was lost. Its process may still be alive."""
         life = self.lives.get(run.node_id)
         if life is not None and life.run_id == run.run_id:
             life.data = None
             self._change(life, life.health, LinkState.DISCONNECTED, unix_ms)
 
     def handle_data(self, run: Run, data: RunData) -> None:
-        """A connected run reports what its copy is worth."""
+        """Record the replication state that a connected incarnation reports."""
         life = self.lives.get(run.node_id)
         if life is not None and life.run_id == run.run_id and life.data != data:
             life.data = data
-            # The end of the process is noticed after that of its connection, when this would be forgotten.
+            # Keep the replication id separately: the connection closes, which clears `data`, before the exit
+            # is detected.
             life.history = data.history or life.history
             self.changes += 1
 
     def handle_order(self, run: Run, order: EndsInOrder) -> None:
-        """A connected run announces that it is about to end."""
+        """Record a connected incarnation's notice that it is shutting down cleanly."""
         life = self.lives.get(run.node_id)
         if life is not None and life.run_id == run.run_id:
             life.order = order
 
     def look(self, awake: Container[NodeId], *, now_ms: int, unix_ms: int) -> list[Run]:
-        """Judge the health of all nodes; to be called ten times within the node timeout.
+        """Run one health check on all nodes. Must be called ten times per node timeout.
 
         Args:
-            awake: Nodes whose processes get on, or sleep because they are idle.
+            awake: The nodes whose processes are making progress or are idle.
             now_ms: The monotonic time.
-            unix_ms: The time for people.
+            unix_ms: The wall-clock time, for display only.
+
         Returns:
-            Runs whose processes hang, and have to be ended unless they are spared.
+            The hung incarnations, which must be killed unless they are spared.
         """
-        # If this check comes late, the bus was asleep, and cannot say that anybody was silent.
+        # Cap the elapsed time: if this check is late, the bus itself was stalled and must not blame the
+        # nodes.
         passed_ms = min(now_ms - self._looked_ms, 2 * self._node_timeout_ms // LOOKS_PER_TIMEOUT)
         self._looked_ms = now_ms
         hanging: list[Run] = []
@@ -227,7 +242,7 @@ class NodeHealth:
         return hanging
 
     def spare(self, runs: Collection[Run]) -> None:
-        """Set which runs are left alive though they hang."""
+        """Set which hung incarnations are kept alive."""
         nodes = {run.node_id for run in runs}
         for life in self.lives.values():
             if life.is_spared != (life.node_id in nodes):
@@ -242,9 +257,9 @@ class NodeHealth:
                 self.changes += 1
 
     def is_over(self, run: Run) -> bool:
-        """Whether a run of this host is known to have ended.
+        """Whether a local incarnation is known to have exited.
 
-        A run from before this bus started is over when another process of the same node has begun.
+        An incarnation that predates this bus has exited once another process of the same node has started.
         """
         life = self.lives.get(run.node_id)
         if life is None:
@@ -252,18 +267,20 @@ class NodeHealth:
         return run.run_id in life.ended_runs or (life.has_begun and run.run_id != life.run_id)
 
     def end_of(self, run: Run) -> RunEnd | None:
-        """Where the stream of a run of this host ended; None if the run has not ended, or nobody knows."""
+        """Return a local incarnation's final stream position, or None if it is alive or the position is
+        unknown.
+        """
         life = self.lives.get(run.node_id)
         return None if life is None else next((each for each in life.ends if each.run == run), None)
 
     def reports(self) -> tuple[RunReport, ...]:
-        """The reports on all present runs."""
+        """Return the reports on all current incarnations."""
         return tuple(report for life in self.lives.values() if (report := life.report) is not None)
 
     def _begin(self, life: NodeLife, run_id: str, pid: int) -> None:
         if life.run_id != run_id:
             if life.run_id is not None:
-                # The new process could listen on the port, so the previous run has ended.
+                # The new process was able to bind the port, so the previous incarnation has exited.
                 life.ended_runs.append(life.run_id)
             life.status, life.data, life.order, life.history = None, None, None, ""
             life.is_spared = False
@@ -277,7 +294,9 @@ class NodeHealth:
 
 
 def _in_order(run: Run, end: RunEnd | None, order: EndsInOrder | None) -> RunEnd | None:
-    """Where a run's stream ended; what the run announced before its end counts if there is nothing better."""
+    """Return an incarnation's final position, using the offset in its clean-shutdown notice if it sent
+    one.
+    """
     if order is None:
         return end
     return RunEnd(

@@ -1,4 +1,4 @@
-"""The health of the hosts, as the coordinator concludes it from the reports of a majority of the voters."""
+"""The failure detector for hosts: the coordinator derives their health from a quorum of voter reports."""
 
 from collections.abc import Iterable
 
@@ -11,12 +11,12 @@ from pycluster.cluster.messages.peers import VoterReport
 
 @attrs.frozen(kw_only=True)
 class Verdict:
-    """What a majority of the voters agrees on.
+    """The host health that a quorum of voters agrees on.
 
     Attributes:
-        silent: Hosts that a majority doesn't hear.
-        over: Hosts that are out, and whose last lease is over.
-        changes: Hosts to put out or to let in again.
+        silent: Hosts that a quorum has had no contact with for the node timeout.
+        over: Fenced hosts whose last lease has expired.
+        changes: The map changes that fence unreachable hosts and unfence recovered ones.
     """
 
     silent: frozenset[HostId]
@@ -25,25 +25,27 @@ class Verdict:
 
 
 class HostHealth:
-    """The newest report of each voter."""
+    """Holds each voter's latest report and derives a `Verdict` from them."""
 
     def __init__(self) -> None:
         self._reports: dict[HostId, VoterReport] = {}
         self._judged: tuple[Charter, Verdict] | None = None
-        """The last verdict; it is reused until a voter reports something else."""
+        """The cached verdict, valid until the cluster map or a voter's report changes."""
 
     def handle_report(self, voter: HostId, report: VoterReport) -> None:
-        """Take over a voter's newest report."""
+        """Record a voter's latest report."""
         if self._reports.get(voter) != report:
             self._reports[voter], self._judged = report, None
 
     def forget(self) -> None:
-        """Drop all reports: those from before this host became coordinator may be old."""
+        """Discard all reports, because those received before this host became the coordinator may be
+        stale.
+        """
         self._reports.clear()
         self._judged = None
 
     def judge(self, charter: Charter) -> Verdict:
-        """Judge the hosts of a charter by the voters' reports."""
+        """Return the quorum's verdict on the hosts in the cluster map."""
         if self._judged is None or self._judged[0] is not charter:
             self._judged = charter, self._judge(charter)
         return self._judged[1]
@@ -69,7 +71,8 @@ class HostHealth:
                 if host.host_id in each.over and each.version >= host.changed_version
             )
         }
-        # A voter that says nothing about a host has not heard it either.
+        # Require a current report: a voter with an older map may omit a host without having had contact with
+        # it.
         heard = {
             host.host_id
             for host in charter.hosts

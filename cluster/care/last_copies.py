@@ -1,8 +1,9 @@
-"""Spares runs that hang while they may be the last to have their shard's data.
+"""Spares hung nodes (defers killing them) while they may hold the only current data of their shard.
 
-To kill a process that hangs is right when another copy can then lead. When the copies hang too, waiting
-keeps what killing would lose. Each host decides this for its own runs, by the charter and by what it has
-heard of the others' health. News that is late or wrong only changes when a run ends: none is replaced before.
+Killing a hung process is right when a replica can be promoted. If the replicas hang too, killing would lose
+data that waiting preserves. Each host decides for its own nodes, from the cluster map and the gossiped health
+of the others. Late or wrong gossip only affects when a process is killed: a hung primary is never replaced
+before it has exited.
 """
 
 from collections.abc import Mapping, Sequence
@@ -15,28 +16,32 @@ from pycluster.cluster.rules import Rules
 from pycluster.cluster.view import Health, LinkState, NodeId
 
 OWNER_TIMEOUTS = 30
-"""For how many node timeouts an owner is spared at most: a cache has to heal without a person."""
+"""The maximum number of node timeouts for which a primary is spared: a cache must recover without an
+operator.
+"""
 COPY_TIMEOUTS = OWNER_TIMEOUTS + 2
-"""The same for a replica. It may have hung for a node timeout before its owner did, and is to end last."""
+"""The same limit for a replica. It may hang one node timeout earlier than its primary, and must be killed
+last.
+"""
 
 Lives = Mapping[NodeId, NodeLife | NodeNews]
 
 
 def is_spared(life: NodeLife, charter: Charter, lives: Lives, rules: Rules, *, has_lease: bool) -> bool:
-    """Whether a run of this host that hangs is left alive for now.
+    """Whether a hung local node should be kept alive for now.
 
     Args:
-        life: Its node.
-        charter: Says which runs have its shard's data.
+        life: The hung node.
+        charter: The cluster map, which names the incarnations that hold the shard's data.
         lives: The health of the nodes of all hosts.
-        rules: This host's.
-        has_lease: Whether this host's primaries need one.
+        rules: This host's failover rules.
+        has_lease: Whether this host's primaries need a lease.
     """
     shard = charter.shard_of(life.node_id)
     if shard is None or shard.leader is None or rules.files_first:
         return False
     if has_lease and life.link is not LinkState.CONNECTED:
-        # Until it has said what it knows, no primary of this host gets a lease: see `Deposed`.
+        # Until this node reports its entry version, it blocks the lease of the whole host; see `Deposed`.
         return False
     if life.run == shard.leader:
         is_in_time = life.silent_ms < OWNER_TIMEOUTS * rules.node_timeout_ms
@@ -46,7 +51,7 @@ def is_spared(life: NodeLife, charter: Charter, lives: Lives, rules: Rules, *, h
 
 
 def waits_for_spared(shard: ShardRecord, members: Sequence[MemberRecord], runs: RunTable) -> str:
-    """Which spared runs a shard waits for and what helps, as text for people; empty if there are none."""
+    """Describe the spared nodes that a shard is waiting for, with the remedy. Empty if there are none."""
     reports = (runs.get(run.node_id) for run in (shard.leader, *shard.sync_set) if run is not None)
     spared = [report.run.node_id for report in reports if report is not None and report.is_spared]
     if not spared:
@@ -60,13 +65,13 @@ def waits_for_spared(shard: ShardRecord, members: Sequence[MemberRecord], runs: 
 
 
 def _is_owner_needed(owner: NodeLife, shard: ShardRecord, lives: Lives, rules: Rules) -> bool:
-    """Whether no copy could lead now, and at least one is silent as the owner is."""
+    """Whether no replica could be promoted now, and at least one in-sync replica is hung as well."""
     responding = [run for run in shard.sync_set if _responds(run, lives)]
-    # In acknowledged mode, the set has what was confirmed however far it is behind the rest.
+    # In acknowledged mode, the in-sync set has the acknowledged writes however far it lags otherwise.
     counting = None if rules.copies or owner.data is None else owner.data.counting
     if any(counting is None or run.run_id in counting for run in responding):
         return False
-    # Once it is spared, the end of a copy is no reason to end the owner as well.
+    # Once the primary is spared, it stays spared even if the hung replica exits.
     return owner.is_spared or any(_may_live(run, lives) for run in shard.sync_set if run not in responding)
 
 

@@ -1,9 +1,9 @@
-"""Moves slots with their data from one shard to another while clients use them.
+"""Live, atomic migration of slots and their keys from one shard to another.
 
-The source's run sends all keys and then every change. When little is left, it pauses writes to these slots
-alone, and once the target has everything, one version of the charter gives it the slots. Until then they
-belong to the source. If anything fails before, the data is whole there, and the target drops what it has
-received when the charter ends the import.
+The source primary sends all keys and then streams every change. When the backlog is small, it pauses writes
+to these slots only. Once the target has caught up, a single cluster map version transfers the slots. Until
+then they belong to the source: after any earlier failure the source still has all the data, and the target
+discards what it received when the import is removed from the map.
 """
 
 import attrs
@@ -17,31 +17,34 @@ from pycluster.cluster.slots import SlotRange, are_within, normal
 from pycluster.cluster.view import ShardId, SlotImport
 
 CLOSE_BYTES = 64 * 1024
-"""Writes are paused when at most this much is still to be sent: less than a millisecond's worth."""
+"""Writes are paused for the cutover once the backlog is at most this size, under a millisecond of
+transfer.
+"""
 
 CLOSE_BYTES_MAX = 1024 * 1024
 CLOSE_MS = 500
-"""If so many writes come in that the backlog has been larger for this long, writes are paused anyway; they
-wait a few milliseconds then."""
+"""If heavy writes keep the backlog above `CLOSE_BYTES` for this long, the threshold rises to
+`CLOSE_BYTES_MAX`. The pause then lasts a few milliseconds.
+"""
 
 PAUSE_MS = 1_000
-"""How long writes may pause at most. If the target has not caught up by then, they resume."""
+"""The longest time for which writes may be paused. They resume if the target has not caught up by then."""
 
 PAUSES_MAX = 6
-"""After this many pauses in vain, each twice as long as the one before, the slots stay where they are."""
+"""The migration fails after this many unsuccessful pauses. The delay between pauses doubles each time."""
 
 RETRY_MS = 1_000
-"""How long to wait after a failure before the slots are sent again."""
+"""The delay after a failure before the slots are sent again."""
 
 FAILURES_MAX = 5
 NO_ROOM = "OOM"
-"""The target's answer to a write for which it has no memory; sending everything again would not help."""
+"""The error prefix with which a target that is out of memory rejects a write. Retrying would not help."""
 
 PATIENCE_MS = 60_000
-"""After this long without any progress, the slots stay where they are."""
+"""The migration fails after this long without progress."""
 
 REPEAT_MS = 250
-"""After this long without an effect, a request is repeated."""
+"""A change or directive that has had no effect for this long is sent again."""
 
 CANCELLED = "it was cancelled"
 TOO_BUSY = "the target does not keep up with the changes to these slots"
@@ -50,7 +53,7 @@ NO_COPY = "no replica of the target has all its data"
 
 @attrs.frozen(kw_only=True)
 class Progress:
-    """What has to be done now, and when to check again at the latest."""
+    """The change to propose and the directive to send now, and the latest time for the next check."""
 
     change: Change | None = None
     errand: ExportErrand | None = None
@@ -59,13 +62,13 @@ class Progress:
 
 @attrs.define(kw_only=True, eq=False)
 class Migration:
-    """One requested migration; it is over when the slots ``have_moved``, or there is a ``problem``.
+    """One requested slot migration. It has finished when `have_moved` or `problem` is set.
 
     Attributes:
-        source, target: The shards; both may change their owners meanwhile.
-        slots: Normal ranges, all of them the source's.
-        advanced_ms: When it got on last, at first when it was wished for.
-        report: The newest of the source's run; None until it has begun.
+        source, target: The two shards. Either may fail over during the migration.
+        slots: Normalized ranges, all owned by the source.
+        advanced_ms: The time of the last progress; initially the time of the request.
+        report: The source primary's latest export report, or None until the export has started.
     """
 
     source: ShardId
@@ -78,7 +81,7 @@ class Migration:
     _is_cancelled: bool = False
     _not_before_ms: int = 0
     _sent_ms: int | None = None
-    """When all keys had been sent, so that only changes follow."""
+    """When the source finished sending the keys and began streaming only changes."""
     _paused_ms: int | None = None
     _pauses: int = 0
     _failed: set[int] = attrs.field(factory=set)
@@ -86,24 +89,24 @@ class Migration:
 
     @property
     def is_over(self) -> bool:
-        """Whether the requester can be answered."""
+        """Whether the migration has succeeded or failed."""
         return self.have_moved or bool(self.problem)
 
     def cancel(self) -> None:
-        """Leave the slots where they are, unless they have moved already."""
+        """Cancel the migration. This has no effect if the slots have already moved."""
         self._is_cancelled = True
 
     def decide(
         self, charter: Charter, runs: RunTable, *, is_calm: bool, has_copy: bool, now_ms: int
     ) -> Progress:
-        """Take the next step of the migration.
+        """Advance the migration by one step.
 
         Args:
-            charter: The newest.
-            runs: All runs.
-            is_calm: Neither shard is about to get another owner.
-            has_copy: A copy of the target counts, or it can have none. The source deletes its own copies, and
-                what it has sent would be in one process alone.
+            charter: The latest committed cluster map.
+            runs: The reported state of all incarnations.
+            is_calm: Neither shard has a failover or switchover in progress.
+            has_copy: The target has an in-sync replica, or cannot get one. Otherwise the cutover waits: the
+                source deletes its keys afterwards, which would leave the data in a single process.
             now_ms: The monotonic time.
         """
         source, target = charter.shards_by_id.get(self.source), charter.shards_by_id.get(self.target)
@@ -121,7 +124,7 @@ class Migration:
             or len(self._failed) >= FAILURES_MAX
             or NO_ROOM in self._last_problem
         )
-        # Another request for other slots may have started this import, and been abandoned.
+        # An import of different slots is left over from an abandoned request, and is aborted too.
         if begun is not None and (self._is_cancelled or is_late or begun.slots != self.slots):
             return self._drop(begun, now_ms)
         if self._is_cancelled or is_late:
@@ -164,7 +167,7 @@ class Migration:
         is_ready: bool,
         now_ms: int,
     ) -> Progress:
-        """The import is in the charter, so both shards still have the owners that it began with."""
+        """Advance an import that is in the cluster map, which implies that neither primary has changed."""
         source, target = charter.shards_by_id[self.source], charter.shards_by_id[self.target]
         assert source.leader is not None, "an import ends with the owner"
         wanted = ExportErrand(run=source.leader, number=begun.number, slots=begun.slots, target=target.owner)
@@ -197,7 +200,7 @@ class Migration:
         return Progress(errand=errand, wake_ms=min(self._paused_ms + PAUSE_MS, now_ms + REPEAT_MS))
 
     def _is_close(self, report: ExportReport, now_ms: int) -> bool:
-        """Whether so little is left to be sent that writes may pause for it."""
+        """Whether the backlog is small enough to pause writes for the cutover."""
         if report.keys_sent < report.keys_total:
             self._sent_ms = None
             return False

@@ -1,4 +1,4 @@
-"""All migrations under way: one at a time leaves a shard, several can arrive side by side."""
+"""Schedules slot migrations: a shard is the source of one at a time, but may be the target of several."""
 
 from collections.abc import Callable, Sequence
 
@@ -14,19 +14,19 @@ from pycluster.cluster.view import ShardId
 
 
 class Migrations:
-    """The requested migrations that are not over, in the order of their requests."""
+    """The unfinished migrations, in request order."""
 
     def __init__(self) -> None:
         self._migrations: list[Migration] = []
         self._asked: dict[Change | ExportErrand, int] = {}
         self._alone_since_ms: dict[ShardId, int] = {}
-        """For each target, since when none of its replicas has been there."""
+        """For each target shard without a running replica, when that condition began."""
         self._wake_ms: int | None = None
 
     def begin(
         self, source: ShardId, target: ShardId, slots: Sequence[SlotRange], *, now_ms: int
     ) -> Migration:
-        """Queue the move of slots from one shard to another."""
+        """Queue a migration of slots from one shard to another."""
         migration = Migration(source=source, target=target, slots=slots, advanced_ms=now_ms)
         self._migrations.append(migration)
         self._wake_ms = now_ms
@@ -35,12 +35,12 @@ class Migrations:
     def look(
         self, charter: Charter, runs: RunTable, is_calm: Callable[[ShardId], bool], *, now_ms: int
     ) -> tuple[list[Change], list[ExportErrand]]:
-        """Decide what has to be changed in the charter, and what is wanted of runs.
+        """Advance all migrations. Return the map changes to propose and the directives to send.
 
         Args:
-            charter: The newest.
-            runs: All runs.
-            is_calm: Whether a shard has an owner and is not about to get another.
+            charter: The latest committed cluster map.
+            runs: The reported state of all incarnations.
+            is_calm: Returns whether a shard has a primary and no failover or switchover in progress.
             now_ms: The monotonic time.
         """
         wanted: list[Change | ExportErrand] = []
@@ -49,7 +49,7 @@ class Migrations:
         self._note_alone(charter, runs, now_ms)
         for migration in self._migrations:
             if migration.source in sources:
-                # It waits for the migrations before it, which does not count as a lack of progress.
+                # Time spent queued behind an earlier migration does not count towards the stall timeout.
                 migration.advanced_ms = now_ms
                 continue
             is_ready = is_calm(migration.source) and is_calm(migration.target)
@@ -63,7 +63,7 @@ class Migrations:
             deadlines += [] if progress.wake_ms is None else [progress.wake_ms]
         self._migrations = [migration for migration in self._migrations if not migration.is_over]
         known = {(migration.source, migration.target) for migration in self._migrations}
-        # Nobody waits for the other imports: their requesters are gone, or have been answered.
+        # Abort orphaned imports, whose requesters have disconnected or already received a reply.
         wanted += [
             DropImport(shard_id=shard.shard_id, number=each.number)
             for shard in charter.shards
@@ -89,19 +89,20 @@ class Migrations:
         self._alone_since_ms = {each: self._alone_since_ms.get(each, now_ms) for each in alone}
 
     def _has_copy(self, charter: Charter, shard_id: ShardId, now_ms: int) -> bool:
-        """Whether a copy of a shard counts, or there will be none; a replica that has just ended is about to
-        come back."""
+        """Whether a shard has an in-sync replica or is not expected to get one. A replica that has just
+        exited is expected to return within `ALONE_MS`.
+        """
         shard = charter.shards_by_id.get(shard_id)
         if shard is None or shard.sync_set or len(charter.members_by_shard[shard_id]) == 1:
             return True
         return now_ms - self._alone_since_ms.get(shard_id, now_ms) >= ALONE_MS
 
     def give_up(self, problem: str) -> None:
-        """End all requests: another host is the coordinator now, and knows nothing of them."""
+        """Fail all migrations with `problem`, because the new coordinator does not know about them."""
         for migration in self._migrations:
             migration.problem = problem
         self._migrations = []
 
     def next_deadline_ms(self) -> int | None:
-        """When :meth:`look` has something to do though nothing has happened."""
+        """Return when :meth:`look` must next be called even if no event occurs."""
         return self._wake_ms

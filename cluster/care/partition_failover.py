@@ -6,7 +6,7 @@ then keeps its lease, and no write is acknowledged. The coordinator recovers in 
 1. While too few replicas are in sync, it has the shard's nodes probe each other's ports. A slow or syncing
    replica still reaches the primary, so it never causes a failover.
 2. If the probes show for a node timeout that the primary is unreachable and that a replica is reachable, it
-   seals the replicas. Their offsets show which replicas have every acknowledged write, as after a crash.
+   fences the replicas. Their offsets show which replicas have every acknowledged write, as after a crash.
 3. It fences the primary with the pause of a switchover, and promotes one of these replicas. The primary's
    unacknowledged writes are discarded.
 """
@@ -29,7 +29,7 @@ reconnect."""
 PROBE_AGE_MS_MAX = 3_000
 """Results of older probe rounds are ignored, so a delayed coordinator does not act on stale evidence."""
 ATTEMPT_MS = 5_000
-"""How long sealing and fencing may take before the old primary is committed again."""
+"""How long fencing the replicas and the primary may take before the old primary is committed again."""
 BACKOFF_FIRST_MS = 10_000
 BACKOFF_MAX_MS = 300_000
 """The bounds of the exponential backoff between attempts on one shard."""
@@ -90,7 +90,7 @@ class PartitionFailover:
         return tuple(Errand(run=run, probe=now_ms) for run in nodes)
 
     def next_deadline_ms(self) -> int | None:
-        """When :meth:`watch` has to be called again."""
+        """Return when :meth:`watch` must next be called."""
         return self._probe_ms
 
     def decide(
@@ -102,7 +102,7 @@ class PartitionFailover:
         *,
         now_ms: int,
     ) -> Decision:
-        """Take the next step of the failover in progress."""
+        """Advance the failover in progress by one step."""
         attempt, leader, version = self._attempt, shard.leader, shard.entry_version
         assert attempt is not None, "a failover is in progress"
         assert leader is not None, "the shard's entry is unchanged since the failover began"
@@ -111,7 +111,7 @@ class PartitionFailover:
         candidates = look_at(shard, replicas, runs, rules)
         candidates = attrs.evolve(candidates, whole=(candidates.whole & attempt.targets) - candidates.barred)
         if now_ms >= deadline_ms or not (candidates.whole or candidates.unasked):
-            # A later version of the entry unseals the replicas and resumes the primary.
+            # A later version of the entry releases the fenced replicas and resumes the primary.
             return Decision(change=_enter(shard, leader, shard.sync_set))
         errands = tuple(Errand(run=report.run, seal=version) for report in candidates.unasked)
         if not candidates.whole:
@@ -176,7 +176,7 @@ def _targets(
     if not _is_partitioned(shard, probes, in_sync, rules):
         return frozenset()
     replicas = {run: data for run, data in nodes.items() if run != shard.leader}
-    # A forecast, as the replicas are not sealed yet. It avoids attempts that cannot succeed.
+    # Only a forecast, as the replicas are not fenced yet. It avoids attempts that cannot succeed.
     complete = with_acknowledged_writes(shard, replicas, runs, rules)
     return frozenset(
         run

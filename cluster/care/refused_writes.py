@@ -1,4 +1,6 @@
-"""Has a primary that refuses writes, as its disk is full, hand over to a copy that accepts them."""
+"""Triggers a switchover from a primary that refuses writes (a full disk, for example) to a healthy
+replica.
+"""
 
 from collections.abc import Iterable
 
@@ -9,16 +11,17 @@ from pycluster.cluster.charter.charter import MemberRecord, Run, ShardRecord
 from pycluster.cluster.messages.runs import RunReport
 
 SETTLE_MS = 2_000
-"""How long the primary has to refuse writes first: nodes that share its disk find out for themselves
-meanwhile."""
+"""How long the primary must refuse writes first. This gives nodes on the same disk time to detect the fault
+too.
+"""
 
 RETRY_MS = 30_000
-"""How long after one hand-over the next may begin: the disk of each copy may be nearly full."""
+"""The minimum interval between such switchovers, because every replica's disk may be nearly full."""
 
 
 @attrs.define
 class RefusedWrites:
-    """Decides when the primary of one shard should hand over."""
+    """Decides when a shard should switch over because its primary refuses writes."""
 
     _refusing: Run | None = None
     _due_ms: int | None = None
@@ -27,7 +30,7 @@ class RefusedWrites:
     def is_due(
         self, shard: ShardRecord, members: Iterable[MemberRecord], runs: RunTable, *, now_ms: int
     ) -> bool:
-        """Whether a hand-over should begin now; the caller then has to begin it."""
+        """Whether a switchover should start now. If True, the caller must start it."""
         owner = None if shard.leader is None else runs.live(shard.leader)
         able = owner is not None and _refuses(owner) and any(map(_may_lead, runs.copies_of(shard, members)))
         if not able:
@@ -42,7 +45,7 @@ class RefusedWrites:
         return True
 
     def next_deadline_ms(self) -> int | None:
-        """When :meth:`is_due` has something to say, if nothing changes."""
+        """Return when :meth:`is_due` will become true if nothing changes."""
         return self._due_ms
 
 

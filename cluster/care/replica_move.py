@@ -1,4 +1,4 @@
-"""Moves a replica to another shard, or out of the cluster; before that, its copy stops counting."""
+"""Moves a replica to another shard or out of the cluster, after removing it from the in-sync set."""
 
 import attrs
 
@@ -10,16 +10,19 @@ from pycluster.cluster.charter.shard_changes import BeginShard
 from pycluster.cluster.view import NodeId, ShardId
 
 MOVE_MS = 5_000
-"""How long the replicas that stay may take to get what only the leaving one has confirmed."""
+"""How long the remaining replicas may take to receive the writes that only the leaving replica
+acknowledged.
+"""
 STILL_NEEDED = "its shard needs this replica to confirm writes"
 NO_OTHER_COPY = "no other replica of its shard has all data yet"
 
 
 @attrs.define(kw_only=True)
 class ReplicaMove:
-    """One requested move; it is over when the node ``has_moved``, or there is a ``problem``.
+    """One requested replica move. It has finished when `has_moved` or `problem` is set.
 
-    ``shard_id`` is where it goes, a new shard if there is none of this id; None: it leaves the cluster.
+    `shard_id` is the destination shard, which is created if it does not exist. None removes the replica from
+    the cluster.
     """
 
     node_id: NodeId
@@ -30,22 +33,22 @@ class ReplicaMove:
 
     @property
     def is_over(self) -> bool:
-        """Whether the requester can be answered."""
+        """Whether the move has succeeded or failed."""
         return self.has_moved or bool(self.problem)
 
     def can_go(self, left: ShardRecord, charter: Charter, runs: RunTable) -> bool:
-        """Whether the shard can do without this copy: it has no data, or the nodes that stay have a copy
-        too."""
+        """Whether the shard can give up this replica: it holds no data, or another replica is up to date."""
         members = charter.members_by_shard[left.shard_id]
         counting = {report.run.node_id for report in runs.copies_of(left, members)}
         staying = {member.node_id for member in members} - {left.owner, self.node_id}
-        # If it is the last copy, or the others are off, the requester has accepted their loss.
+        # If this is the last replica, or the others are not running, the requester has accepted the lost
+        # redundancy.
         are_coming = any(runs.get(node_id) is not None for node_id in staying)
         holds_data = bool(left.slots or left.plain_port)
         return not holds_data or self.node_id not in counting or bool(counting & staying) or not are_coming
 
     def decide(self, left: ShardRecord, charter: Charter, runs: RunTable, *, now_ms: int) -> Change | None:
-        """The change that moves the node, once its copy has stopped counting in the old shard."""
+        """Return the change that moves the node, once the node has left the old shard's in-sync set."""
         member = charter.members_by_id.get(self.node_id)
         if (None if member is None else member.shard_id) == self.shard_id:
             self.has_moved = True

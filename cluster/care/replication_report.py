@@ -10,7 +10,7 @@ from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeId, ShardId
 
 
 def acknowledgement_waits(charter: Charter, lives: Lives) -> dict[ShardId, str]:
-    """The shards whose primaries cannot acknowledge writes, each with what it waits for."""
+    """Return the shards whose primaries cannot acknowledge writes, each with what it is waiting for."""
     return {
         shard.shard_id: f"replicas to acknowledge writes (NOACK): {_cause(shard, fault, charter, lives)}"
         for shard, fault in _faults(charter, lives)
@@ -19,7 +19,9 @@ def acknowledgement_waits(charter: Charter, lives: Lives) -> dict[ShardId, str]:
 
 
 def replication_stalls(charter: Charter, lives: Lives) -> Iterator[ReplicationStall]:
-    """The shards that accept writes although replication to some of their running replicas has stalled."""
+    """Yield the shards that accept writes although replication to some of their running replicas has
+    stalled.
+    """
     for shard, fault in _faults(charter, lives):
         if not fault.blocks_writes:
             problem = _cause(shard, fault, charter, lives)
@@ -37,7 +39,7 @@ def _faults(charter: Charter, lives: Lives) -> Iterator[tuple[ShardRecord, Repli
 
 
 def _cause(shard: ShardRecord, fault: ReplicationFault, charter: Charter, lives: Lives) -> str:
-    """The cause of a fault, and its remedy."""
+    """Describe the cause of a fault and, after a semicolon, its remedy."""
     primary = _address(shard.owner, charter)
     replicas = [
         each.node_id for each in charter.members_by_shard[shard.shard_id] if each.node_id != shard.owner

@@ -1,4 +1,4 @@
-"""Reports the state of a host's runs to the coordinator, and repeats that until it is confirmed."""
+"""Reports the state of a host's incarnations to the coordinator, and resends until it is acknowledged."""
 
 from pycluster.cluster.care.health import NodeHealth
 from pycluster.cluster.charter.charter import Charter
@@ -9,12 +9,13 @@ from pycluster.cluster.votes.outbox import Outbox
 
 
 class Reporter:
-    """What this host has reported, and whether the coordinator has confirmed it.
+    """Tracks this host's latest report and whether the coordinator has acknowledged it.
 
     Args:
-        first_number: Above all numbers of reports before the bus started, unless its state is a copy.
-        rules: The host's.
-        now_ms: The monotonic time of the start.
+        first_number: A sequence number above any used before the bus started, unless the state file was
+            restored from a backup.
+        rules: This host's failover rules.
+        now_ms: The monotonic start time.
     """
 
     def __init__(self, first_number: int, outbox: Outbox, rules: Rules, *, now_ms: int) -> None:
@@ -26,21 +27,21 @@ class Reporter:
         self._repeat_ms = now_ms
 
     def handle_heard(self, number: int) -> None:
-        """The coordinator has confirmed a report. Its number may be higher than any that this host
-        remembers."""
+        """Handle the coordinator's acknowledgement, whose sequence number may exceed any that this host has
+        sent.
+        """
         if number > self._number:
-            # This host's memory was restored from a copy: number its reports above those that were sent
+            # This host's state was restored from a backup: continue above the sequence numbers that it used
             # before.
             self._number, self._reported = number, None
         else:
             self._heard = max(self._heard, number)
 
     def handle_time(self, nodes: NodeHealth, charter: Charter, ballot: Ballot, *, now_ms: int) -> None:
-        """Report what is new, repeat what was not confirmed for a while, and report everything to a new
-        coordinator.
+        """Send a report if the state or the coordinator has changed, or resend an unacknowledged one.
 
-        ``ballot`` names the coordinator's term: the same host may return as coordinator and have forgotten
-        all.
+        `ballot` identifies the coordinator's term. The host id would not be enough, because the same host can
+        be re-elected after losing all reports.
         """
         state = (nodes.changes + charter.version, ballot)
         if state != self._reported:
@@ -64,5 +65,7 @@ class Reporter:
         self._outbox.send(ballot.host_id, report)
 
     def next_deadline_ms(self) -> int | None:
-        """When :meth:`handle_time` has something to do; None: all has been heard."""
+        """Return when :meth:`handle_time` must next be called, or None if the latest report was
+        acknowledged.
+        """
         return self._repeat_ms if self._heard < self._number else None

@@ -1,4 +1,4 @@
-"""What the coordinator knows of all runs: the reports of their hosts, and which hosts' leases are over."""
+"""The coordinator's table of all incarnations, built from host reports and the hosts' lease state."""
 
 from collections.abc import Iterable
 
@@ -22,22 +22,24 @@ class _HostRuns:
 
 
 class RunTable:
-    """The newest report of every host."""
+    """The latest report from every host, indexed by node."""
 
     def __init__(self) -> None:
         self._hosts: dict[HostId, _HostRuns] = {}
         self._by_node: dict[NodeId, tuple[HostId, RunReport]] = {}
         self._owners: dict[NodeId, RunReport] = {}
-        """What each node's run said last about the copies that count."""
+        """Each node's last report as a primary, which lists its up-to-date replicas."""
         self._ends: dict[NodeId, RunEnd] = {}
-        """The last end that was reported for each node; a bus that has restarted does not remember it."""
+        """The last final position reported for each node. It is kept here because a restarted bus
+        forgets it.
+        """
         self.over: frozenset[HostId] = frozenset()
-        """Hosts whose primaries can accept nothing more: out, and their last lease has ended."""
+        """Fenced hosts whose last lease has expired, so that their primaries can no longer accept writes."""
         self.silent: frozenset[HostId] = frozenset()
-        """Hosts that a majority of the voters has not heard for the node timeout."""
+        """Hosts that a quorum of voters has had no contact with for the node timeout."""
 
     def handle_report(self, host_id: HostId, report: HostReport) -> set[NodeId]:
-        """Take over a host's report; returns the nodes about which it says something new."""
+        """Record a host's report unless it is stale. Return the nodes whose state it changes."""
         known = self._hosts.get(host_id, _HostRuns(-1, {}, frozenset()))
         if report.number <= known.number:
             return set()
@@ -58,59 +60,69 @@ class RunTable:
         return changed | {run.node_id for run in ended ^ known.ended}
 
     def newest_report(self, host_id: HostId) -> int:
-        """The highest number that a report of this host had."""
+        """Return the highest sequence number among this host's reports."""
         return self._hosts[host_id].number
 
     def get(self, node_id: NodeId) -> RunReport | None:
-        """The present run of a node, if its host can be reached."""
+        """Return the report on a node's current incarnation, or None if there is none or its host is
+        unreachable.
+        """
         host_id, report = self._by_node.get(node_id, ("", None))
         return None if self.is_gone(host_id) else report
 
     def rules_of(self, host_id: HostId, rules: Rules) -> Rules:
-        """``rules``, with the way in which the host's primaries confirm writes, if the host has reported
-        it."""
+        """Return `rules` with the host's own durability settings substituted, if the host has reported
+        them.
+        """
         known = self._hosts.get(host_id)
         if known is None or known.copies is None or known.files_first is None:
             return rules
         return attrs.evolve(rules, copies=known.copies, files_first=known.files_first)
 
     def live(self, run: Run) -> RunReport | None:
-        """The report on exactly this run, if it is alive and connected to its bus."""
+        """Return the report on exactly this incarnation, if it is alive and connected to its bus."""
         report = self.get(run.node_id)
         return report if report is not None and report.run == run and report.is_connected else None
 
     def copies_of(self, shard: ShardRecord, members: Iterable[MemberRecord]) -> list[RunReport]:
-        """The replicas among these nodes whose copies of the shard count now."""
+        """Return the replicas among `members` that are currently up to date."""
         owner = self.get(shard.owner)
         reports = (self.get(member.node_id) for member in members if member.node_id != shard.owner)
         return [each for each in reports if each is not None and counts(each, shard.leader, owner)]
 
     def end_of(self, run: Run) -> RunEnd | None:
-        """Where the stream of a run ended; None: it has not ended, or that is not known."""
+        """Return an incarnation's final stream position, or None if it is alive or the position is
+        unknown.
+        """
         end = self._ends.get(run.node_id)
         return end if end is not None and end.run == run else None
 
     def counted_last(self, copy: Run, owner: Run) -> bool:
-        """Whether a copy counted according to the last report of an owner that may have gone with its
-        host."""
+        """Whether a replica was up to date in the last report of a primary, whose host may since have been
+        lost.
+        """
         said = self._owners.get(owner.node_id)
         counting = said.data.counting if said is not None and said.run == owner and said.data else None
         return counting is None or copy.run_id in counting
 
     def can_write(self, run: Run, host_id: HostId) -> bool:
-        """Whether a run may still accept writes: neither its end nor its host's is known."""
+        """Whether an incarnation may still accept writes: it is not known to have exited, and its host's
+        lease is not known to have expired.
+        """
         return host_id not in self.over and self.may_live(run, host_id)
 
     def is_heard(self, host_id: HostId) -> bool:
-        """Whether a host has reported and can be reached."""
+        """Whether a host has sent a report and is reachable."""
         return host_id in self._hosts and not self.is_gone(host_id)
 
     def is_gone(self, host_id: HostId) -> bool:
-        """Whether the voters have not heard a host for long."""
+        """Whether a host is unreachable, or is fenced with an expired lease."""
         return host_id in self.silent or host_id in self.over
 
     def may_live(self, run: Run, host_id: HostId) -> bool:
-        """Whether a run may still have its data in memory, as its end is not known."""
+        """Whether an incarnation may still hold its data in memory, because it is not known to have
+        exited.
+        """
         known = self._hosts.get(host_id)
         if known is None:
             return True

@@ -1,4 +1,4 @@
-"""The coordinator's care for one shard: it has an owner, and copies that count."""
+"""The controller for one shard: ensures that the shard has a primary and maintains its in-sync set."""
 
 from collections.abc import Mapping
 
@@ -20,19 +20,19 @@ from pycluster.cluster.view import NodeId, ShardId
 from pycluster.cluster.votes.ballots import NOT_DECIDED
 
 REPEAT_MS = 250
-"""After this long, a run that hasn't done what was asked of it is asked again."""
+"""A directive that has had no effect for this long is sent again."""
 
 
 @attrs.frozen(kw_only=True)
 class OwnerChange:
-    """A shard gets another owner.
+    """A change of a shard's primary, as recorded for the failover history.
 
     Attributes:
-        before: The previous owner; None if the shard had none.
-        offsets: Those of the copies that were compared to choose the next owner.
-        began_ms: When the shard lost its owner, or the hand-over began.
+        before: The previous primary, or None if the shard had none.
+        offsets: The offsets of the candidates that were compared.
+        began_ms: When the shard lost its primary, or when the switchover began.
         is_start: All processes of the shard had been stopped.
-        is_partitioned: The previous owner was alive, but its replicas could not reach it.
+        is_partitioned: The previous primary was alive, but its replicas could not reach it.
     """
 
     shard_id: ShardId
@@ -48,14 +48,14 @@ class OwnerChange:
 
 @attrs.define
 class ShardCare:
-    """What the coordinator knows of one shard beside the charter, and what it has planned for it.
+    """The coordinator's in-memory state for one shard, including the operations in progress.
 
     Attributes:
-        wake_ms: When to look at the shard again though nothing has happened; None: never.
-        waits_for: Why the shard cannot be written to; empty if it can.
-        vacant_since_ms: Since when it has had no owner that may write.
-        entering: The change of owner that was proposed last.
-        seen: The last owner that was known to live.
+        wake_ms: When to reconcile the shard again even if no event occurs; None for never.
+        waits_for: What the shard is waiting for before it can accept writes; empty if it is writable.
+        vacant_since_ms: When the shard lost its primary; None while it has one.
+        entering: The most recently proposed primary change.
+        seen: The last primary that was observed alive.
     """
 
     succession: Succession = attrs.field(factory=Succession)
@@ -72,13 +72,13 @@ class ShardCare:
 
     @property
     def is_calm(self) -> bool:
-        """Whether the shard has an owner, and is not about to get another."""
+        """Whether the shard has a primary and no failover or switchover in progress."""
         return self.handover is None and not self.waits_for
 
     def begin_handover(
         self, shard: ShardRecord | None, target: NodeId | None, *, is_forced: bool, now_ms: int
     ) -> Handover:
-        """Have the owner hand over. If a hand-over is under way, the caller gets that one."""
+        """Start a switchover, or return the one that is already in progress."""
         if self.handover is None:
             self.handover = Handover(
                 before=None if shard is None else shard.leader,
@@ -90,7 +90,7 @@ class ShardCare:
         return self.handover
 
     def begin_move(self, node_id: NodeId, shard_id: ShardId | None, *, now_ms: int) -> ReplicaMove:
-        """Have a replica leave this shard; refused while another one is leaving it."""
+        """Start moving a replica out of this shard. The move fails if another one is in progress."""
         move = ReplicaMove(node_id=node_id, shard_id=shard_id, deadline_ms=now_ms + MOVE_MS)
         if self.move is None:
             self.move = move
@@ -99,21 +99,21 @@ class ShardCare:
         return move
 
     def give_up(self) -> None:
-        """End what was asked for: another host is the coordinator now."""
+        """Fail the pending switchover and replica move because this host is no longer the coordinator."""
         if self.handover is not None:
             self.handover.outcome = Outcome.REPLACED
         if self.move is not None:
             self.move.problem = NOT_DECIDED
 
     def handle_new_owner(self, leader: Run | None) -> OwnerChange | None:
-        """The charter names another owner; returns the change if it is the one that was proposed here."""
+        """Handle a committed change of primary. Return its record if this controller proposed it."""
         entered, self.entering, self.vacant_since_ms = self.entering, None, None
         return entered if entered is not None and entered.run == leader else None
 
     def look(
         self, shard: ShardRecord, charter: Charter, runs: RunTable, rules: Rules, *, now_ms: int
     ) -> tuple[list[Change], tuple[Errand, ...]]:
-        """Decide what has to be changed in the charter, and what is wanted of runs."""
+        """Reconcile the shard. Return the map changes to propose and the directives to send."""
         changes: list[Change] = []
         probes: tuple[Errand, ...] = ()
         leader = shard.leader
@@ -139,7 +139,7 @@ class ShardCare:
         if self.handover is not None and self.handover.outcome is not None:
             # The in-sync set and the probes were not maintained during the switchover.
             self.handover, self.wake_ms = None, now_ms + REPEAT_MS
-        # Only the newest errand for a run is delivered, and a probe is the least urgent.
+        # Only the latest directive for an incarnation is delivered, and a probe has the lowest priority.
         busy = {errand.run for errand in decision.errands}
         return changes, (*decision.errands, *(probe for probe in probes if probe.run not in busy))
 
@@ -164,7 +164,7 @@ class ShardCare:
     def _find_owner(
         self, shard: ShardRecord, charter: Charter, runs: RunTable, rules: Rules, now_ms: int
     ) -> Decision:
-        """The shard has no owner that may write: bring the next one closer."""
+        """Advance the failover of a shard whose primary can no longer accept writes."""
         rules = self._rules_without_owner(rules)
         members = charter.members_by_shard[shard.shard_id]
         decision = self.succession.decide(shard, members, runs, rules, now_ms=now_ms)
@@ -175,7 +175,9 @@ class ShardCare:
         return decision
 
     def _rules_without_owner(self, rules: Rules) -> Rules:
-        """What has to be true before a shard without an owner gets one."""
+        """Return the rules for a failover. A pending forced switchover relaxes them; any other switchover
+        fails.
+        """
         if self.handover is None:
             return rules
         if self.handover.is_forced:
@@ -193,7 +195,7 @@ class ShardCare:
         changes: list[Change],
         now_ms: int,
     ) -> Decision:
-        """Continue what was asked for, and keep the sync set right; the shard has an owner that may write."""
+        """Advance pending operations and maintain the in-sync set of a shard that has a working primary."""
         members = charter.members_by_shard[shard.shard_id]
         if self.partition.began_ms(shard) is not None:
             self.waits_for = "a failover, as the replicas cannot reach the primary"
@@ -203,7 +205,8 @@ class ShardCare:
         if self.handover is not None:
             return self.handover.decide(shard, members, runs, now_ms=now_ms)
         if _is_interrupted(shard, charter, runs):
-            # Whoever began a hand-over or succession is gone, or its reason is: the owner goes on.
+            # A switchover or failover was abandoned. Commit the same primary again to release the fenced
+            # nodes.
             return Decision(
                 change=EnterOwner(
                     shard_id=shard.shard_id,
@@ -220,7 +223,8 @@ class ShardCare:
             leaving = self.move.node_id if self.move.can_go(shard, charter, runs) else None
             if self.move.is_over:
                 self.move = leaving = None
-        # Longer than it takes to notice that the owner's host is silent: that cuts links too.
+        # Longer than it takes to detect that the primary's host is unreachable, which also breaks replication
+        # links.
         absent_ms = rules.node_timeout_ms * 3 // 2
         wanted = self.sync_set.decide(
             shard, runs, members, copies=rules.copies, absent_ms=absent_ms, now_ms=now_ms, leaving=leaving
@@ -243,7 +247,7 @@ class ShardCare:
 
 
 def _is_interrupted(shard: ShardRecord, charter: Charter, runs: RunTable) -> bool:
-    """Whether a run has paused, or shown its offset, in the current version of this shard's entry."""
+    """Whether any node is paused or fenced at the current version of this shard's entry."""
     reports = (runs.get(member.node_id) for member in charter.members_by_shard[shard.shard_id])
     return any(
         report is not None

@@ -1,7 +1,7 @@
-"""Gives a shard that has lost its copies a replica of a shard that can do without it.
+"""Replica migration: reassigns a spare replica to an orphaned shard, one that has no running replica.
 
-A copy that only restarts is waited for, and so is one that still receives its data. Otherwise, the shard with
-the most copies that count gives one of them away, and the replica then receives the other shard's data.
+A replica that is only restarting or still syncing is waited for. Otherwise the shard with the most up-to-date
+replicas donates one, which then syncs from its new primary.
 """
 
 from collections.abc import Mapping
@@ -13,33 +13,33 @@ from pycluster.cluster.charter.charter import Charter, ShardRecord
 from pycluster.cluster.view import NodeId, ShardId
 
 ALONE_MS = 5_000
-"""How long a shard has been without a copy before it gets a replica of another one."""
+"""How long a shard must be without a running replica before it receives one from another shard."""
 GIVES_FROM = 2
-"""A shard needs at least this many copies to give one away."""
+"""The minimum number of up-to-date replicas that a shard needs to donate one."""
 
 
 @attrs.frozen
 class Gift:
-    """A replica that should move to another shard."""
+    """A replica and the shard that it should move to."""
 
     node_id: NodeId
     shard_id: ShardId
 
 
 class SpareReplicas:
-    """Tracks since when shards have been without a copy."""
+    """Tracks how long shards have been orphaned, and chooses replicas for them."""
 
     def __init__(self) -> None:
         self._alone_since_ms: dict[ShardId, int] = {}
         self._wake_ms: int | None = None
 
     def decide(self, charter: Charter, runs: RunTable, *, kept: int, now_ms: int) -> Gift | None:
-        """Choose a replica that is more useful in another shard; None if there is no such replica now.
+        """Choose a replica to move to an orphaned shard, or return None if no move is due.
 
         Args:
-            charter: The newest.
-            runs: All runs.
-            kept: Copies that remain where one is taken away.
+            charter: The latest committed cluster map.
+            runs: The reported state of all incarnations.
+            kept: The number of up-to-date replicas that the donor shard must keep.
             now_ms: The monotonic time.
         """
         shards = {shard.shard_id: shard for shard in charter.shards if not shard.plain_port}
@@ -63,7 +63,7 @@ class SpareReplicas:
         self._wake_ms = _next_ms(self._alone_since_ms, now_ms)
         if not due:
             return None
-        # One at a time: the next choice has to take the effect of this one into account.
+        # Move one replica at a time, so that the next choice sees the effect of this one.
         taker = min(due)
         self._alone_since_ms[taker] = now_ms
         self._wake_ms = now_ms + ALONE_MS
@@ -72,12 +72,12 @@ class SpareReplicas:
         return Gift(min(copies[best], key=lambda node_id: (hosts[node_id] == owner_host, node_id)), taker)
 
     def next_deadline_ms(self) -> int | None:
-        """When :meth:`decide` may have something to say though nothing has happened."""
+        """Return when :meth:`decide` must next be called even if no event occurs."""
         return self._wake_ms
 
 
 def has_replicas(charter: Charter, shard: ShardRecord, runs: RunTable) -> bool:
-    """Whether a shard has running replicas, even if they have yet to receive its data."""
+    """Whether a shard has running replicas, even if they have not synced yet."""
     members = charter.members_by_shard[shard.shard_id]
     reports = (runs.get(member.node_id) for member in members if member.node_id != shard.owner)
     return any(report is not None and report.is_connected for report in reports)

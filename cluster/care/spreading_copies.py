@@ -1,4 +1,4 @@
-"""Decides which shards get copies on a host that joins."""
+"""Replica placement: chooses which shards the nodes of a joining host replicate."""
 
 from collections import Counter
 
@@ -7,10 +7,11 @@ from pycluster.cluster.view import NodeId
 
 
 def owners_to_copy(charter: Charter, host_id: HostId, count: int) -> list[NodeId]:
-    """Choose for each of ``count`` new nodes of a host the primary that it is to replicate.
+    """Choose a primary to replicate for each of `count` new nodes on a host.
 
-    Shards whose only copies are on their owner's host come first, then those with the fewest copies. Nodes of
-    one host replicate different shards as long as there are enough. The list is empty if no shard has data.
+    Shards that span the fewest hosts come first, then those with the fewest nodes. Nodes of the same host
+    replicate different shards while there are enough shards. The list is empty if no shard has slots or a
+    plain port.
     """
     shards = _shards_to_copy(charter)
     hosts = {
@@ -33,7 +34,7 @@ def owners_to_copy(charter: Charter, host_id: HostId, count: int) -> list[NodeId
 
 
 def shards_to_copy_count(charter: Charter) -> int:
-    """How many nodes it takes to copy every shard that has slots or is behind a plain port."""
+    """Return the number of nodes needed for one replica of every shard that has slots or a plain port."""
     return len(_shards_to_copy(charter))
 
 

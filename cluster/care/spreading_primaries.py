@@ -1,4 +1,4 @@
-"""Spreads primaries over hosts again: after failovers, one host may lead most shards."""
+"""Rebalances primaries across hosts, since failovers can leave most of them on one host."""
 
 from collections import Counter, deque
 from collections.abc import Mapping, Sequence
@@ -10,7 +10,7 @@ from pycluster.cluster.view import NodeId, ShardId
 
 @attrs.frozen(kw_only=True)
 class Led:
-    """A shard: the node that leads it, and the hosts of all nodes that could."""
+    """A shard's current primary, and the host of every node that could be its primary."""
 
     shard_id: ShardId
     leader: NodeId
@@ -18,10 +18,10 @@ class Led:
 
 
 def spread_leaders(shards: Sequence[Led]) -> dict[ShardId, NodeId]:
-    """Choose nodes that should take over so that all hosts lead about equally many shards.
+    """Choose replicas to promote so that all hosts have about the same number of primaries.
 
-    A host may have to take one shard and pass on another. The shortest such chains are chosen, so that few
-    shards change their primaries.
+    A host may have to gain one primary and give up another. The shortest such chains are used, to keep the
+    number of switchovers low.
     """
     shards = sorted(shards, key=lambda shard: shard.shard_id)
     leaders = {shard.shard_id: shard.leader for shard in shards}
@@ -33,8 +33,9 @@ def spread_leaders(shards: Sequence[Led]) -> dict[ShardId, NodeId]:
 
 
 def _chain(shards: Sequence[Led], leaders: Mapping[ShardId, NodeId]) -> dict[ShardId, NodeId]:
-    """Find new leaders so that a host with most shards loses one, and one with at least two fewer gains
-    one."""
+    """Find the shortest chain of switchovers that shifts one primary from a host with the most primaries to a
+    host with at least two fewer (breadth-first search).
+    """
     led_by = {shard.shard_id: shard.hosts[leaders[shard.shard_id]] for shard in shards}
     counts = Counter({host: 0 for shard in shards for host in shard.hosts.values()})
     counts.update(led_by.values())

@@ -1,8 +1,8 @@
-"""Decides who owns a shard after its owner's end: a copy that counted then, or the node with the most data.
+"""Failover: chooses a shard's new primary after the old one has failed.
 
-From the moment a copy shows its offset, it takes nothing more from the old owner. If one of the copies
-counted when the owner ended, it leads at once. If none did, the owner's next run and its files are waited
-for, and compared with the others.
+Each replica is first fenced: once it has reported its offset, it accepts nothing more from the old primary.
+If a replica was up to date when the primary failed, it is promoted at once. Otherwise the failover waits for
+the old primary to restart and load its files, and then promotes the node with the most data.
 """
 
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
@@ -19,22 +19,23 @@ from pycluster.cluster.rules import Rules
 from pycluster.cluster.view import NodeId
 
 GATHER_MS = 50
-"""How long to wait for copies that have not shown their offset yet, when another one can lead."""
+"""How long to wait for the offsets of the remaining in-sync replicas once one replica is eligible."""
 
 SERVED_SHORTLY_MS = 3_000
 DELAY_FIRST_MS = 1_000
 DELAY_MAX_MS = 30_000
-"""The longest delay before a successor leads. An owner that dies within three seconds is replaced after a
-second, the next after two, and so on: a command that kills its server must not reach every copy in a
-moment."""
+"""The cap on the promotion backoff. A primary that dies within three seconds of its promotion is replaced
+after one second, the next after two, and so on, so that a command that crashes the server cannot take down
+every replica in quick succession.
+"""
 
 
 @attrs.frozen(kw_only=True)
 class Decision:
-    """What has to be done now, and when to check again at the latest.
+    """The change to propose and the directives to send now, and the latest time for the next check.
 
-    ``waits_for`` says why nothing more is done; ``offsets`` are the copies' offsets that the choice of the
-    next owner is based on.
+    `waits_for` describes what blocks further progress. `offsets` are the candidates' offsets on which the
+    choice of the new primary was based.
     """
 
     change: EnterOwner | None = None
@@ -46,14 +47,16 @@ class Decision:
 
 @attrs.frozen
 class _Awaited:
-    """A node that may have more data than any that has answered; it is given up at ``until_ms``."""
+    """A node that may have more data than any that has reported. It is awaited until `until_ms` (None:
+    forever).
+    """
 
     node_id: NodeId
     until_ms: int | None = None
 
 
 class Succession:
-    """Finds the next owner of one shard whenever the current one ends."""
+    """The failover state machine of one shard."""
 
     def __init__(self) -> None:
         self._leader: Run | None = None
@@ -62,18 +65,20 @@ class Succession:
         self._vacant_since_ms = 0
         self._asked_ms: int | None = None
         self._looked_ms: int | None = None
-        """When the copies were first asked what they have. After owners that died soon, that is after a
-        delay."""
+        """When the wait for candidates began, which is after any promotion backoff."""
         self._begun_ms: dict[Run, int] = {}
-        """When each run that may have data was first known."""
+        """When each incarnation that may hold data was first seen."""
         self._hung: frozenset[Run] = frozenset()
-        """Living runs of the sync set that were silent since the owner's end, and have not answered yet."""
+        """Live in-sync replicas that have been unresponsive since the primary failed, and have not reported
+        yet.
+        """
         self._short_lives = 0
 
     def handle_owner_alive(self, shard: ShardRecord, *, now_ms: int) -> None:
-        """The shard has an owner that may write."""
+        """Reset the failover state, because the shard has a primary that may accept writes."""
         if shard.leader != self._leader:
-            # An owner from before this coordinator's term, or after a hand-over, did not follow a death.
+            # The backoff only applies to a primary promoted by a failover, not to one that was promoted by a
+            # switchover or before this coordinator's term.
             began_ms = now_ms if self._is_vacant else now_ms - SERVED_SHORTLY_MS
             self._leader, self._leads_since_ms = shard.leader, began_ms
         elif now_ms - self._leads_since_ms >= SERVED_SHORTLY_MS:
@@ -91,7 +96,7 @@ class Succession:
         *,
         now_ms: int,
     ) -> Decision:
-        """Take the next step towards a new owner; the current one can accept nothing more."""
+        """Advance the failover by one step. The old primary must already be unable to accept writes."""
         if not self._is_vacant:
             self._is_vacant, self._vacant_since_ms = True, now_ms
             if self._leader is not None and now_ms - self._leads_since_ms < SERVED_SHORTLY_MS:
@@ -105,7 +110,7 @@ class Succession:
         if self._looked_ms is None:
             self._looked_ms = now_ms
         if shard.is_new:
-            # The shard has had no data yet, so no node can have more.
+            # A new shard has no data, so only its designated primary needs to be considered.
             members = [member for member in members if member.node_id == shard.owner]
         candidates = look_at(shard, members, runs, rules)
         errands = tuple(Errand(run=report.run, seal=shard.entry_version) for report in candidates.unasked)
@@ -118,15 +123,15 @@ class Succession:
             return _enter(shard, candidates, rules)
         hung_before, self._hung = self._hung, _hung_copies(shard, candidates, runs, self._hung)
         if hung_before - self._hung - candidates.shown.keys():
-            # One has been given up. Its next run gets the time to begin that the owner's had.
+            # A hung replica was killed. Give its next incarnation as much time to start as the primary had.
             self._looked_ms = now_ms
         awaited = [
             each
             for each in self._awaited(shard, members, candidates, runs, rules, now_ms, self._looked_ms)
             if each.until_ms is None or now_ms < each.until_ms
         ]
-        # A node whose copy did not count leads only if it has more than one that did, or than the owner's
-        # files.
+        # A node outside the in-sync set is promoted only if it has more data than a member of the set or the
+        # old primary's files.
         if not awaited and _is_somebody_named(shard, candidates):
             if not (barred := _barred_with_more(shard, candidates, rules)):
                 return _enter(shard, candidates, rules)
@@ -147,12 +152,12 @@ class Succession:
         now_ms: int,
         looked_ms: int,
     ) -> Iterator[_Awaited]:
-        """The nodes that may have more data than those that have answered."""
+        """Yield the nodes that may have more data than those that have reported."""
         end_ms = looked_ms + rules.node_timeout_ms
         named = _named(shard)
         end = None if shard.leader is None else runs.end_of(shard.leader)
-        # What was confirmed is on the disks of the runs that had it, or the owner has saved all it had in a
-        # file.
+        # The acknowledged writes are on the disks of the nodes that had them. (The other reason to wait for
+        # files is that the primary saved all its data on shutdown.)
         is_synced = end is not None and rules.copies > 0 and rules.files_first
         for member in members:
             node_id, report = member.node_id, runs.get(member.node_id)
@@ -164,7 +169,8 @@ class Succession:
                 began_ms = self._begun_ms.setdefault(report.run, now_ms)
                 is_loading = report.is_connected and report not in candidates.unasked
                 if report.run in self._hung:
-                    # Its host ends it before that, unless all it lacks is a connection with its bus.
+                    # Its host kills it before this deadline, unless it is running and has only lost its bus
+                    # connection.
                     yield _Awaited(node_id, began_ms + (COPY_TIMEOUTS + 2) * rules.node_timeout_ms)
                 elif began_ms <= end_ms:
                     yield _Awaited(node_id, None if is_loading else began_ms + rules.node_timeout_ms)
@@ -177,7 +183,9 @@ class Succession:
 
 
 def _are_others_there(shard: ShardRecord, members: Sequence[MemberRecord], runs: RunTable) -> bool:
-    """Whether another node has a copy, good or not, that a deadly command could reach."""
+    """Whether the shard has a running replica, up to date or not, that a crashing command could reach
+    next.
+    """
     reports = (runs.get(member.node_id) for member in members if member.node_id != shard.owner)
     return any(report is not None and report.is_connected for report in reports)
 
@@ -185,8 +193,11 @@ def _are_others_there(shard: ShardRecord, members: Sequence[MemberRecord], runs:
 def _hung_copies(
     shard: ShardRecord, candidates: Candidates, runs: RunTable, known: Container[Run]
 ) -> frozenset[Run]:
-    """The runs of the sync set that are silent. One that is ``known`` to have been stays so until it has
-    answered: its sign of life may come first."""
+    """Return the unresponsive members of the in-sync set.
+
+    A member in `known` stays in the result until it has reported its offset, because its heartbeat may resume
+    before the report arrives.
+    """
     reports = (runs.get(run.node_id) for run in shard.sync_set if run not in candidates.shown)
     return frozenset(
         each.run
@@ -196,20 +207,24 @@ def _hung_copies(
 
 
 def _named(shard: ShardRecord) -> dict[NodeId, Run]:
-    """The owner and the runs of the sync set, by node."""
+    """Return the primary and the members of the in-sync set, by node id."""
     return {run.node_id: run for run in (shard.leader, *shard.sync_set) if run is not None}
 
 
 def _is_somebody_named(shard: ShardRecord, candidates: Candidates) -> bool:
-    """Whether one of the nodes that answered belonged to the shard; if none is known to have, all may
-    count."""
+    """Whether the old primary's node or an in-sync node has reported. Any node qualifies if the cluster map
+    names no primary incarnation.
+    """
     named = _named(shard)
     return any(shard.leader is None or run.node_id in named for run in candidates.shown)
 
 
 def _barred_with_more(shard: ShardRecord, candidates: Candidates, rules: Rules) -> frozenset[Run]:
-    """Replicas that may not lead and have more than the others, which therefore wait. In eventual mode, only
-    the owner's files can replace them."""
+    """Return the barred replicas that block the failover because they have more data than every other
+    candidate.
+
+    In eventual mode they block it only while there is no other candidate, such as the restarted primary.
+    """
     if not candidates.shown.keys() - candidates.barred:
         return candidates.barred
     best = candidates.shown[candidates.best(shard)]
@@ -221,10 +236,11 @@ def _barred_with_more(shard: ShardRecord, candidates: Candidates, rules: Rules) 
 def _may_live_with_more(
     member: MemberRecord, named: Mapping[NodeId, Run], candidates: Candidates, runs: RunTable
 ) -> bool:
-    """Whether a process may be alive that has confirmed writes which no other node has."""
+    """Whether this node may be alive and hold acknowledged writes that no other node has."""
     if (run := named.get(member.node_id)) is not None:
         return runs.may_live(run, member.host_id)
-    # If all copies are gone, one that had to leave the set may have on disk what they had in memory.
+    # If the whole in-sync set is gone, a former member may have on disk the writes that the set had in
+    # memory.
     is_copy_there = any(named.get(run.node_id) == run for run in candidates.shown)
     return not is_copy_there and not runs.is_heard(member.host_id)
 
@@ -232,7 +248,7 @@ def _may_live_with_more(
 def _what_for(
     shard: ShardRecord, members: Sequence[MemberRecord], candidates: Candidates, awaited: Container[NodeId]
 ) -> str:
-    """What a shard waits for, as text for people."""
+    """Describe what the failover is waiting for, for display."""
     names = names_of(members)
     unasked = [report.run.node_id for report in candidates.unasked if report.run.node_id in awaited]
     if unasked:
@@ -242,7 +258,7 @@ def _what_for(
 
 
 def _what_else_for(shard: ShardRecord, members: Sequence[MemberRecord], barred: Iterable[Run]) -> str:
-    """What a shard waits for whose replicas have more data, but may not lead by themselves."""
+    """Describe the wait of a shard whose most advanced replicas are barred from automatic promotion."""
     names = names_of(members)
     those = ", ".join(sorted(names[run.node_id] for run in barred))
     return f"{names.get(shard.owner, 'its owner')}, as {those} may not lead: cluster-replica-no-failover"

@@ -1,13 +1,13 @@
-"""Keeps the sync set of a shard while its owner lives: which copies enter it, and which have to leave.
+"""Maintains a shard's in-sync set while its primary is alive.
 
-In eventual mode a replica enters when its copy counts. It leaves when the copy has not counted for a while
-although the owner was well all the time: an owner that hangs loses its links too, and then the copies are
-needed.
+In eventual mode, a replica joins the set when it is up to date. It is removed after it has lagged for a
+while, but only if the primary was healthy throughout: a hung primary also loses its replication links, and
+that is exactly when the replicas are needed.
 
-In acknowledged mode a copy leaves only when enough of the others have all that was ever confirmed. The owner
-says when that is so, and until then confirms nothing without both sets. As only members confirm, copies on
-the owner's own host are kept out while there are enough on others: what was confirmed survives the loss of a
-host.
+In acknowledged mode, a replica is removed only once enough of the others have every acknowledged write. The
+primary reports when that is the case, and until then requires acknowledgements from both the old and the new
+set. Only members of the set acknowledge writes, so replicas on the primary's host are excluded while other
+hosts have enough. Acknowledged writes then survive the loss of a host.
 """
 
 from collections.abc import Mapping, Sequence
@@ -22,7 +22,7 @@ from pycluster.cluster.view import NodeId
 
 
 class SyncSet:
-    """Watches the copies of one shard."""
+    """Tracks which replicas of one shard are lagging, and computes changes to its in-sync set."""
 
     def __init__(self) -> None:
         self._absent_since_ms: dict[Run, int] = {}
@@ -38,16 +38,16 @@ class SyncSet:
         now_ms: int,
         leaving: NodeId | None = None,
     ) -> ChangeSyncSet | Errand | None:
-        """Decide what has to be changed so that the set is right.
+        """Return the next change or directive needed to bring the in-sync set up to date, if any.
 
         Args:
-            shard: As the newest charter has it; its owner lives.
-            runs: All runs.
+            shard: The shard's entry in the latest cluster map. Its primary must be alive.
+            runs: The reported state of all incarnations.
             members: The nodes of the shard.
-            copies: How many a confirmed write needs; 0 in eventual mode.
-            absent_ms: How long a copy may be without its owner.
+            copies: The number of replicas that must acknowledge a write; 0 in eventual mode.
+            absent_ms: How long a replica may lag or be disconnected before it is removed.
             now_ms: The monotonic time.
-            leaving: A node that is to leave the shard as soon as the others can do without it.
+            leaving: A node to remove from the set as soon as that is safe.
         """
         present = {report.run for report in runs.copies_of(shard, members) if report.run.node_id != leaving}
         absent = [run for run in shard.sync_set if run not in present]
@@ -63,7 +63,7 @@ class SyncSet:
             if run.node_id not in (*replaced, leaving) and now_ms - self._absent_since_ms[run] < absent_ms
         }
         if copies and len(present) >= copies:
-            # A run that is known to have ended confirms nothing, and the others can do without it.
+            # An exited incarnation cannot acknowledge writes, and enough other replicas remain.
             kept = {run for run in kept if runs.may_live(run, hosts[run.node_id])}
         wanted = tuple(sorted(_abroad(present | kept, hosts, shard, copies)))
         if wanted == shard.sync_set:
@@ -73,8 +73,8 @@ class SyncSet:
             # The shard has no acknowledged write to protect, so the set may shrink below `copies`.
             staying = tuple(run for run in shard.sync_set if run.node_id != leaving)
             return None if staying == shard.sync_set else attrs.evolve(change, sync_set=staying)
-        # A set that is too small to confirm anything may be that of a new owner, which alone has what was
-        # confirmed before. Whoever joins the set needs that too.
+        # A set too small to acknowledge writes may belong to a new primary that holds the only copy of
+        # earlier acknowledged writes. A replica must receive those writes before it joins.
         is_enough = len(shard.sync_set) >= copies
         if not copies or (is_enough and set(wanted) >= set(shard.sync_set)):
             return change
@@ -82,20 +82,21 @@ class SyncSet:
             return None
         asked = tuple(run.run_id for run in wanted)
         said = None if owner is None else owner.data
-        # An earlier release does not say which entry its answer is about.
+        # Earlier releases do not report which entry version their reply refers to (it is 0).
         if said is not None and said.copies == asked and said.entry_version in (0, shard.entry_version):
             return change
         return Errand(run=shard.leader, copies=asked)
 
     def next_deadline_ms(self, absent_ms: int) -> int | None:
-        """When a missing copy will have been away for too long."""
+        """Return when the first lagging replica becomes due for removal."""
         first_ms = min(self._absent_since_ms.values(), default=None)
         return None if first_ms is None else first_ms + absent_ms
 
 
 def stands_back(charter: Charter, member: MemberRecord) -> bool:
-    """Whether a member's copy may be whole though it is not in the set, as copies on other hosts confirm
-    writes."""
+    """Whether a member may be up to date yet excluded from the in-sync set, because it shares the primary's
+    host and replicas on other hosts acknowledge the writes.
+    """
     shard = charter.shards_by_id[member.shard_id]
     hosts = {charter.members_by_id[run.node_id].host_id for run in shard.sync_set}
     owner_host = charter.members_by_id[shard.owner].host_id
@@ -103,6 +104,8 @@ def stands_back(charter: Charter, member: MemberRecord) -> bool:
 
 
 def _abroad(runs: set[Run], hosts: Mapping[NodeId, HostId], shard: ShardRecord, copies: int) -> set[Run]:
-    """The runs that should confirm writes: those on other hosts than the owner's, if there are enough."""
+    """Return the incarnations that should acknowledge writes: those not on the primary's host, if there are
+    enough.
+    """
     others = {run for run in runs if hosts[run.node_id] != hosts[shard.owner]}
     return others if copies and len(others) >= copies else runs

@@ -1,7 +1,7 @@
-"""The difference between two versions of the charter, so that sending a change costs as much as the change.
+"""Deltas between cluster map versions, so that a message's size depends on the change and not on the map.
 
-The result is checked against a digest of the whole charter. A host that started from something else notices
-that, and asks for the whole.
+The result of applying a delta is verified against a digest of the complete map. A host that applied it to a
+different base detects the mismatch and requests the complete map.
 """
 
 from collections.abc import Callable, Collection, Iterable
@@ -19,10 +19,10 @@ R = TypeVar("R", HostRecord, MemberRecord, ShardRecord)
 
 @attrs.frozen(kw_only=True)
 class Amendment:
-    """All differences from the version ``since``; new records are placed behind the old ones.
+    """The delta from map version `since` to `version`. New records are appended after the existing ones.
 
-    ``digest`` is of the whole charter that results. The other fields are as in :class:`Charter`; ``common``
-    is None if it stays as it is.
+    `digest` is the digest of the complete resulting map. The other fields are as in :class:`Charter`, except
+    that `common` is None if the cluster-wide settings are unchanged.
     """
 
     since: int = attrs.field(validator=is_counter)
@@ -41,7 +41,7 @@ class Amendment:
 
 
 def amendment_of(older: Charter, newer: Charter) -> Amendment:
-    """The difference that turns ``older`` into ``newer``."""
+    """Compute the delta that turns `older` into `newer`."""
     return Amendment(
         since=older.version,
         version=newer.version,
@@ -60,7 +60,7 @@ def amendment_of(older: Charter, newer: Charter) -> Amendment:
 
 
 def amended(charter: Charter, amendment: Amendment) -> Charter | None:
-    """Apply an amendment; None if it was made for another charter."""
+    """Apply a delta. Return None if it was computed for a different base map."""
     try:
         result = attrs.evolve(
             charter,
@@ -85,7 +85,7 @@ def _is_meant(result: Charter, amendment: Amendment) -> bool:
 def _entered(
     known: Callable[[str], R | None], records: Iterable[R], id_of: Callable[[R], str]
 ) -> tuple[R, ...]:
-    """The records that are new or changed."""
+    """Return the records that are new or changed."""
     pairs = ((known(id_of(each)), each) for each in records)
     return tuple(each for before, each in pairs if before is not each and before != each)
 

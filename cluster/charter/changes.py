@@ -1,6 +1,6 @@
-"""The changes of a charter. Each names the version that it was based on, and is refused if that has changed.
+"""Changes to the cluster map. A change is rejected if the entry that it was computed for has since changed.
 
-Several changes become one next version: five hundred promotions are one step of the agreement.
+Changes are batched into one new version, so five hundred promotions take a single Paxos round.
 """
 
 from collections.abc import Iterable
@@ -13,27 +13,28 @@ from pycluster.cluster.view import NodeId, ShardId
 
 
 class ChangeRefusedError(Exception):
-    """A change does not fit the present charter; the text says why."""
+    """A change cannot be applied to the current cluster map. The message gives the reason."""
 
 
 class Change(Protocol):
-    """One change of a charter."""
+    """One change to the cluster map."""
 
     def apply(self, draft: Charter) -> Charter:
-        """The draft with this change in it.
+        """Return `draft` with this change applied.
 
         Args:
-            draft: The next version, with the changes made to it so far.
+            draft: The next map version, including the earlier changes of the same batch.
+
         Raises:
-            ChangeRefusedError: it does not fit.
+            ChangeRefusedError: the change conflicts with `draft`.
         """
 
 
 def amend(charter: Charter, changes: Iterable[Change]) -> tuple[Charter, list[tuple[Change, str]]]:
-    """Apply changes to a charter. Returns the next version and the refused changes, each with its reason.
+    """Apply a batch of changes. Return the next map version and the rejected changes with their reasons.
 
-    If nothing changes, that is the same charter. After a change of voters, there is always a next version:
-    until then, a majority of the previous voters is needed as well.
+    If nothing changes, the same map object is returned. The exception is the version after a change of
+    voters, which is always created because it ends the joint quorum with the previous voters.
     """
     draft = attrs.evolve(charter, version=charter.version + 1, voters_before=charter.voters)
     first, refused = draft, []
@@ -48,12 +49,11 @@ def amend(charter: Charter, changes: Iterable[Change]) -> tuple[Charter, list[tu
 
 @attrs.frozen
 class Together:
-    """Several changes that are made in their order, all or none."""
+    """An atomic group of changes: they are applied in order, and either all succeed or none does."""
 
     changes: tuple[Change, ...]
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`Change`."""
         for change in self.changes:
             draft = change.apply(draft)
         return draft
@@ -61,7 +61,7 @@ class Together:
 
 @attrs.frozen(kw_only=True)
 class EnterOwner:
-    """A run owns its shard's data from now on; ``sync_set`` are the runs whose copies count beside it."""
+    """Make an incarnation the primary of its shard, with `sync_set` as the in-sync set."""
 
     shard_id: ShardId
     entry_version: int
@@ -69,7 +69,6 @@ class EnterOwner:
     sync_set: tuple[Run, ...] = ()
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`Change`."""
         shard = _current(draft, self.shard_id, self.entry_version)
         _check_members(draft, shard, (self.run, *self.sync_set))
         entered = attrs.evolve(
@@ -81,22 +80,21 @@ class EnterOwner:
             is_new=False,
         )
         if shard.leader != self.run:
-            # Imports and exports are between two runs, and one of them no longer owns its shard.
+            # A migration runs between two specific primaries, so it cannot survive the replacement of either.
             draft, entered = _without_imports(draft, entered)
-        # The same owner may be entered again: runs that have paused or shown their offset resume by that.
+        # Bump the entry version even if the primary is unchanged: that releases paused and fenced nodes.
         return with_shard(draft, attrs.evolve(entered, entry_version=draft.version))
 
 
 @attrs.frozen(kw_only=True)
 class ChangeSyncSet:
-    """Exactly these runs are the sync set from now on."""
+    """Replace a shard's in-sync set."""
 
     shard_id: ShardId
     entry_version: int
     sync_set: tuple[Run, ...]
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`Change`."""
         shard = _current(draft, self.shard_id, self.entry_version)
         _check_members(draft, shard, self.sync_set)
         return with_shard(draft, attrs.evolve(shard, sync_set=tuple(sorted(self.sync_set))))
@@ -104,12 +102,11 @@ class ChangeSyncSet:
 
 @attrs.frozen(kw_only=True)
 class ChangeMemberAddress:
-    """A member has another address."""
+    """Update a member's address."""
 
     member: MemberRecord
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`Change`."""
         known = draft.members_by_id.get(self.member.node_id)
         if known is None or (known.shard_id, known.host_id) != (self.member.shard_id, self.member.host_id):
             raise ChangeRefusedError(f"node {self.member.node_id} is no such member")
@@ -119,13 +116,12 @@ class ChangeMemberAddress:
 
 @attrs.frozen(kw_only=True)
 class MoveMember:
-    """A replica belongs to another shard from now on."""
+    """Move a replica that is not in the in-sync set to another shard."""
 
     node_id: NodeId
     shard_id: ShardId
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`Change`."""
         left, joined = draft.shard_of(self.node_id), draft.shards_by_id.get(self.shard_id)
         if left is None or joined is None:
             raise ChangeRefusedError(f"there is no node {self.node_id} or no shard {self.shard_id}")
@@ -137,8 +133,8 @@ class MoveMember:
             attrs.evolve(each, shard_id=self.shard_id) if each.node_id == self.node_id else each
             for each in draft.members
         )
-        # Runs compare versions of entries, so the entry that the node comes to has to be newer than the one
-        # that it leaves.
+        # Nodes compare entry versions, so the destination's entry must be newer than the one that the node
+        # knows.
         shards = (
             attrs.evolve(each, entry_version=draft.version) if each in (left, joined) else each
             for each in draft.shards
@@ -148,13 +144,12 @@ class MoveMember:
 
 @attrs.frozen(kw_only=True)
 class SetHostOut:
-    """Whether a host is out: voters do not renew the lease of such a host."""
+    """Fence or unfence a host. Voters do not renew the lease of a fenced host."""
 
     host_id: HostId
     is_out: bool
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`Change`."""
         host = draft.hosts_by_id.get(self.host_id)
         if host is None:
             raise ChangeRefusedError(f"host {self.host_id} is not part of the cluster")
@@ -166,12 +161,11 @@ class SetHostOut:
 
 @attrs.frozen(kw_only=True)
 class AddHost:
-    """A host joins, at first without nodes or a vote."""
+    """Add a host, initially without nodes and not as a voter."""
 
     host: HostRecord
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`Change`."""
         if self.host.host_id in draft.hosts_by_id:
             raise ChangeRefusedError(f"host {self.host.host_id} is part of the cluster already")
         return attrs.evolve(draft, hosts=(*draft.hosts, self.host))
@@ -179,13 +173,12 @@ class AddHost:
 
 @attrs.frozen(kw_only=True)
 class ChangeVoter:
-    """One host gets or loses its vote."""
+    """Add one host to the voters, or remove one."""
 
     host_id: HostId
     votes: bool
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`Change`."""
         if draft.voters != draft.voters_before:
             raise ChangeRefusedError("voters change one at a time")
         if (self.host_id in draft.voters) == self.votes:
@@ -203,10 +196,9 @@ class ChangeVoter:
 
 @attrs.frozen
 class SettleVoters:
-    """Makes the next version after a change of voters, from which on the previous voters are not needed."""
+    """A no-op that forces the version after a change of voters, which ends the joint quorum."""
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`Change`."""
         return draft
 
 
@@ -227,10 +219,10 @@ def _check_members(draft: Charter, shard: ShardRecord, runs: Iterable[Run]) -> N
 
 
 def with_shard(draft: Charter, shard: ShardRecord) -> Charter:
-    """The draft with a new record of one shard.
+    """Return `draft` with one shard's record replaced, and its entry version bumped if the record differs.
 
     Raises:
-        ChangeRefusedError: it conflicts with the other shards.
+        ChangeRefusedError: the record conflicts with the other shards.
     """
     known = draft.shards_by_id[shard.shard_id]
     if shard == known:
@@ -243,7 +235,7 @@ def with_shard(draft: Charter, shard: ShardRecord) -> Charter:
 
 
 def _without_imports(draft: Charter, shard: ShardRecord) -> tuple[Charter, ShardRecord]:
-    """End all imports to and from a shard."""
+    """Abort all imports into and out of a shard."""
     for other in draft.shards:
         kept = tuple(each for each in other.imports if each.source != shard.shard_id)
         if other.shard_id != shard.shard_id and kept != other.imports:

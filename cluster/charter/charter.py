@@ -1,9 +1,8 @@
-"""The charter: the one value that a cluster agrees on, with a version.
+"""The cluster map: the single versioned value that the hosts agree on.
 
-It says who is a host, who votes, who is a member, and for every shard which slots it has, which run of a
-node's process may accept writes to them, and whose copies count. Health, links and offsets are not in it:
-they may be wrong without harm. Every change makes the next version, by
-:mod:`pycluster.cluster.charter.changes`.
+It lists the hosts, the voters and the member nodes. For each shard it records the slots, the incarnation that
+may accept writes, and the in-sync set. Health, link states and offsets are not part of it, because they may
+be wrong without harm. Every change creates a new version; see :mod:`pycluster.cluster.charter.changes`.
 """
 
 import hashlib
@@ -40,7 +39,9 @@ RunId = str
 
 @attrs.frozen(kw_only=True, order=True)
 class Run:
-    """One life of a node's process. A slot belongs to a run: a restarted process owns nothing."""
+    """One incarnation of a node's process. Slots belong to an incarnation, so a restarted process owns
+    nothing.
+    """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
     run_id: RunId = attrs.field(validator=is_hex_id)
@@ -48,11 +49,11 @@ class Run:
 
 @attrs.frozen
 class _Entry:
-    """A record of the charter; most versions share it with the one before."""
+    """The base class of cluster map records. Unchanged records are shared between map versions."""
 
     @cached_property
     def digest(self) -> bytes:
-        """A digest of the record; equal records have the same on all hosts."""
+        """The digest of the record. Equal records have the same digest on every host."""
         return _digest(cbor2.dumps(to_plain(self)))
 
 
@@ -60,8 +61,10 @@ class _Entry:
 class HostRecord(_Entry):
     """A host: one bus with its nodes.
 
-    ``is_out``: no voter renews its lease, because its primaries are being replaced. ``changed_version`` is
-    when that changed last: a host that doesn't follow this version yet gets no lease.
+    Attributes:
+        is_out: The host is fenced: no voter renews its lease, so that its primaries can be replaced.
+        changed_version: The map version that last changed `is_out`. The host gets no lease until it has
+            applied this version.
     """
 
     host_id: HostId = attrs.field(validator=is_hex_id)
@@ -73,7 +76,7 @@ class HostRecord(_Entry):
 
 @attrs.frozen(kw_only=True)
 class MemberRecord(_Entry):
-    """A node: its host, the shard whose data it has, and the addresses for clients and other hosts."""
+    """A node: its host, its shard, and its addresses for clients and for other hosts."""
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
     host_id: HostId = attrs.field(validator=is_hex_id)
@@ -87,24 +90,25 @@ class MemberRecord(_Entry):
 
 @attrs.frozen(kw_only=True)
 class ShardRecord(_Entry):
-    """A shard: who owns its data, and whose copies count.
-
-    The data is that of slots, or of all that clients keep behind a plain port.
+    """A shard's entry in the cluster map. A shard serves either a set of slots or a plain port.
 
     Attributes:
-        config_epoch: The version that last changed its owner or its slots.
-        entry_version: The version that last changed anything in this record. Whoever wants a change names it.
-        owner: The node that owns the data, or did last.
-        owner_run: The run of it that may accept writes; None: none may until a run is entered.
-        sync_set: Runs of replicas whose copies are whole. One of them is the next owner, and in acknowledged
-            mode only they confirm writes.
-        is_new: No run has owned it yet, so there is no data that a copy could lack.
-        plain_port: Where clients reach it that know nothing of clusters; 0: it is for slots.
-        imports: Slots that are on their way to it. They belong to their source until one change moves them.
-        open_slots: Slots whose keys a tool moves one by one, in ascending order.
+        config_epoch: The map version that last changed the shard's primary or slots.
+        entry_version: The map version that last changed anything in this record. A change quotes it as its
+            precondition.
+        owner: The node that is the primary, or was most recently.
+        owner_run: The run id of the primary's incarnation that may accept writes. If None, no process may
+            write until one is promoted.
+        sync_set: The in-sync set: replica incarnations with a complete copy of the data. The next primary is
+            chosen from them, and in acknowledged mode only they acknowledge writes.
+        is_new: The shard has never had a primary incarnation, so there is no data to lose.
+        plain_port: The port for clients that are not cluster-aware; 0 for a shard that serves slots.
+        imports: Slots being migrated to this shard. They belong to their source until one change transfers
+            them.
+        open_slots: Slots that a tool is migrating key by key, in ascending order.
 
-    The run that leads a shard for slots deletes keys that are neither in its slots nor on their way to it. So
-    a source keeps what it sends until the charter says that it belongs to somebody else.
+    The primary of a shard that serves slots deletes any key outside its slots and imports. A migration source
+    therefore keeps its keys until the map assigns their slots to another shard.
     """
 
     shard_id: ShardId = attrs.field(validator=is_hex_id)
@@ -132,7 +136,7 @@ class ShardRecord(_Entry):
 
     @cached_property
     def leader(self) -> Run | None:
-        """The run that may accept writes."""
+        """The incarnation that may accept writes, or None if there is none."""
         return None if self.owner_run is None else Run(node_id=self.owner, run_id=self.owner_run)
 
     @property
@@ -142,21 +146,23 @@ class ShardRecord(_Entry):
 
     @property
     def title(self) -> str:
-        """How people call the shard: by its slots, such as ``0-5460``, ``no slots``, or ``port 6379``."""
+        """The shard's display name, such as `0-5460`, `no slots` or `port 6379`."""
         return f"port {self.plain_port}" if self.plain_port else " ".join(map(str, self.slots)) or "no slots"
 
 
 @attrs.frozen(kw_only=True)
 class Charter:
-    """The whole value that the cluster agrees on.
+    """One version of the cluster map.
 
     Attributes:
-        voters: Hosts whose majority decides.
-        voters_before: Those of the version before: a majority of them is needed as well.
-        voters_version: The version that last changed who votes.
-        common: The settings that the cluster gives all nodes.
+        voters: The hosts that act as Paxos acceptors.
+        voters_before: The voters of the previous version. A quorum needs a majority of both sets (a joint
+            quorum).
+        voters_version: The map version that last changed the voters.
+        common: The cluster-wide settings, which apply to all nodes.
+
     Raises:
-        ValueError: ids are repeated or unknown, a slot or plain port has two owners, or an epoch is beyond
+        ValueError: an id is duplicated or unknown, a slot or plain port has two owners, or an epoch exceeds
             the version.
     """
 
@@ -205,7 +211,9 @@ class Charter:
                 raise ValueError(f"node {node_id} is no member of shard {shard.shard_id}")
 
     def _check_moving_slots(self) -> None:
-        """Check that imported and open slots belong to the right shards, and move one way only."""
+        """Check that imported and open slots belong to the right shards, and that no slot is in two
+        migrations.
+        """
         imported = [slots for shard in self.shards for each in shard.imports for slots in each.slots]
         if (slot := first_overlap(imported)) is not None:
             raise ValueError(f"slot {slot} is on its way twice")
@@ -222,37 +230,35 @@ class Charter:
 
     @cached_property
     def digest(self) -> bytes:
-        """A digest of the charter; equal charters have the same on all hosts."""
+        """The digest of the complete map. Equal maps have the same digest on every host."""
         numbers = (self.cluster_id, self.version, self.voters, self.voters_before, self.voters_version)
         counts = (len(self.hosts), len(self.members), len(self.shards))
         entries = (*self.hosts, *self.members, *self.shards)
-        # Hosts of earlier versions know no settings, and have the same digest as long as there are none.
+        # Earlier releases have no cluster-wide settings, so the digest matches theirs until settings are
+        # used.
         common = self.common.data if self.has_settings else b""
         return _digest(cbor2.dumps((numbers, counts)) + b"".join(each.digest for each in entries) + common)
 
     @property
     def has_settings(self) -> bool:
-        """Whether the cluster has ever given its nodes settings."""
+        """Whether a cluster-wide setting has ever been set."""
         return self.common.version > 0
 
     @cached_property
     def hosts_by_id(self) -> Mapping[HostId, HostRecord]:
-        """Hosts by their ids."""
         return MappingProxyType({host.host_id: host for host in self.hosts})
 
     @cached_property
     def members_by_id(self) -> Mapping[NodeId, MemberRecord]:
-        """Members by their ids."""
         return MappingProxyType({member.node_id: member for member in self.members})
 
     @cached_property
     def shards_by_id(self) -> Mapping[ShardId, ShardRecord]:
-        """Shards by their ids."""
         return MappingProxyType({shard.shard_id: shard for shard in self.shards})
 
     @cached_property
     def members_by_shard(self) -> Mapping[ShardId, tuple[MemberRecord, ...]]:
-        """The members of each shard, in the order of the charter."""
+        """The members of each shard, in map order."""
         found: dict[ShardId, list[MemberRecord]] = {shard.shard_id: [] for shard in self.shards}
         for member in self.members:
             found[member.shard_id].append(member)
@@ -260,23 +266,23 @@ class Charter:
 
     @cached_property
     def names(self) -> Mapping[NodeId, str]:
-        """Short names of the members for people, by id."""
+        """The display name of each member, by node id."""
         return MappingProxyType(names_of(self.members))
 
     def shard_of(self, node_id: NodeId) -> ShardRecord | None:
-        """The shard of a member; None if there is no such member."""
+        """Return a member's shard, or None if the node is not a member."""
         member = self.members_by_id.get(node_id)
         return None if member is None else self.shards_by_id[member.shard_id]
 
     def has_majority(self, hosts: frozenset[HostId] | set[HostId]) -> bool:
-        """Whether these hosts are a majority of the voters, and also of those of the version before."""
+        """Whether `hosts` form a joint quorum: a majority of both the current and the previous voters."""
         return all(
             2 * len(hosts.intersection(each)) > len(each) for each in (self.voters, self.voters_before)
         )
 
 
 def names_of(members: Collection[MemberRecord]) -> dict[NodeId, str]:
-    """Short names of nodes by id. Nodes of several hosts with the same name are called ``HOST:PORT``."""
+    """Return display names by node id. If the nodes span several hosts, the names are `HOST:PORT`."""
     are_apart = len({member.host_id for member in members}) > 1
     return {
         member.node_id: f"{member.host}:{member.port}" if are_apart else member.name for member in members

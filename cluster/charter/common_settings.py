@@ -1,4 +1,4 @@
-"""The settings that a cluster gives all nodes of all hosts, as the charter has them."""
+"""Cluster-wide settings as stored in the cluster map. They apply to all nodes of all hosts."""
 
 from functools import cached_property
 
@@ -10,14 +10,14 @@ from pycluster.cluster.view import is_counter
 from pycluster.cluster.wire import to_plain
 
 CHARS_MAX = 256 * 1024
-"""What all names and values may take together: the charter has to fit into a message."""
+"""The limit on the total length of all names and values, so that the cluster map fits into one message."""
 
 
 @attrs.frozen(kw_only=True)
 class CommonSetting:
-    """A setting by Redis's name.
+    """One cluster-wide setting, under its Redis name.
 
-    ``version`` is that of the charter in which it was given last, be it the same value again.
+    `version` is the map version in which it was last set, even if it was set to the same value.
     """
 
     name: str = attrs.field(validator=instance_of(str))
@@ -27,12 +27,12 @@ class CommonSetting:
 
 @attrs.frozen(kw_only=True)
 class CommonSettings:
-    """All of them, in the order of their names.
+    """All cluster-wide settings, sorted by name.
 
-    ``version`` is that of the charter that changed them last. Whoever wants a change names it.
+    `version` is the map version that last changed them. A change quotes it as its precondition.
 
     Raises:
-        ValueError: a name is there twice, or they are too long.
+        ValueError: a name is duplicated or out of order, or the total length exceeds `CHARS_MAX`.
     """
 
     version: int = attrs.field(default=0, validator=is_counter)
@@ -47,9 +47,9 @@ class CommonSettings:
 
     @cached_property
     def data(self) -> bytes:
-        """All of it as bytes; equal settings have the same on all hosts."""
+        """The CBOR encoding. Equal settings have the same encoding on every host."""
         return cbor2.dumps(to_plain(self))
 
 
 NO_SETTINGS = CommonSettings()
-"""Those of a cluster that has never been given any."""
+"""The settings of a cluster in which none has ever been set."""

@@ -1,4 +1,4 @@
-"""Changes of the hosts of a cluster and of their addresses."""
+"""Cluster map changes that remove a host or update its address."""
 
 import attrs
 
@@ -9,14 +9,13 @@ from pycluster.cluster.view import is_host, is_port
 
 @attrs.frozen(kw_only=True)
 class ChangeHostAddress:
-    """A host's bus has another address; it is the same host."""
+    """Update the bus address of an existing host."""
 
     host_id: HostId
     bus_host: str = attrs.field(validator=is_host)
     bus_port: int = attrs.field(validator=is_port)
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`~pycluster.cluster.charter.changes.Change`."""
         host = draft.hosts_by_id.get(self.host_id)
         if host is None:
             raise ChangeRefusedError(f"host {self.host_id} is not part of the cluster")
@@ -26,12 +25,11 @@ class ChangeHostAddress:
 
 @attrs.frozen(kw_only=True)
 class RemoveHost:
-    """A host that is out leaves for good, together with its nodes."""
+    """Permanently remove a fenced host and its nodes."""
 
     host_id: HostId
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`~pycluster.cluster.charter.changes.Change`."""
         host = draft.hosts_by_id.get(self.host_id)
         if host is None:
             raise ChangeRefusedError(f"host {self.host_id} is not part of the cluster")

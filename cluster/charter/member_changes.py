@@ -1,4 +1,4 @@
-"""Changes of the members of a cluster: nodes that join and leave, and shards that begin and end with them."""
+"""Cluster map changes that add or remove nodes, and the shards that are created or removed with them."""
 
 import attrs
 
@@ -10,18 +10,17 @@ from pycluster.cluster.wire import LATER
 
 @attrs.frozen(kw_only=True)
 class AddMember:
-    """A node joins: as a replica if its shard exists, otherwise as the owner of a new shard without slots.
+    """Add a node: as a replica if its shard exists, otherwise as the primary of a new shard without slots.
 
     Attributes:
-        member: The node; its copy counts when it is whole.
-        plain_port: What a new shard is behind; 0: it is to get slots.
+        member: The node. A replica joins the in-sync set later, once it has synced.
+        plain_port: The plain port of a new shard; 0 for a shard that will serve slots.
     """
 
     member: MemberRecord
     plain_port: int = attrs.field(default=0, validator=is_port)
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`~pycluster.cluster.charter.changes.Change`."""
         member, shards = self.member, draft.shards
         if member.node_id in draft.members_by_id:
             raise ChangeRefusedError(f"node {member.node_id} is a member already")
@@ -44,12 +43,11 @@ class AddMember:
 
 @attrs.frozen(kw_only=True)
 class RemoveMember:
-    """A replica whose copy has stopped counting leaves the cluster."""
+    """Remove a replica that is not in the in-sync set from the cluster."""
 
     node_id: NodeId
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`~pycluster.cluster.charter.changes.Change`."""
         shard = draft.shard_of(self.node_id)
         if shard is None:
             raise ChangeRefusedError(f"node {self.node_id} is no member")
@@ -58,7 +56,7 @@ class RemoveMember:
         return attrs.evolve(
             draft,
             members=tuple(each for each in draft.members if each.node_id != self.node_id),
-            # The shard's entry counts as changed, so that the coordinator looks after the shard.
+            # Bump the entry version, so that the controller reconciles the shard.
             shards=tuple(
                 attrs.evolve(each, entry_version=draft.version) if each is shard else each
                 for each in draft.shards
@@ -68,18 +66,17 @@ class RemoveMember:
 
 @attrs.frozen(kw_only=True)
 class RemoveShard:
-    """A shard without slots ends, and its nodes leave the cluster.
+    """Remove a shard that has no slots, together with its nodes.
 
     Attributes:
-        shard_id: The shard.
-        drops_data: Whether it ends although it has data behind a plain port.
+        shard_id: The shard to remove.
+        drops_data: Remove the shard even if it serves a plain port, which discards its data.
     """
 
     shard_id: ShardId
     drops_data: bool = attrs.field(default=False, metadata={LATER: True})
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`~pycluster.cluster.charter.changes.Change`."""
         shard = draft.shards_by_id.get(self.shard_id)
         if shard is None:
             raise ChangeRefusedError(f"there is no shard {self.shard_id}")

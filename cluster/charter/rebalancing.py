@@ -1,7 +1,7 @@
-"""Plans which slots have to move so that each shard has its share: as few as possible, and always the same
-ones.
+"""Plans slot rebalancing. Plans are deterministic and move as few slots as possible.
 
-The shares are of a cost that every slot has: one for each slot, its number of keys, or its measured load.
+Each shard gets a weighted share of the total cost. The cost of a slot is 1, its number of keys, or its
+measured load.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -15,8 +15,9 @@ from pycluster.cluster.view import ShardId
 ALIKE: Sequence[int] = (1,) * SLOT_COUNT
 """The same cost for every slot."""
 HOT = 8
-"""A slot that costs this many times the average moves by itself; others move with their neighbours, so that
-the slots of a shard stay in few ranges."""
+"""A slot that costs more than this multiple of the average is moved individually. Other slots move together
+with their neighbours, which keeps the number of ranges per shard low.
+"""
 
 
 PASSES_MAX = 8
@@ -24,7 +25,7 @@ PASSES_MAX = 8
 
 @attrs.frozen(kw_only=True)
 class WeightedShard:
-    """A shard with its slots; ``weight`` is its share relative to the others', 0 if it is to have none."""
+    """A shard with its slots. `weight` is its share relative to the other shards; 0 means no slots."""
 
     shard_id: ShardId
     slots: tuple[SlotRange, ...] = ()
@@ -41,12 +42,11 @@ class Transfer:
 
     @property
     def slot_count(self) -> int:
-        """The number of slots."""
         return sum(map(len, self.slots))
 
 
 class NoTakerError(ValueError):
-    """No shard is left that could take the slots."""
+    """No remaining shard can receive the slots."""
 
 
 def rebalance(
@@ -54,18 +54,19 @@ def rebalance(
 ) -> tuple[Transfer, ...]:
     """Plan the transfers that give each shard its share.
 
-    With equal costs, shares are exact and no other plan moves fewer slots.
+    With uniform costs, the shares are exact and no other plan moves fewer slots.
 
     Args:
-        shards: All shards that may have slots.
-        costs: Of each slot, 0 or more.
-        tolerance: Nothing moves while every shard is within this part of its share, as measured costs are
-            never quite even.
+        shards: All shards that may own slots.
+        costs: The non-negative cost of each slot.
+        tolerance: Nothing moves while every shard is within this fraction of its share, because measured
+            costs are never exactly even.
+
     Raises:
         NoTakerError: all weights are 0.
     """
     planned = list(shards)
-    # A shard that takes a hot slot may have too much then, and gives others away in the next pass.
+    # A shard that receives a hot slot may exceed its share, and sheds other slots in the next pass.
     for _ in range(PASSES_MAX):
         if not (transfers := _plan(planned, costs, tolerance)):
             break
@@ -74,7 +75,7 @@ def rebalance(
 
 
 def _plan(shards: Collection[WeightedShard], costs: Sequence[int], tolerance: float) -> tuple[Transfer, ...]:
-    """One pass, in which each shard either gives or takes."""
+    """Plan one pass, in which each shard either donates or receives slots."""
     held = _held(shards, costs)
     shares = _shares(shards, held, sum(held.values()))
     leaving = [shard for shard in shards if not shard.weight]
@@ -94,11 +95,12 @@ def _plan(shards: Collection[WeightedShard], costs: Sequence[int], tolerance: fl
 def vacate(
     shards: Collection[WeightedShard], leaving: Collection[ShardId], costs: Sequence[int] = ALIKE
 ) -> tuple[Transfer, ...]:
-    """Plan the transfers that leave some shards without slots. The others keep theirs, and the one with the
-    least gets most.
+    """Plan the transfers that drain all slots from the `leaving` shards.
+
+    The other shards keep their slots, and the least loaded one receives the most.
 
     Raises:
-        NoTakerError: there are no others.
+        NoTakerError: no other shard can receive slots.
     """
     held = _held(shards, costs)
     givers = [shard for shard in shards if shard.shard_id in leaving]
@@ -109,7 +111,7 @@ def vacate(
         less = [shard for shard in takers if held[shard.shard_id] <= shares[shard.shard_id]]
         if len(less) == len(takers):
             break
-        # A shard with more than its share keeps that, and the others share what is left.
+        # A shard above its share keeps its slots and receives none; the shares are recomputed for the rest.
         takers = less
     deal = _Deal(costs, {each: share - held[each] for each, share in shares.items()})
     for shard in _in_order(givers, held):
@@ -118,7 +120,7 @@ def vacate(
 
 
 class _Deal:
-    """Deals slots out to the shards that need them."""
+    """Assigns slots to the shards that are below their share."""
 
     def __init__(self, costs: Sequence[int], needs: Mapping[ShardId, int]) -> None:
         self._costs = costs
@@ -127,7 +129,7 @@ class _Deal:
         self._moved: dict[tuple[ShardId, ShardId], list[int]] = {}
 
     def give_all(self, shard: WeightedShard) -> None:
-        """Give all slots of a shard away."""
+        """Reassign all slots of a shard."""
         for slot in self._in_order(shard):
             taker = self._next_taker(self._costs[slot]) or max(
                 self._needs, key=lambda each: (self._needs[each], each)
@@ -135,7 +137,7 @@ class _Deal:
             self._move(slot, shard.shard_id, taker)
 
     def give(self, shard: WeightedShard, surplus: int) -> None:
-        """Give as much as a shard has too much of, as exactly as whole slots can."""
+        """Reassign slots with a total cost as close to `surplus` as possible."""
         for slot in self._in_order(shard):
             cost = self._costs[slot]
             if cost and 2 * surplus >= cost and (taker := self._next_taker(cost)) is not None:
@@ -143,14 +145,16 @@ class _Deal:
                 surplus -= cost
 
     def transfers(self) -> tuple[Transfer, ...]:
-        """All transfers so far."""
+        """Return the transfers planned so far."""
         return _in_size_order(
             Transfer(source=source, target=target, slots=compress(slots))
             for (source, target), slots in self._moved.items()
         )
 
     def _next_taker(self, cost: int) -> ShardId | None:
-        """The last taker as long as that brings it nearer to its share, then the one that needs most."""
+        """Return the previous recipient while this slot brings it closer to its share, otherwise the shard
+        with the largest deficit. None if the slot brings no shard closer.
+        """
         if self._taker is None or 2 * self._needs[self._taker] < max(cost, 1):
             self._taker = max(self._needs, key=lambda each: (self._needs[each], each), default=None)
         if self._taker is None or 2 * self._needs[self._taker] < max(cost, 1):
@@ -162,7 +166,7 @@ class _Deal:
         self._moved.setdefault((source, target), []).append(slot)
 
     def _in_order(self, shard: WeightedShard) -> Iterator[int]:
-        """The hot slots of a shard, the hottest first, and then the others from the end."""
+        """Yield a shard's hot slots, hottest first, and then its other slots in descending order."""
         slots = [slot for each in shard.slots for slot in each]
         hot_cost = HOT * sum(self._costs) / SLOT_COUNT
         hot = [slot for slot in slots if self._costs[slot] > hot_cost]
@@ -171,7 +175,7 @@ class _Deal:
 
 
 def _after(shards: Iterable[WeightedShard], transfers: Iterable[Transfer]) -> list[WeightedShard]:
-    """The shards as they are after all transfers."""
+    """Return the shards with all `transfers` applied."""
     held = {shard.shard_id: bits_of(shard.slots) for shard in shards}
     for transfer in transfers:
         moved = bits_of(transfer.slots)
@@ -181,7 +185,7 @@ def _after(shards: Iterable[WeightedShard], transfers: Iterable[Transfer]) -> li
 
 
 def _between(before: Iterable[WeightedShard], after: Iterable[WeightedShard]) -> tuple[Transfer, ...]:
-    """The transfers that turn the shards ``before`` into those ``after``."""
+    """Return the transfers that turn the slot assignment `before` into `after`."""
     held = {shard.shard_id: bits_of(shard.slots) for shard in before}
     wanted = {shard.shard_id: bits_of(shard.slots) for shard in after}
     return _in_size_order(
@@ -203,9 +207,10 @@ def _held(shards: Iterable[WeightedShard], costs: Sequence[int]) -> dict[ShardId
 
 
 def _shares(shards: Collection[WeightedShard], held: Mapping[ShardId, int], total: int) -> dict[ShardId, int]:
-    """Divide a total into whole parts by weight. A shard that has more than its rounded-down quota gets the
-    rounded-up one."""
-    # Imported late: it brings decimal along, and nodes load this module for its records only.
+    """Divide `total` into integer shares by weight. When rounding, prefer to round up for shards that already
+    hold more than their rounded-down quota.
+    """
+    # Lazy import: `fractions` imports `decimal`, and nodes load this module only for its record types.
     from fractions import Fraction
 
     weights = sum(Fraction(shard.weight) for shard in shards)
@@ -221,5 +226,7 @@ def _shares(shards: Collection[WeightedShard], held: Mapping[ShardId, int], tota
 
 
 def _in_order(shards: Iterable[WeightedShard], held: Mapping[ShardId, int]) -> list[WeightedShard]:
-    """The shards that give, the one with the most first, whatever order they came in."""
+    """Sort donor shards by descending cost, with ties broken by id so that the input order does not
+    matter.
+    """
     return sorted(shards, key=lambda shard: (-held[shard.shard_id], shard.shard_id))

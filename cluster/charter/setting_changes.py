@@ -1,4 +1,4 @@
-"""The change of the settings that all nodes of a cluster have in common."""
+"""The cluster map change that updates the cluster-wide settings."""
 
 from collections.abc import Mapping
 
@@ -14,12 +14,12 @@ OVERTAKEN = "somebody else has changed settings just now: look at them, and try 
 
 @attrs.frozen(kw_only=True)
 class ChangeSettings:
-    """All nodes get these settings, or lose what the cluster has given them.
+    """Set or unset cluster-wide settings.
 
     Attributes:
-        since: The version of the settings that the change was thought out and tried for.
-        given: Values by Redis's names.
-        taken_back: The names of others.
+        since: The settings version that the change was computed and validated against.
+        given: The values to set, by Redis name.
+        taken_back: The names of the settings to unset.
     """
 
     since: int = attrs.field(validator=is_counter)
@@ -27,7 +27,6 @@ class ChangeSettings:
     taken_back: tuple[str, ...] = ()
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`~pycluster.cluster.charter.changes.Change`."""
         if draft.common.version != self.since:
             raise ChangeRefusedError(OVERTAKEN)
         entries = {each.name: each for each in draft.common.entries}

@@ -1,4 +1,4 @@
-"""Changes by which a node begins a shard of its own, or gives up a shard without data."""
+"""Cluster map changes by which a node creates its own shard or dissolves an empty one."""
 
 import attrs
 
@@ -9,13 +9,12 @@ from pycluster.cluster.view import NodeId, ShardId
 
 @attrs.frozen(kw_only=True)
 class BeginShard:
-    """A replica whose copy has stopped counting becomes the primary of a new shard without slots."""
+    """Make a replica that is not in the in-sync set the primary of a new shard without slots."""
 
     node_id: NodeId
     shard_id: ShardId
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`~pycluster.cluster.charter.changes.Change`."""
         left = draft.shard_of(self.node_id)
         if left is None or self.shard_id in draft.shards_by_id:
             raise ChangeRefusedError(f"there is no node {self.node_id}, or a shard {self.shard_id} already")
@@ -34,13 +33,12 @@ class BeginShard:
 
 @attrs.frozen(kw_only=True)
 class GiveShardUp:
-    """A primary without slots, alone in its shard, becomes a replica in another one."""
+    """Dissolve a shard that has no slots and no replicas, and make its primary a replica in another shard."""
 
     node_id: NodeId
     shard_id: ShardId
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`~pycluster.cluster.charter.changes.Change`."""
         left, joined = draft.shard_of(self.node_id), draft.shards_by_id.get(self.shard_id)
         if left is None or joined is None or left is joined:
             raise ChangeRefusedError(f"node {self.node_id} has no shard {self.shard_id} to go to")
@@ -48,7 +46,8 @@ class GiveShardUp:
             raise ChangeRefusedError(f"shard {left.shard_id} still holds {left.title}, or is to get slots")
         if len(draft.members_by_shard[left.shard_id]) > 1:
             raise ChangeRefusedError("its replicas would be left without a primary")
-        # Runs compare versions of entries, so the entry that the node comes to has to be newer.
+        # Nodes compare entry versions, so the destination's entry must be newer than the one that the node
+        # knows.
         shards = tuple(
             attrs.evolve(each, entry_version=draft.version) if each is joined else each
             for each in draft.shards

@@ -1,7 +1,7 @@
-"""Changes of who owns slots, and of which slots are being moved.
+"""Cluster map changes to slot ownership and slot migrations.
 
-An *import* moves slots as a whole, between the runs that own the two shards at present; it ends when either
-of them does. An *open* slot is one whose keys a tool moves one by one.
+An *import* is an atomic migration between the current primaries of two shards; it is aborted if either
+primary is replaced. An *open* slot is one that a tool migrates key by key with `CLUSTER SETSLOT`.
 """
 
 from itertools import count
@@ -14,20 +14,20 @@ from pycluster.cluster.slots import SlotRange, bits_of, lowest_of, normal, range
 from pycluster.cluster.view import OpenSlot, ShardId, SlotImport
 
 IMPORTS_PER_VERSION = 2**20
-"""The number of an import is the version that it began with, times this, plus a counter; none is used
-twice."""
+"""An import's id is the map version in which it began times this constant, plus a counter. Ids are never
+reused.
+"""
 
 
 @attrs.frozen(kw_only=True)
 class BeginImport:
-    """Slots begin to move to a shard, from the one that owns them all."""
+    """Start importing slots into a shard from `source`, which must own all of them."""
 
     shard_id: ShardId
     source: ShardId
     slots: tuple[SlotRange, ...]
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`pycluster.cluster.charter.changes.Change`."""
         target, source = _shard(draft, self.shard_id), _shard(draft, self.source)
         if target.leader is None or source.leader is None:
             raise ChangeRefusedError("one of the two shards has no owner")
@@ -48,13 +48,12 @@ class BeginImport:
 
 @attrs.frozen(kw_only=True)
 class EndPause:
-    """The source of an import accepts writes to the slots again; the import goes on."""
+    """Resume writes to the migrating slots at the source. The import continues."""
 
     shard_id: ShardId
     number: int
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`pycluster.cluster.charter.changes.Change`."""
         shard = _shard(draft, self.shard_id)
         known = _import(shard, self.number)
         renewed = attrs.evolve(known, since=draft.version)
@@ -64,23 +63,21 @@ class EndPause:
 
 @attrs.frozen(kw_only=True)
 class DropImport:
-    """An import ends without success: the slots stay where they are, and the target drops what it has of
-    them."""
+    """Abort an import: the source keeps the slots, and the target discards the keys that it has received."""
 
     shard_id: ShardId
     number: int
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`pycluster.cluster.charter.changes.Change`."""
         shard = _shard(draft, self.shard_id)
         return with_shard(draft, _without_import(shard, _import(shard, self.number)))
 
 
 @attrs.frozen(kw_only=True)
 class MoveSlots:
-    """The slots of an import belong to the target from now on.
+    """Complete an import by transferring its slots to the target.
 
-    ``since`` names the pause during which the source saw that the target has everything.
+    `since` identifies the write pause during which the source saw that the target had caught up.
     """
 
     shard_id: ShardId
@@ -88,7 +85,6 @@ class MoveSlots:
     since: int
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`pycluster.cluster.charter.changes.Change`."""
         target = _shard(draft, self.shard_id)
         moved = _import(target, self.number)
         if moved.since != self.since:
@@ -96,7 +92,7 @@ class MoveSlots:
                 f"the source of import {self.number} has gone on in version {moved.since}"
             )
         source = _shard(draft, moved.source)
-        # The import ends first: as long as it lasts, its slots have to be the source's.
+        # Remove the import first: while it exists, its slots must belong to the source.
         draft = with_shard(draft, _without_import(target, moved))
         draft = with_shard(draft, _with_slots(source, bits_of(source.slots) & ~bits_of(moved.slots), draft))
         target = draft.shards_by_id[self.shard_id]
@@ -105,16 +101,15 @@ class MoveSlots:
 
 @attrs.frozen(kw_only=True)
 class AssignSlots:
-    """Slots belong to a shard from now on.
+    """Assign slots to a shard.
 
-    They had no owner, or a tool has moved their keys there one by one, and they are open as imports.
+    Each slot must be unassigned, or be open as IMPORTING in that shard after a tool has moved its keys there.
     """
 
     shard_id: ShardId
     slots: tuple[SlotRange, ...]
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`pycluster.cluster.charter.changes.Change`."""
         target, wanted = _shard(draft, self.shard_id), bits_of(self.slots)
         opened = bits_of(SlotRange(each.slot, each.slot) for each in target.open_slots if each.is_import)
         for shard in draft.shards:
@@ -129,12 +124,11 @@ class AssignSlots:
 
 @attrs.frozen(kw_only=True)
 class UnassignSlots:
-    """Slots have no owner from now on; their keys are deleted."""
+    """Unassign slots. Their keys are deleted."""
 
     slots: tuple[SlotRange, ...]
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`pycluster.cluster.charter.changes.Change`."""
         wanted = bits_of(self.slots)
         owned = bits_of(slots for shard in draft.shards for slots in shard.slots)
         if free := wanted & ~owned:
@@ -147,13 +141,14 @@ class UnassignSlots:
 
 @attrs.frozen(kw_only=True)
 class OpenSlots:
-    """A tool begins to move the keys of some slots one by one; slots that were open before stay so."""
+    """Mark slots as IMPORTING or MIGRATING for a key-by-key migration. Slots that are already open stay
+    open.
+    """
 
     shard_id: ShardId
     slots: tuple[OpenSlot, ...]
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`pycluster.cluster.charter.changes.Change`."""
         shard = _shard(draft, self.shard_id)
         opened = {each.slot: each for each in (*shard.open_slots, *self.slots)}
         ordered = tuple(opened[slot] for slot in sorted(opened))
@@ -162,13 +157,12 @@ class OpenSlots:
 
 @attrs.frozen(kw_only=True)
 class CloseSlots:
-    """Slots are no longer open; they stay with their owner."""
+    """Clear the IMPORTING or MIGRATING state of slots without changing their owner."""
 
     shard_id: ShardId
     slots: tuple[SlotRange, ...]
 
     def apply(self, draft: Charter) -> Charter:
-        """See :class:`pycluster.cluster.charter.changes.Change`."""
         shard, closed = _shard(draft, self.shard_id), bits_of(self.slots)
         kept = tuple(each for each in shard.open_slots if not closed >> each.slot & 1)
         return with_shard(draft, attrs.evolve(shard, open_slots=kept))
@@ -195,7 +189,9 @@ def _without_import(shard: ShardRecord, ended: SlotImport) -> ShardRecord:
 
 
 def _with_slots(shard: ShardRecord, slots: int, draft: Charter) -> ShardRecord:
-    """The shard with other slots and a new config epoch. A slot that comes or goes is no longer open."""
+    """Return the shard with new slots and a new config epoch. Slots that it gains or loses are no longer
+    open.
+    """
     changed = bits_of(shard.slots) ^ slots
     return attrs.evolve(
         shard,

@@ -22,26 +22,27 @@ NO_SETTINGS: Mapping[str, Mapping[str, str]] = MappingProxyType({})
 @message_class
 @attrs.frozen(kw_only=True)
 class ClusterQuestion:
-    """Asks what the cluster is like; any host that knows its secret may ask."""
+    """Requests the cluster's configuration. Any host that knows the cluster secret may send it."""
 
 
 @message_class
 @attrs.frozen(kw_only=True)
 class ClusterAnswer:
-    """The answer to ClusterQuestion.
+    """The reply to `ClusterQuestion`.
 
     Attributes:
-        charter: The newest version that the answering host knows.
-        coordinator: The host that makes the changes, which has to be asked for any.
-        replicas: Of each primary, as the cluster was made.
-        settings: Of its nodes, by Redis's names.
-        secret: By which its nodes let each other in; its buses have another one.
-        hidden: Both of these (:class:`Confidences`), for a host that can read what is hidden; they are empty
-            then. A guest is told neither.
-        cache: The memory that nodes share on a host; empty: each has what its settings say.
-        port_settings: What nodes behind a plain port have of their own, by port.
-        memcached_ports: Ports for memcached's clients, as ``cluster.json`` has them.
-        makes_certificates: Each host makes its own, also for ``tls_names``.
+        charter: The latest cluster map that the replying host knows.
+        coordinator: The current coordinator, to which all change requests must be sent.
+        replicas: The number of replicas per primary that the cluster was created with.
+        settings: The node settings, by Redis name.
+        secret: The secret with which nodes authenticate to each other. Buses use a different one.
+        hidden: `settings` and `secret` as encrypted :class:`Confidences`, if the requester supports
+            encryption. The two plaintext fields are then empty. A host that authenticates by password
+            receives neither.
+        cache: The memory budget that the nodes of a host share. If empty, each node uses its own settings.
+        port_settings: The setting overrides for the nodes behind each plain port, by port.
+        memcached_ports: The memcached ports, in the format of `cluster.json`.
+        makes_certificates: Each host generates its own certificate, which also covers `tls_names`.
     """
 
     charter: Charter
@@ -67,9 +68,9 @@ class Confidences:
     """Secrets that are only sent encrypted.
 
     Attributes:
-        secret: By which nodes let each other in.
-        bus_secret: By which buses do.
-        settings: Of the cluster's nodes.
+        secret: The secret with which nodes authenticate to each other.
+        bus_secret: The secret with which buses authenticate to each other.
+        settings: The settings of the cluster's nodes.
     """
 
     secret: str = attrs.field(repr=False)
@@ -77,18 +78,18 @@ class Confidences:
     settings: Mapping[str, str] = attrs.field(factory=dict, repr=False)
 
     def to_text(self) -> str:
-        """The text that :meth:`from_text` reads."""
+        """Serialize to JSON."""
         return json.dumps(attrs.asdict(self))
 
     @classmethod
     def from_text(cls, text: str) -> Self:
-        """Read what :meth:`to_text` wrote."""
+        """Parse the JSON produced by :meth:`to_text`."""
         return cls(**json.loads(text))
 
 
 @attrs.frozen(kw_only=True)
 class NodeSlots:
-    """Slots that a primary brings with it."""
+    """The slots that a joining primary already owns."""
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
     slots: tuple[SlotRange, ...]
@@ -97,9 +98,9 @@ class NodeSlots:
 @message_class
 @attrs.frozen(kw_only=True)
 class JoinRequest:
-    """Asks for the membership of the sending host, with these nodes.
+    """Requests that the sending host and its nodes be added to the cluster.
 
-    The host has reached the one that it asks at ``found_at``, as that one may not know its own address.
+    `found_at` is the address at which the sender reached the receiver, which may not know its own address.
     """
 
     nodes: tuple[PlannedNode, ...]
@@ -110,9 +111,9 @@ class JoinRequest:
 @message_class
 @attrs.frozen(kw_only=True)
 class JoinAnswer:
-    """The answer to JoinRequest: the first charter with the host in it, or why there is none.
+    """The reply to `JoinRequest`: the first cluster map that includes the new host, or an error.
 
-    A guest that joins also gets the cluster's secrets, in ``hidden``.
+    A host that authenticated by password also receives the cluster's secrets, encrypted in `hidden`.
     """
 
     problem: str = attrs.field(default="", validator=instance_of(str))

@@ -1,4 +1,4 @@
-"""A node's copy of the view, in which a change costs as much as it changes."""
+"""A node's cached cluster view, which is updated incrementally."""
 
 from collections.abc import Iterator, Mapping
 
@@ -9,10 +9,10 @@ from pycluster.cluster.view import ClusterView, NodeId, NodeRecord, ShardId, Slo
 
 
 class KnownView:
-    """The last whole view, and the nodes that have changed since.
+    """The last complete view, plus the node records that have changed since.
 
-    Most changes are about the health of one node, which only clients ask for, and rarely. So the whole view
-    is put together when somebody does.
+    Most updates only change the health of one node, which is needed only when a client queries it. The
+    complete view is therefore rebuilt lazily.
     """
 
     def __init__(self, view: ClusterView) -> None:
@@ -23,41 +23,40 @@ class KnownView:
 
     @property
     def current_epoch(self) -> int:
-        """The highest epoch, as in the view."""
+        """The cluster's current epoch, available without rebuilding the view."""
         return self._current_epoch
 
     @property
     def view(self) -> ClusterView:
-        """The whole view as it is now."""
+        """The current complete view, rebuilt if there have been updates."""
         if self._view.version != self._version:
             self._view = _whole(self._view, self._version, self._current_epoch, self._records)
         return self._view
 
     @property
     def nodes_count(self) -> int:
-        """The number of nodes."""
         return len(self._records)
 
     def shard(self, shard_id: ShardId) -> list[NodeRecord]:
-        """The nodes of a shard."""
+        """Return the nodes of a shard."""
         return [node for node in self._records.values() if node.shard_id == shard_id]
 
     def imports_from(self, shard_id: ShardId) -> Iterator[tuple[SlotImport, NodeRecord]]:
-        """Slots that are on their way out of a shard, each with the primary that will own them."""
+        """Yield the migrations out of a shard, each with its target primary."""
         for node in self._records.values():
             for each in node.imports:
                 if each.source == shard_id:
                     yield each, node
 
     def node(self, node_id: NodeId) -> NodeRecord:
-        """The node of this id; raises KeyError."""
+        """Return the node with this id. Raises `KeyError` if it is unknown."""
         return self._records[node_id]
 
     def update(self, update: TopologyUpdate) -> bool:
-        """Apply changes. Returns whether they are about more than the health of nodes.
+        """Apply an update. Return True if it affects routing, and False if it only affects node health.
 
         Raises:
-            MessageError: they do not continue the known version, or do not fit the view.
+            MessageError: the update is not based on the cached version, or would make the view inconsistent.
         """
         if update.since_version != self._version or update.version <= self._version:
             raise MessageError(f"an update of version {update.since_version} has come, not {self._version}")
@@ -70,7 +69,7 @@ class KnownView:
             routing_of(self._records.get(node.node_id)) != routing_of(node) for node in update.nodes
         )
         if is_routing_changed:
-            # Whether the changes are consistent shows only in the whole view.
+            # Rebuild now, because only the complete view can be validated.
             self._view = _whole(self._view, update.version, update.current_epoch, records)
         self._records, self._version, self._current_epoch = records, update.version, update.current_epoch
         return is_routing_changed
@@ -79,7 +78,7 @@ class KnownView:
 def _whole(
     older: ClusterView, version: int, current_epoch: int, records: Mapping[NodeId, NodeRecord]
 ) -> ClusterView:
-    """The view with these nodes; raises MessageError if they are not consistent."""
+    """Build the complete view from `records`. Raises `MessageError` if they are inconsistent."""
     try:
         return attrs.evolve(
             older, version=version, current_epoch=current_epoch, nodes=tuple(records.values())
@@ -89,7 +88,9 @@ def _whole(
 
 
 def routing_of(node: NodeRecord | None) -> tuple[object, ...]:
-    """All that matters for where clients are sent, and for the rules of a view; empty for an unknown node."""
+    """Return the fields of a node that affect client routing or view validation; empty for an unknown
+    node.
+    """
     if node is None:
         return ()
     return (

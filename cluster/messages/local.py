@@ -1,8 +1,8 @@
-"""The messages within one host, and the table that turns every message into the map in a frame and back.
+"""The messages within one host, and the registry that encodes and decodes all message classes.
 
-These messages go between the host's bus, its nodes, its supervisor and the command line. Those between the
-buses of several hosts are in :mod:`pycluster.cluster.messages.peers`, those about subscriptions in
-:mod:`pycluster.cluster.messages.pubsub`.
+These messages are exchanged between the host's bus, its nodes, its supervisor and the command line. Messages
+between the buses of different hosts are in :mod:`pycluster.cluster.messages.peers`, and those about
+subscriptions are in :mod:`pycluster.cluster.messages.pubsub`.
 """
 
 from typing import Any, TypeVar
@@ -27,10 +27,11 @@ from pycluster.cluster.wire import MessageError as MessageError
 
 PROTOCOL_VERSION = 1
 VERSION_WITH_SETTINGS = 3
-"""That of messages with a charter that has settings. Releases that would drop these know versions 1 and 2,
-so they pass over such a message as a whole."""
+"""The protocol version of messages whose cluster map has cluster-wide settings. Releases that would drop the
+settings only understand versions 1 and 2, so they ignore such a message entirely.
+"""
 VERSIONS_UNDERSTOOD = (PROTOCOL_VERSION, PROTOCOL_VERSION + 1, VERSION_WITH_SETTINGS)
-"""Each version works together with the next, as hosts are upgraded one by one."""
+"""Each version interoperates with the next, because hosts are upgraded one at a time."""
 
 _classes: dict[str, type] = {}
 
@@ -38,7 +39,7 @@ C = TypeVar("C", bound=type)
 
 
 class UnknownMessageError(MessageError):
-    """A message of a class that this version does not have; ``fields`` are its contents."""
+    """A message has a type that this release does not know. `fields` holds its contents."""
 
     def __init__(self, name: object, fields: dict[str, Any]) -> None:
         super().__init__(f"unknown message {name!r:.60}")
@@ -46,20 +47,20 @@ class UnknownMessageError(MessageError):
 
 
 def message_class(kind: C) -> C:
-    """Register an attrs class as a message, under its own name."""
+    """Class decorator that registers an attrs class as a message type."""
     _classes[kind.__name__] = kind
     return kind
 
 
 def is_message_class(kind: type) -> bool:
-    """Whether objects of this class can be sent."""
+    """Whether `kind` is a registered message type."""
     return _classes.get(kind.__name__) is kind
 
 
 def encode(message: object) -> dict[str, Any]:
-    """Make the map that a frame carries: ``{"v": 1, "t": "ClassName", ...fields}``.
+    """Encode a message as the map that a frame carries: `{"v": 1, "t": "ClassName", ...fields}`.
 
-    A class whose messages may need a later version than the usual one has a ``protocol_version``.
+    A message class that may need a later protocol version defines a `protocol_version` property.
     """
     name = type(message).__name__
     if not is_message_class(type(message)):
@@ -69,11 +70,11 @@ def encode(message: object) -> dict[str, Any]:
 
 
 def decode(frame: dict[str, Any]) -> object:
-    """Read the message in a frame's map.
+    """Decode the message in a frame's map.
 
     Raises:
-        UnknownMessageError: there is no such class here; a later version may have it.
-        MessageError: another protocol version, or fields that do not match the class.
+        UnknownMessageError: the message type is unknown; it may come from a later release.
+        MessageError: the protocol version is unsupported, or the fields do not match the type.
     """
     fields = dict(frame)
     version, name = fields.pop("v", None), fields.pop("t", None)
@@ -92,10 +93,10 @@ def decode(frame: dict[str, Any]) -> object:
 @message_class
 @attrs.frozen(kw_only=True)
 class NodeHello:
-    """The first message of a node: this process serves clients at this address.
+    """A node's first message: it identifies the process and the address at which it serves clients.
 
-    It is sent again when what the node announces has changed. ``life_page`` is the descriptor, in the node's
-    process, of the page with its signs of life.
+    It is sent again when the announced address changes. `life_page` is the file descriptor of the heartbeat
+    page in the node's process.
     """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
@@ -110,7 +111,7 @@ class NodeHello:
 @message_class
 @attrs.frozen(kw_only=True)
 class NodeStatus:
-    """A node's figures, every few seconds. They are for people; no decision depends on them."""
+    """A node's stats, sent every few seconds. They are informational; no decision depends on them."""
 
     keys_count: int = attrs.field(validator=is_counter)
     memory_used_bytes: int = attrs.field(validator=is_counter)
@@ -123,7 +124,7 @@ class NodeStatus:
 @message_class
 @attrs.frozen(kw_only=True)
 class ViewPart:
-    """Some nodes of a large view; NodeWelcome follows with the last ones."""
+    """A chunk of the nodes of a large view. The final chunk is sent in `NodeWelcome`."""
 
     nodes: tuple[NodeRecord, ...]
 
@@ -131,7 +132,7 @@ class ViewPart:
 @message_class
 @attrs.frozen(kw_only=True)
 class NodeWelcome:
-    """The answer to NodeHello: the node is a member, and this is the current view."""
+    """The reply to an accepted `NodeHello`, with the current view."""
 
     view: ClusterView
 
@@ -139,7 +140,7 @@ class NodeWelcome:
 @message_class
 @attrs.frozen(kw_only=True)
 class HelloRefused:
-    """The answer to a NodeHello that is not accepted; the bus closes the connection."""
+    """The reply to a rejected `NodeHello`. The bus then closes the connection."""
 
     reason: str = attrs.field(validator=instance_of(str))
 
@@ -147,10 +148,10 @@ class HelloRefused:
 @message_class
 @attrs.frozen(kw_only=True)
 class TopologyUpdate:
-    """What has changed in the view since the version that the node was sent last.
+    """The changes to the view since the version that was last sent to this node.
 
-    ``nodes`` replace those with the same ids, or join; the ``gone`` have left. A node that is slow to read is
-    sent all changes in one message.
+    The records in `nodes` are added or replace those with the same ids, and `gone` lists the removed nodes.
+    Updates for a node that reads slowly are coalesced into one message.
     """
 
     since_version: int = attrs.field(validator=is_counter)
@@ -166,8 +167,9 @@ class TopologyUpdate:
 @message_class
 @attrs.frozen(kw_only=True)
 class NodeStarted:
-    """The supervisor has started this run of a node, or found it alive. The run itself has yet to say
-    hello."""
+    """The supervisor has started or adopted this incarnation of a node, which may not have sent its hello
+    yet.
+    """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
     run_id: str = attrs.field(validator=is_hex_id)
@@ -177,25 +179,27 @@ class NodeStarted:
 @message_class
 @attrs.frozen(kw_only=True)
 class NodeExited:
-    """The supervisor saw this run of a node end, so it is down for good."""
+    """The supervisor has seen this incarnation of a node exit."""
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
     run_id: str = attrs.field(validator=is_hex_id)
     exit_status: int | None = attrs.field(default=None, validator=optional(instance_of(int)))
-    """As waitpid reports it: negative for the signal that ended the process; None if it is not known."""
+    """The status from `waitpid`: the negated signal number if a signal killed the process; None if
+    unknown.
+    """
 
 
 @message_class
 @attrs.frozen(kw_only=True)
 class BusStatusRequest:
-    """Asks for BusStatus; without the nodes, the answer costs next to nothing."""
+    """Requests a `BusStatus`. The reply is very cheap if `with_nodes` is false."""
 
     with_nodes: bool = attrs.field(default=True, metadata={LATER: True})
 
 
 @attrs.frozen(kw_only=True)
 class ShardWait:
-    """Slots, or data behind a plain port, that cannot be written to, and the reason."""
+    """A shard (its slots or its plain port) that cannot accept writes, and what it is waiting for."""
 
     slots: tuple[SlotRange, ...]
     waits_for: str
@@ -220,7 +224,7 @@ class ReplicationStall:
 
 @attrs.frozen(kw_only=True)
 class NodeReport:
-    """A member, and what its current process has reported; None where it has reported nothing."""
+    """A member with the pid and stats of its current process. They are None until they have been reported."""
 
     record: NodeRecord
     pid: int | None = attrs.field(default=None, validator=optional(is_counter))
@@ -230,7 +234,7 @@ class NodeReport:
 @message_class
 @attrs.frozen(kw_only=True)
 class BusStatus:
-    """The answer to BusStatusRequest."""
+    """The reply to `BusStatusRequest`."""
 
     cluster_id: str = attrs.field(validator=is_hex_id)
     pid: int = attrs.field(validator=is_counter)

@@ -1,4 +1,4 @@
-"""Requests of the supervisor to the bus when nodes join, and when nodes or hosts leave."""
+"""The supervisor's requests to the bus to add, move or remove nodes, and to remove hosts."""
 
 import attrs
 from attrs.validators import instance_of
@@ -13,7 +13,7 @@ from pycluster.cluster.wire import LATER
 @message_class
 @attrs.frozen(kw_only=True)
 class AdmitNodes:
-    """Asks to make these nodes members; those that are already stay as they are."""
+    """Requests that these nodes be added to the cluster. Existing members are left unchanged."""
 
     nodes: tuple[PlannedNode, ...]
 
@@ -21,10 +21,10 @@ class AdmitNodes:
 @message_class
 @attrs.frozen(kw_only=True)
 class ReleaseNodes:
-    """Asks to remove these nodes; those that have left already are skipped.
+    """Requests that these nodes be removed. Nodes that are no longer members are skipped.
 
-    A primary leaves together with all nodes of its shard, which must have no slots by then, and no data
-    behind a plain port unless the request ``drops_data``.
+    A primary is removed together with its entire shard. The shard must have no slots, and must not serve a
+    plain port unless `drops_data` is set.
     """
 
     nodes: tuple[NodeId, ...]
@@ -34,7 +34,9 @@ class ReleaseNodes:
 @message_class
 @attrs.frozen(kw_only=True)
 class MoveReplica:
-    """Asks to move a replica to another shard. If its host is away, it learns of that when it is back."""
+    """Requests that a replica be moved to another shard. If its host is down, it moves when the host
+    returns.
+    """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
     shard_id: ShardId = attrs.field(validator=is_hex_id)
@@ -43,7 +45,7 @@ class MoveReplica:
 @message_class
 @attrs.frozen(kw_only=True)
 class ReleaseHost:
-    """Asks to remove a host that is lost for good, with its nodes."""
+    """Requests that a permanently lost host and its nodes be removed."""
 
     host_id: HostId = attrs.field(validator=is_hex_id)
 
@@ -51,7 +53,7 @@ class ReleaseHost:
 @message_class
 @attrs.frozen(kw_only=True)
 class MembersChanged:
-    """The answer to all requests about members; ``problem`` is empty after success."""
+    """The reply to every membership request. `problem` is empty on success."""
 
     problem: str = attrs.field(validator=instance_of(str))
 

@@ -1,4 +1,4 @@
-"""The messages between the buses of a cluster's hosts."""
+"""The messages between the buses of different hosts: Paxos, leases, host reports and gossip."""
 
 import zlib
 from functools import cached_property
@@ -13,34 +13,36 @@ from pycluster.cluster.view import Announced, Health, LinkState, NodeId, is_coun
 from pycluster.cluster.wire import LATER
 
 MESSAGES_KNOWN = 1
-"""The number of the newest messages that a host knows; 0 stands for those of the first release."""
+"""The revision of the message set that this host supports. The first release has revision 0."""
 
 
 def version_for(charter: Charter | None) -> int:
-    """The protocol version of a message with this charter."""
+    """Return the protocol version needed for a message that carries this cluster map."""
     return VERSION_WITH_SETTINGS if charter is not None and charter.has_settings else PROTOCOL_VERSION
 
 
 @attrs.frozen(kw_only=True, order=True)
 class Ballot:
-    """One coordinator's term; the higher ballot wins."""
+    """A Paxos ballot number, which identifies one coordinator's term. The host id breaks ties."""
 
     number: int = attrs.field(validator=is_counter)
     host_id: HostId = attrs.field(validator=is_hex_id)
 
     @cached_property
     def mark(self) -> int:
-        """A short form of the ballot, which two ballots rarely share."""
+        """A CRC-32 fingerprint of the ballot. Collisions are possible but rare."""
         return zlib.crc32(f"{self.number} {self.host_id}".encode())
 
 
-# Coordinators
+# Paxos
 
 
 @message_class
 @attrs.frozen(kw_only=True)
 class Canvass:
-    """A voter asks the others whether they hear the coordinator, before it becomes a candidate itself."""
+    """Pre-vote: before it starts phase 1, a voter checks whether the others have also lost the
+    coordinator.
+    """
 
     round: int = attrs.field(validator=is_counter)
 
@@ -48,7 +50,7 @@ class Canvass:
 @message_class
 @attrs.frozen(kw_only=True)
 class CanvassAnswer:
-    """The answer to Canvass; ``is_silent``: this voter has not heard a coordinator for a while either."""
+    """The reply to `Canvass`. `is_silent` grants the pre-vote: this voter has no recent heartbeat either."""
 
     round: int = attrs.field(validator=is_counter)
     is_silent: bool
@@ -57,7 +59,7 @@ class CanvassAnswer:
 @message_class
 @attrs.frozen(kw_only=True)
 class Prepare:
-    """Asks for the promise to accept nothing of lower ballots, and for what the voter has accepted so far."""
+    """Paxos phase 1a: requests a promise to reject lower ballots, and the acceptor's last accepted map."""
 
     ballot: Ballot
 
@@ -65,7 +67,9 @@ class Prepare:
 @message_class
 @attrs.frozen(kw_only=True)
 class Promise:
-    """The answer to Prepare."""
+    """Paxos phase 1b: promises `ballot`, and returns the last accepted map with the ballot that it was
+    accepted in.
+    """
 
     ballot: Ballot
     accepted_ballot: Ballot
@@ -80,7 +84,7 @@ class Promise:
 @message_class
 @attrs.frozen(kw_only=True)
 class Accept:
-    """Asks a voter to accept a version of the charter."""
+    """Paxos phase 2a: requests that an acceptor accept a version of the cluster map."""
 
     ballot: Ballot
     charter: Charter
@@ -94,7 +98,7 @@ class Accept:
 @message_class
 @attrs.frozen(kw_only=True)
 class AcceptAmended:
-    """Accept for a voter that has accepted the version before: only what has changed."""
+    """An `Accept` that carries only a delta, for an acceptor that has accepted the previous version."""
 
     ballot: Ballot
     amendment: Amendment
@@ -102,12 +106,12 @@ class AcceptAmended:
 
 @attrs.frozen(kw_only=True)
 class VoterReport:
-    """What a voter knows of other hosts, by its own clock.
+    """A voter's view of the liveness of all hosts, measured on its own clock.
 
     Attributes:
-        silent: Hosts that have not asked for their lease for the node timeout.
-        over: Hosts that the charter has put out, and whose last lease is over.
-        version: The charter that it has accepted, and judges by.
+        silent: Hosts that have not requested a lease for the node timeout.
+        over: Fenced hosts whose last lease has expired.
+        version: The version of the accepted cluster map on which the report is based.
     """
 
     silent: tuple[HostId, ...] = ()
@@ -118,7 +122,7 @@ class VoterReport:
 @message_class
 @attrs.frozen(kw_only=True)
 class Accepted:
-    """The answer to Accept."""
+    """Paxos phase 2b: the acceptor has persisted this version. Its voter report is piggybacked."""
 
     ballot: Ballot
     version: int = attrs.field(validator=is_counter)
@@ -128,7 +132,9 @@ class Accepted:
 @message_class
 @attrs.frozen(kw_only=True)
 class Outvoted:
-    """The answer to a message of a ballot that is over."""
+    """Nack: rejects a message of the superseded `ballot`, and returns the ballot that the sender has
+    promised.
+    """
 
     ballot: Ballot
     promised: Ballot
@@ -137,7 +143,7 @@ class Outvoted:
 @message_class
 @attrs.frozen(kw_only=True)
 class Beat:
-    """A sign of life of the coordinator; ``version`` is the newest version that counts."""
+    """The coordinator's heartbeat. `version` is the latest committed map version."""
 
     ballot: Ballot
     version: int = attrs.field(validator=is_counter)
@@ -146,7 +152,7 @@ class Beat:
 @message_class
 @attrs.frozen(kw_only=True)
 class BeatAnswer:
-    """The answer to Beat."""
+    """The reply to `Beat`, with the sender's voter report."""
 
     ballot: Ballot
     report: VoterReport
@@ -155,13 +161,13 @@ class BeatAnswer:
 @message_class
 @attrs.frozen(kw_only=True)
 class Recall:
-    """A voter that has restarted asks the others which of its promises they have heard."""
+    """Sent by a restarted voter: requests the highest ballot that the receiver has seen it promise."""
 
 
 @message_class
 @attrs.frozen(kw_only=True)
 class Recalled:
-    """The answer to Recall: the highest ballot that the voter was heard to promise; None if there is none."""
+    """The reply to `Recall`: the highest ballot that the requester was seen to promise, or None."""
 
     promised: Ballot | None = None
 
@@ -172,10 +178,12 @@ class Recalled:
 @message_class
 @attrs.frozen(kw_only=True)
 class LeaseRequest:
-    """A host asks a voter for its lease.
+    """A host's request to a voter to grant or renew its lease.
 
-    ``version`` is the charter that it follows. ``is_answered``: it has heard this voter lately. ``ballot`` is
-    the mark of the ballot of the coordinator that it knows; 0 if it does not say.
+    Attributes:
+        version: The map version that the host has applied.
+        is_answered: The host has recently received a reply from this voter.
+        ballot: The fingerprint of the ballot of the coordinator that the host follows; 0 if not reported.
     """
 
     round: int = attrs.field(validator=is_counter)
@@ -187,25 +195,30 @@ class LeaseRequest:
 @message_class
 @attrs.frozen(kw_only=True)
 class LeaseAnswer:
-    """The answer to LeaseRequest. ``voters_version`` tells the newest voters that this one has heard of; a
-    host that asked older ones asks again."""
+    """The reply to `LeaseRequest`.
+
+    `voters_version` identifies the latest set of voters that the sender knows. A host that sent its request
+    to an older set must request the lease again.
+    """
 
     round: int = attrs.field(validator=is_counter)
     is_granted: bool
     voters_version: int = attrs.field(validator=is_counter)
 
 
-# Reports and news
+# Host reports, map distribution and gossip
 
 
 @message_class
 @attrs.frozen(kw_only=True)
 class HostReport:
-    """A host's report on all of its runs, to the coordinator; repeated until it is confirmed.
+    """A host's report to the coordinator on all its incarnations. It is resent until it is acknowledged.
 
-    ``ended`` are runs named by the charter that are over, and ``ends`` says where their streams ended, as far
-    as that is known. ``copies`` and ``files_first`` are how the host's primaries confirm writes, as in
-    :class:`~pycluster.cluster.rules.Rules`; None if an earlier version does not say.
+    Attributes:
+        ended: Incarnations that the cluster map names and that have exited.
+        copies, files_first: The host's durability settings, as in :class:`~pycluster.cluster.rules.Rules`.
+        None if the host runs an earlier release that does not report them.
+        ends: The final stream positions of the exited incarnations, where known.
     """
 
     number: int = attrs.field(validator=is_counter)
@@ -219,8 +232,9 @@ class HostReport:
 @message_class
 @attrs.frozen(kw_only=True)
 class HostReportHeard:
-    """The answer to HostReport, with the highest number that any report of the host had: it continues above
-    that."""
+    """Acknowledges a `HostReport` with the highest sequence number seen from that host, which continues above
+    it.
+    """
 
     number: int = attrs.field(validator=is_counter)
 
@@ -228,7 +242,7 @@ class HostReportHeard:
 @message_class
 @attrs.frozen(kw_only=True)
 class CharterNews:
-    """A version of the charter that counts."""
+    """A complete committed cluster map."""
 
     charter: Charter
 
@@ -241,7 +255,7 @@ class CharterNews:
 @message_class
 @attrs.frozen(kw_only=True)
 class CharterAmended:
-    """A version of the charter that counts, as its difference to an earlier one that the receiver follows."""
+    """A committed cluster map, as a delta from an earlier version that the receiver has."""
 
     amendment: Amendment
 
@@ -249,15 +263,17 @@ class CharterAmended:
 @message_class
 @attrs.frozen(kw_only=True)
 class CharterMissing:
-    """The answer to CharterAmended of a host that cannot use it: it follows ``version``, or needs the whole
-    if that is 0."""
+    """The reply to a `CharterAmended` that could not be applied.
+
+    `version` is the version that the sender has, or 0 to request the complete map.
+    """
 
     version: int = attrs.field(validator=is_counter)
 
 
 @attrs.frozen(kw_only=True)
 class ReplicationFault:
-    """A lasting fault of a primary's replication.
+    """A persistent fault in a primary's replication.
 
     Attributes:
         stalled: Replicas that are online, but neither in sync nor loading data.
@@ -270,10 +286,13 @@ class ReplicationFault:
 
 @attrs.frozen(kw_only=True)
 class NodeNews:
-    """What a host shows of one of its nodes; ``number`` is that of the host's change that brought it.
+    """The gossiped state of one node.
 
-    ``is_silent``: it showed no sign of life at the last look, which is known long before it is PFAIL.
-    ``is_loading``: it is loading its files or a full sync. Only a primary has a ``replication_fault``.
+    Attributes:
+        number: The sequence number of the host's update that last changed this state.
+        is_silent: The last health check found no heartbeat. This is known long before the node is PFAIL.
+        is_loading: The node is loading its files or a full sync.
+        replication_fault: Only set for a primary.
     """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
@@ -291,7 +310,7 @@ class NodeNews:
 @message_class
 @attrs.frozen(kw_only=True)
 class News:
-    """The nodes of a host that changed after its change number ``since``, up to ``number``."""
+    """A gossip update: the nodes of one host that changed after sequence number `since`, up to `number`."""
 
     host_id: HostId = attrs.field(validator=is_hex_id)
     since: int = attrs.field(validator=is_counter)
@@ -301,7 +320,7 @@ class News:
 
 @attrs.frozen(kw_only=True)
 class NewsVersion:
-    """The number of the newest change of a host that the sender knows."""
+    """One entry of a version vector: the latest sequence number that the sender has seen from a host."""
 
     host_id: HostId = attrs.field(validator=is_hex_id)
     number: int = attrs.field(validator=is_counter)
@@ -310,7 +329,10 @@ class NewsVersion:
 @message_class
 @attrs.frozen(kw_only=True)
 class NewsVersions:
-    """How much the sender knows of all hosts. A host that lacks something answers with ``is_answer``."""
+    """The sender's version vector, for anti-entropy.
+
+    A receiver that lacks updates replies with its own vector and sets `is_answer`, which ends the exchange.
+    """
 
     versions: tuple[NewsVersion, ...]
     is_answer: bool = False
@@ -319,7 +341,6 @@ class NewsVersions:
 @message_class
 @attrs.frozen(kw_only=True)
 class NewsDigest:
-    """A digest of all that the sender knows of nodes. A host with another digest answers with
-    NewsVersions."""
+    """A digest of the sender's version vector. A host whose digest differs replies with `NewsVersions`."""
 
     digest: bytes

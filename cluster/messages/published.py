@@ -1,4 +1,4 @@
-"""The view as frames for nodes: whole when they join, and afterwards what has changed."""
+"""Encodes the view into frames for nodes: the complete view when a node connects, and deltas afterwards."""
 
 from collections.abc import Sequence
 from functools import cached_property
@@ -10,13 +10,13 @@ from pycluster.cluster.view import ClusterView, Health, NodeId, NodeRecord, Role
 from pycluster.runtime.frames import encode_frame
 
 PART_NODES = 32
-"""How many nodes of a whole view are in one frame; the reader serves clients between two frames."""
+"""The number of nodes per frame of a complete view. The receiving node serves clients between frames."""
 
 
 class Published:
-    """A view that nodes may see, and the frames with it.
+    """A view that is ready to be sent to nodes, with a cache of its encoded frames.
 
-    Each frame is encoded when it is first needed, and once for any number of nodes.
+    Each frame is encoded once, on first use, however many nodes receive it.
     """
 
     def __init__(self, view: ClusterView) -> None:
@@ -25,7 +25,7 @@ class Published:
 
     @cached_property
     def welcome(self) -> bytes:
-        """The frames for a node that knows nothing yet."""
+        """The frames that carry the complete view to a newly connected node."""
         nodes = self.view.nodes
         parts = [nodes[start : start + PART_NODES] for start in range(0, len(nodes), PART_NODES)]
         last = parts.pop() if parts else ()
@@ -33,7 +33,7 @@ class Published:
         return b"".join(encode_frame(encode(message)) for message in messages)
 
     def since(self, older: ClusterView) -> bytes:
-        """The frame for a node that knows an older view of this bus."""
+        """Return the frame that updates a node from `older`, an earlier view of the same bus."""
         if older.version not in self._updates:
             update = TopologyUpdate(
                 since_version=older.version,
@@ -47,13 +47,13 @@ class Published:
 
 
 def changes(before: ClusterView, after: ClusterView) -> list[tuple[NodeRecord | None, NodeRecord]]:
-    """The nodes that have changed, each with its previous record; None if it was no member."""
+    """Return an (old, new) pair of records for each changed node. The old record is None for a new member."""
     known = ((before.get(node.node_id), node) for node in after.nodes)
     return [(old, node) for old, node in known if old is not node and old != node]
 
 
 def moved_between(changed: Sequence[tuple[NodeRecord | None, NodeRecord]]) -> frozenset[NodeId]:
-    """The primaries between which slots have moved with their data, if these changes say so."""
+    """Return the changed primaries if these changes complete a slot migration, otherwise an empty set."""
     have_moved = any(
         old is not None and len(node.imports) < len(old.imports) and node.slot_count > old.slot_count
         for old, node in changed
@@ -64,7 +64,7 @@ def moved_between(changed: Sequence[tuple[NodeRecord | None, NodeRecord]]) -> fr
 def handed_over_in(
     changed: Sequence[tuple[NodeRecord | None, NodeRecord]], view: ClusterView
 ) -> frozenset[NodeId]:
-    """The nodes of each shard whose primary has become a replica and still runs, if these changes say so."""
+    """Return the nodes of each shard in which these changes demote a live primary, as a switchover does."""
     shards = {
         node.shard_id
         for old, node in changed

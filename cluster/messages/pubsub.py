@@ -1,4 +1,4 @@
-"""The messages between nodes and bus about subscriptions. Published messages take another way."""
+"""The subscription messages between nodes and the bus. Published messages travel over separate links."""
 
 import enum
 
@@ -9,11 +9,11 @@ from pycluster.cluster.messages.local import message_class
 from pycluster.cluster.view import NodeId, is_counter, is_hex_id
 
 is_link_name = matches_re(r"[A-Za-z0-9][A-Za-z0-9.-]{0,99}")
-"""Matches the name of a socket in the cluster's directory, and no path that leads elsewhere."""
+"""Validates the name of a socket in the cluster directory, and rejects paths that could escape it."""
 
 
 class Topic(enum.Enum):
-    """What clients subscribe to."""
+    """The kind of a subscription."""
 
     CHANNEL = "channel"
     PATTERN = "pattern"
@@ -27,9 +27,9 @@ class Topic(enum.Enum):
 @message_class
 @attrs.frozen(kw_only=True)
 class SubscriptionsBegin:
-    """The node is about to list everything that it has subscribers for; changes follow.
+    """Starts a complete listing of the node's subscriptions. Incremental changes follow the listing.
 
-    Other nodes reach it at ``link``, a socket in the cluster's directory.
+    `link` is the socket in the cluster directory at which other nodes reach this node.
     """
 
     link: str = attrs.field(validator=is_link_name)
@@ -38,7 +38,7 @@ class SubscriptionsBegin:
 @message_class
 @attrs.frozen(kw_only=True)
 class NodeSubscriptions:
-    """Names that have subscribers on the node now, and names that have none any more."""
+    """The channels or patterns that gained their first subscriber or lost their last one on the node."""
 
     topic: Topic
     added: tuple[bytes, ...] = ()
@@ -48,7 +48,7 @@ class NodeSubscriptions:
 @message_class
 @attrs.frozen(kw_only=True)
 class SubscriptionsComplete:
-    """The node's list is complete; changes follow."""
+    """Ends the listing of the node's subscriptions. Incremental changes follow."""
 
 
 # Bus to node
@@ -57,7 +57,7 @@ class SubscriptionsComplete:
 @message_class
 @attrs.frozen(kw_only=True)
 class PeerBegins:
-    """Another node's SubscriptionsBegin. Its previous list counts until PeerComplete."""
+    """Forwards another node's `SubscriptionsBegin`. Its previous listing stays valid until `PeerComplete`."""
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
     link: str = attrs.field(validator=is_link_name)
@@ -66,7 +66,7 @@ class PeerBegins:
 @message_class
 @attrs.frozen(kw_only=True)
 class PeerSubscriptions:
-    """Another node's NodeSubscriptions."""
+    """Forwards another node's `NodeSubscriptions`."""
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
     topic: Topic
@@ -77,7 +77,7 @@ class PeerSubscriptions:
 @message_class
 @attrs.frozen(kw_only=True)
 class PeerComplete:
-    """Another node's SubscriptionsComplete."""
+    """Forwards another node's `SubscriptionsComplete`."""
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
 
@@ -85,20 +85,20 @@ class PeerComplete:
 @message_class
 @attrs.frozen(kw_only=True)
 class PeerGone:
-    """Another node's connection to the bus has ended, so it has no subscribers."""
+    """Another node has disconnected from the bus, so its subscriptions are dropped."""
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
 
 
-# Both ways
+# Both directions
 
 
 @message_class
 @attrs.frozen(kw_only=True)
 class SubscriptionsCheck:
-    """Asks for SubscriptionsHeard once the receiver knows all that was said of subscriptions before this.
+    """A barrier: requests a `SubscriptionsHeard` once all earlier subscription messages have been applied.
 
-    The bus asks one node. A node asks the bus, and means all other nodes that are connected.
+    Sent by the bus, it covers the receiving node. Sent by a node, it covers all other connected nodes.
     """
 
     number: int = attrs.field(validator=is_counter)
@@ -107,7 +107,7 @@ class SubscriptionsCheck:
 @message_class
 @attrs.frozen(kw_only=True)
 class SubscriptionsHeard:
-    """The answer to SubscriptionsCheck of this number, and to all before it."""
+    """Acknowledges the `SubscriptionsCheck` with this number and all earlier ones."""
 
     number: int = attrs.field(validator=is_counter)
 

@@ -1,4 +1,4 @@
-"""Questions of the command line that any host of the cluster answers; its own bus passes them on."""
+"""Command-line requests that are addressed to a specific host. The local bus forwards them to that host."""
 
 import attrs
 from attrs.validators import instance_of
@@ -13,9 +13,9 @@ from pycluster.cluster.wire import LATER
 @message_class
 @attrs.frozen(kw_only=True)
 class HistoryQuestion:
-    """Asks for the changes of primaries that a host's buses have made; there may be many.
+    """Requests the failover history that a host has recorded, limited to the last `bytes_max` bytes.
 
-    With ``with_restarts``, the lines about processes that were started again come after them.
+    If `with_restarts` is set, the lines about process restarts are appended.
     """
 
     host_id: HostId = attrs.field(validator=is_hex_id)
@@ -26,7 +26,7 @@ class HistoryQuestion:
 @message_class
 @attrs.frozen(kw_only=True)
 class HistoryAnswer:
-    """The answer to HistoryQuestion: the last lines of the host's ``history.log``, or why there are none."""
+    """The reply to `HistoryQuestion`: the last lines of the host's `history.jsonl`, or an error."""
 
     lines: tuple[str, ...] = ()
     problem: str = attrs.field(default="", validator=instance_of(str))
@@ -35,9 +35,9 @@ class HistoryAnswer:
 @message_class
 @attrs.frozen(kw_only=True)
 class RestartHost:
-    """Asks a host to restart its processes one after the other, in the version that is installed there.
+    """Requests a rolling restart of a host's processes, using the version installed on that host.
 
-    If that is under way already, the request joins it.
+    If a rolling restart is already in progress, the request joins it.
     """
 
     host_id: HostId = attrs.field(validator=is_hex_id)
@@ -46,7 +46,7 @@ class RestartHost:
 @message_class
 @attrs.frozen(kw_only=True)
 class RestartQuestion:
-    """Asks how far a restart of the host's processes is."""
+    """Requests the progress of a host's rolling restart."""
 
     host_id: HostId = attrs.field(validator=is_hex_id)
 
@@ -54,9 +54,10 @@ class RestartQuestion:
 @message_class
 @attrs.frozen(kw_only=True)
 class HostRestart:
-    """The answer to RestartHost and RestartQuestion: what has been done, and whether that was all.
+    """The reply to `RestartHost` and `RestartQuestion`: the steps done so far, and whether the restart has
+    finished.
 
-    ``problem`` says why nothing more will be done, or why the host does not answer; it may do so later.
+    `problem` explains why the restart was aborted, or why the host is not responding, which may be temporary.
     """
 
     lines: tuple[str, ...] = ()
@@ -67,12 +68,11 @@ class HostRestart:
 @message_class
 @attrs.frozen(kw_only=True)
 class GiveWay:
-    """Asks a bus without a supervisor to replace itself with another program, in the same process. The answer
-    is RequestEnded.
+    """Requests that a bus without a supervisor `exec` another program. The reply is `RequestEnded`.
 
     Attributes:
         words: The interpreter and its arguments.
-        search_path: Where that looks for code first; empty: only where it always does.
+        search_path: The module search path to try first. If empty, only the default path is used.
     """
 
     words: tuple[str, ...]

@@ -1,6 +1,6 @@
-"""Requests of nodes, the supervisor and the command line to the bus, but for those about runs and members.
+"""Slot and shard requests that nodes, the supervisor and the command line send to the bus.
 
-Each request has a number, which its answers repeat: a connection may have several requests under way.
+Each request has an id that its replies echo, so a connection can have several requests in flight.
 """
 
 import attrs
@@ -18,9 +18,9 @@ from pycluster.cluster.wire import LATER
 @message_class
 @attrs.frozen(kw_only=True)
 class RequestEnded:
-    """The last answer to a request; ``problem`` is empty after success.
+    """The final reply to a request. `problem` is empty on success.
 
-    ``version`` is that of the charter by then; the host that asked may have yet to hear of it.
+    `version` is the cluster map version at that point, which the requesting host may not have received yet.
     """
 
     number: int = attrs.field(validator=is_counter)
@@ -31,7 +31,9 @@ class RequestEnded:
 @message_class
 @attrs.frozen(kw_only=True)
 class ChangeSlots:
-    """Asks to assign, unassign, open or close slots: all of it in one version, in this order."""
+    """Requests that slots be unassigned, assigned, closed and opened, in that order and in one map
+    version.
+    """
 
     number: int = attrs.field(validator=is_counter)
     unassign: tuple[UnassignSlots, ...] = ()
@@ -41,14 +43,14 @@ class ChangeSlots:
 
     @property
     def changes(self) -> tuple[Change, ...]:
-        """The changes of the charter that were asked for."""
+        """The requested cluster map changes."""
         return (*self.unassign, *self.assign, *self.close, *self.open)
 
 
 @message_class
 @attrs.frozen(kw_only=True)
 class JoinShard:
-    """Asks to make a primary without data a replica in another shard."""
+    """Requests that a primary without data become a replica in another shard."""
 
     number: int = attrs.field(validator=is_counter)
     node_id: NodeId = attrs.field(validator=is_hex_id)
@@ -56,14 +58,14 @@ class JoinShard:
 
     @property
     def changes(self) -> tuple[Change, ...]:
-        """The changes of the charter that were asked for."""
+        """The requested cluster map changes."""
         return (GiveShardUp(node_id=self.node_id, shard_id=self.shard_id),)
 
 
 @message_class
 @attrs.frozen(kw_only=True)
 class ForgetNode:
-    """Asks to remove a node from the cluster. Its process goes on alone."""
+    """Requests that a node be removed from the cluster. Its process continues as a standalone node."""
 
     number: int = attrs.field(validator=is_counter)
     node_id: NodeId = attrs.field(validator=is_hex_id)
@@ -72,11 +74,10 @@ class ForgetNode:
 @message_class
 @attrs.frozen(kw_only=True)
 class TransferSlots:
-    """Asks to move slots with their data while clients use them, between several pairs of shards side by
-    side.
+    """Requests live slot migrations, which may run concurrently between several pairs of shards.
 
-    TransferProgress follows meanwhile. If the connection ends before RequestEnded, or CancelTransfer comes,
-    slots that have not moved stay where they are.
+    The bus sends `TransferProgress` while they run. If it receives `CancelTransfer`, or the connection closes
+    before `RequestEnded`, slots that have not moved yet stay with their source.
     """
 
     number: int = attrs.field(validator=is_counter)
@@ -86,14 +87,16 @@ class TransferSlots:
 @message_class
 @attrs.frozen(kw_only=True)
 class CancelTransfer:
-    """Asks to end the TransferSlots with this number; its RequestEnded confirms that."""
+    """Cancels the `TransferSlots` request with this id. That request's `RequestEnded` confirms the
+    cancellation.
+    """
 
     number: int = attrs.field(validator=is_counter)
 
 
 @attrs.frozen(kw_only=True)
 class TransferState:
-    """How far one of the transfers is; ``keys_total`` is 0 until its source has begun."""
+    """The progress of one transfer. `keys_total` is 0 until the source has started sending."""
 
     keys_total: int = attrs.field(default=0, validator=is_counter)
     keys_sent: int = attrs.field(default=0, validator=is_counter)
@@ -104,7 +107,7 @@ class TransferState:
 @message_class
 @attrs.frozen(kw_only=True)
 class TransferProgress:
-    """How far the transfers of a TransferSlots are, in its order."""
+    """The progress of the transfers of a `TransferSlots` request, in request order."""
 
     number: int = attrs.field(validator=is_counter)
     states: tuple[TransferState, ...]

@@ -1,4 +1,4 @@
-"""The messages between the run of a node and the coordinator; the buses of their hosts pass them on."""
+"""The messages between a node's incarnation and the coordinator, forwarded by the buses of their hosts."""
 
 import attrs
 
@@ -12,15 +12,15 @@ from pycluster.cluster.wire import LATER
 
 @attrs.frozen(kw_only=True)
 class ExportReport:
-    """How far a run is with slots that it sends to another shard.
+    """The progress of a primary that is sending slots to another shard.
 
     Attributes:
-        number: The import in the charter that it is for.
-        keys_total, keys_sent: Equal when all keys are out, and only changes follow.
-        bytes_behind: What the other run has not executed yet.
-        pause: The version in which it was asked to pause writes to these slots, if it does; 0: it does not.
-        is_level: They are paused, and the other run has everything.
-        problem: Why nothing more is sent; empty if all is well.
+        number: The id of the corresponding import in the cluster map.
+        keys_total, keys_sent: Equal once all keys have been sent and only changes follow.
+        bytes_behind: The backlog that the target has not applied yet.
+        pause: The map version for which writes to these slots are paused; 0 if they are not paused.
+        is_level: Writes are paused and the target has caught up.
+        problem: The error that stopped the export; empty if there is none.
     """
 
     number: int = attrs.field(validator=is_counter)
@@ -43,28 +43,29 @@ class ProbeReport:
 
 @attrs.frozen(kw_only=True)
 class RunData:
-    """What a run's copy of its shard is worth.
+    """The replication state that an incarnation reports about itself.
 
     Attributes:
-        follows: The run whose stream it has from the beginning and goes on with; None: no run's.
-        history: The replication id that ``offset`` counts in.
-        offset: Bytes of the stream that it has run.
-        keys_count: Keys it holds.
-        written_unix_ms: Until when its data was current: when its link with an owner ended, or when the files
-            that it was loaded from were written; None: neither is known.
-        seal: The version of its shard's entry in which it was asked for its offset. It takes nothing from its
-            owner until there is a later one.
-        pause: The version of its shard's entry in which it was asked to accept no more writes.
-        copies: Runs of which enough have all that it ever confirmed; so they can be the sync set.
-        moves_slots: It can send slots to another shard, and take them.
-        export: How far that is, if it sends some.
-        entry_version: The version of its shard's entry that it goes by; 0: it does not say.
-        data_version: The newest version of its shard's entry in which its data was the owner's, whether it
-            led or had all that the leader had; files keep it. 0: unknown.
-        counting: Of an owner: the runs that have at least what it had ``COUNTS_WITHIN_MS`` ago. None: an
-            earlier version does not say.
-        refuses: Why it would refuse writes if it led, such as a disk that is full; empty: it would not.
-        no_failover: As a replica it leads only if a person says so.
+        follows: The run id of the primary that it has fully synced with and is replicating from, or None.
+        history: The replication id that `offset` refers to.
+        offset: The number of bytes of the replication stream that it has applied.
+        keys_count: The number of keys that it holds.
+        written_unix_ms: When its data was last current: the time at which its replication link ended, or at
+            which the files that it loaded were written. None if neither is known.
+        seal: The shard entry version at which it was fenced and reported its offset. It accepts nothing from
+            its primary until there is a later version.
+        pause: The shard entry version at which it was directed to pause writes.
+        copies: A proposed in-sync set in which enough replicas now have every write that this primary has
+            acknowledged, so that the set can be committed.
+        moves_slots: It supports exporting and importing slots.
+        export: The progress of its slot export, if there is one.
+        entry_version: The shard entry version that it has applied; 0 if not reported.
+        data_version: The latest shard entry version in which it was the primary or had all of the primary's
+            data. The data files record it too. 0 if unknown.
+        counting: For a primary, the replicas that have everything it had `COUNTS_WITHIN_MS` ago. None if not
+            reported, as in earlier releases.
+        refuses: The reason why it would refuse writes as a primary, such as a full disk; empty if none.
+        no_failover: As a replica, it may only be promoted manually.
         is_syncing: It is receiving a full sync.
         probe: The result of its latest probe round; None if it has not probed.
     """
@@ -89,19 +90,19 @@ class RunData:
 
     @property
     def place(self) -> Place:
-        """How far the copy is, as a place."""
+        """The replication position of the data."""
         return Place(version=self.data_version, history=self.history, offset=self.offset)
 
 
 @attrs.frozen(kw_only=True)
 class RunEnd:
-    """Where the stream of a run that has ended stops.
+    """The final position of the replication stream of an incarnation that has exited.
 
     Attributes:
-        history: The replication id that the offsets count in; empty if it had not said so.
-        offset: All that it had.
-        counted_offset: What it had ``COUNTS_WITHIN_MS`` before: a copy with less does not count.
-        is_kept: It ended in order, with all its data in a file that the node's next run loads.
+        history: The replication id that the offsets refer to; empty if it was never reported.
+        offset: The offset at exit.
+        counted_offset: The offset `COUNTS_WITHIN_MS` earlier. A replica below it is not up to date.
+        is_kept: It shut down cleanly and saved all its data to a file that the next incarnation loads.
     """
 
     run: Run
@@ -113,10 +114,12 @@ class RunEnd:
 
 @attrs.frozen(kw_only=True)
 class RunReport:
-    """The present run of a member, and where clients reach it.
+    """A bus's report on the current incarnation of a node, including its address for clients.
 
-    ``is_silent``: its bus has seen no sign of life lately. ``is_spared``: it hangs, and its bus leaves it
-    alive for the sake of its data. ``data`` is None until it has loaded its files.
+    Attributes:
+        is_silent: The bus has seen no recent heartbeat.
+        is_spared: The process is hung, but the bus keeps it alive to preserve its data.
+        data: Its replication state; None until it has loaded its files.
     """
 
     run: Run
@@ -131,7 +134,7 @@ class RunReport:
 @message_class
 @attrs.frozen(kw_only=True)
 class NodeData:
-    """A node tells its bus what its copy is worth now."""
+    """A node's report of its current replication state to its bus."""
 
     data: RunData
 
@@ -139,9 +142,9 @@ class NodeData:
 @message_class
 @attrs.frozen(kw_only=True)
 class EndsInOrder:
-    """The last message of a node to its bus: it accepts nothing more, and ends.
+    """A node's last message to its bus: it has stopped accepting writes and is shutting down cleanly.
 
-    ``is_kept``: all its data is in a file that its next run loads, so it is worth waiting for that run.
+    `is_kept` means that all its data is saved in a file, so a failover should wait for its next incarnation.
     """
 
     offset: int = attrs.field(validator=is_counter)
@@ -151,9 +154,9 @@ class EndsInOrder:
 @message_class
 @attrs.frozen(kw_only=True)
 class HandoverRequest:
-    """A node asks for another owner of its shard: itself, or any replica if ``to_me`` is false.
+    """A node's request for a switchover of its shard: to itself, or to any replica if `to_me` is false.
 
-    ``is_forced`` accepts the loss of confirmed writes if there is no other way.
+    `is_forced` accepts the loss of acknowledged writes if there is no other way.
     """
 
     number: int = attrs.field(validator=is_counter)
@@ -164,7 +167,7 @@ class HandoverRequest:
 @message_class
 @attrs.frozen(kw_only=True)
 class MoveRequest:
-    """A replica asks to move to another shard; ``begins``: to a new one of its own, without slots."""
+    """A replica's request to move to another shard or, if `begins` is set, to a new shard without slots."""
 
     number: int = attrs.field(validator=is_counter)
     shard_id: ShardId = attrs.field(validator=is_hex_id)
@@ -174,7 +177,7 @@ class MoveRequest:
 @message_class
 @attrs.frozen(kw_only=True)
 class HandoverEnded:
-    """The answer to HandoverRequest and MoveRequest; ``problem`` is empty after success."""
+    """The reply to `HandoverRequest` and `MoveRequest`. `problem` is empty on success."""
 
     number: int = attrs.field(validator=is_counter)
     problem: str
@@ -183,17 +186,17 @@ class HandoverEnded:
 @message_class
 @attrs.frozen(kw_only=True)
 class Errand:
-    """What the coordinator wants of a run, passed on to its node. The same errand is answered each time it
-    comes.
+    """A directive from the coordinator to an incarnation. The node replies every time, even to a duplicate.
 
     Attributes:
-        seal: Take nothing more from the owner and show the offset; a version of the shard's entry, 0 if not
-            wanted.
-        reach: Do so when this offset is reached; 0: when nothing more comes.
-        pause: Accept no more writes and show the offset; a version as well.
-        copies: Confirm writes only with enough copies among these runs too, and say when they have all.
-        probe: Try to connect to the shard's other nodes, and report the result under this round number; 0 if
-            not wanted. An errand with a probe has no other field set.
+        seal: Stop replicating from the primary and report the offset. The value is the shard entry version
+            for which the fence holds; 0 for no fence.
+        reach: Apply the fence once this offset is reached; 0 to apply it when no more data arrives.
+        pause: Pause writes and report the offset. The value is a shard entry version too.
+        copies: A proposed in-sync set. Require enough acknowledgements from these replicas as well, and
+            report when they have every acknowledged write.
+        probe: Try to connect to the shard's other nodes, and report the result under this round number; 0 for
+            no probe. A probe directive has no other field set.
     """
 
     run: Run
@@ -207,16 +210,15 @@ class Errand:
 @message_class
 @attrs.frozen(kw_only=True)
 class ExportErrand:
-    """What the coordinator wants of a run whose slots are on their way to another shard.
+    """A directive from the coordinator to a primary to send slots to another shard.
 
-    It holds for as long as the charter has the import; the newest counts.
+    It applies for as long as the import is in the cluster map. A newer directive replaces an older one.
 
     Attributes:
-        number: The import.
-        slots: Those to be sent.
-        target: The node that is to have them.
-        pause: Accept no more writes to them: the version that the import has as its ``since``; 0 if not
-            wanted yet.
+        number: The id of the import.
+        slots: The slots to send.
+        target: The node that receives them.
+        pause: Pause writes to these slots. The value is the import's `since` version; 0 for no pause yet.
     """
 
     run: Run

@@ -1,4 +1,4 @@
-"""The messages about settings that all nodes of a cluster have in common."""
+"""The messages about cluster-wide settings."""
 
 import attrs
 from attrs.validators import instance_of
@@ -15,26 +15,28 @@ from pycluster.cluster.wire import LATER
 @message_class
 @attrs.frozen(kw_only=True)
 class ChangeCommon:
-    """Asks for a change of the settings that all nodes have; :class:`RequestEnded` says what came of it."""
+    """Requests a change of the cluster-wide settings. The reply is :class:`RequestEnded`."""
 
     number: int = attrs.field(validator=is_counter)
     change: ChangeSettings
 
     @property
     def changes(self) -> tuple[Change, ...]:
-        """The changes of the charter that were asked for."""
+        """The requested cluster map changes."""
         return (self.change,)
 
     @property
     def protocol_version(self) -> int:
-        """An earlier bus could only lose the settings."""
+        """The version that keeps buses of earlier releases, which would lose the settings, from handling
+        this.
+        """
         return VERSION_WITH_SETTINGS
 
 
 @message_class
 @attrs.frozen(kw_only=True)
 class TrySettings:
-    """Asks a host whether its nodes could follow this change; nothing changes yet."""
+    """A dry run: requests that a host check whether its nodes could apply this change."""
 
     host_id: HostId = attrs.field(validator=is_hex_id)
     change: ChangeSettings
@@ -43,8 +45,9 @@ class TrySettings:
 @message_class
 @attrs.frozen(kw_only=True)
 class AwaitSettings:
-    """Asks a host to answer when its nodes have later settings than those of this version, or it has waited
-    for long."""
+    """A long poll: the host replies when its nodes have applied settings newer than `since`, or on a
+    timeout.
+    """
 
     host_id: HostId = attrs.field(validator=is_hex_id)
     since: int = attrs.field(validator=is_counter)
@@ -53,10 +56,12 @@ class AwaitSettings:
 @message_class
 @attrs.frozen(kw_only=True)
 class SettingsAnswer:
-    """The answer to TrySettings and AwaitSettings: what is in the way or has gone wrong, if anything.
+    """The reply to `TrySettings` and `AwaitSettings`. `problem` is empty on success.
 
-    ``is_silent``: the host does not answer. ``is_failure``: the change itself is not what is wrong, or nodes
-    refuse what was agreed on.
+    Attributes:
+        is_silent: The host did not respond.
+        is_failure: The error is operational and not due to an invalid change, or nodes have rejected settings
+            that were already committed.
     """
 
     problem: str = attrs.field(default="", validator=instance_of(str))
@@ -70,8 +75,10 @@ SettingsQuestion = TrySettings | AwaitSettings
 @message_class
 @attrs.frozen(kw_only=True)
 class FollowSettings:
-    """The supervisor wants to hear of the settings that all nodes have: SettingsNews follows now, and after
-    each change, until the connection ends."""
+    """Subscribes the supervisor to the cluster-wide settings.
+
+    The bus sends `SettingsNews` immediately and after every change, until the connection closes.
+    """
 
     number: int = attrs.field(validator=is_counter)
 
@@ -79,7 +86,7 @@ class FollowSettings:
 @message_class
 @attrs.frozen(kw_only=True)
 class SettingsNews:
-    """The settings that all nodes have from now on."""
+    """The current cluster-wide settings."""
 
     common: CommonSettings
 
@@ -87,10 +94,11 @@ class SettingsNews:
 @message_class
 @attrs.frozen(kw_only=True)
 class UserNews:
-    """The users among these settings, which a node is sent before any view of a charter that has them.
+    """The cluster-wide ACL users. A node receives them before any view of a cluster map that contains them.
 
-    ``is_late``: the host was not there when they changed, or the node was not. ``has_absent_copy``: a node
-    of the same shard is on a host that is out, and so does not hear of them.
+    Attributes:
+        is_late: The host or the node was down or unreachable when the users changed.
+        has_absent_copy: Another node of the shard is on a fenced host, and so does not receive the change.
     """
 
     users: tuple[CommonSetting, ...]

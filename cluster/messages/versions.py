@@ -1,4 +1,4 @@
-"""What one host's bus knows of the versions of the others, and why it cannot talk to them."""
+"""The messages that query a bus for the software versions of the other hosts and for connection errors."""
 
 from collections.abc import Mapping
 from types import MappingProxyType
@@ -12,19 +12,19 @@ from pycluster.cluster.wire import LATER
 @message_class
 @attrs.frozen(kw_only=True)
 class VersionsQuestion:
-    """The command line asks a bus for :class:`Versions`."""
+    """The command line's request to a bus for :class:`Versions`."""
 
 
 @message_class
 @attrs.frozen(kw_only=True)
 class Versions:
-    """The answer to VersionsQuestion.
+    """The reply to `VersionsQuestion`.
 
     Attributes:
-        hosts: Of the other hosts, by id. One is missing that has said nothing since this bus started; one of
-            a version that doesn't say which it is has an empty text.
-        is_led: Some host makes the changes, as far as is known here: primaries can hand over.
-        problems: Why this bus cannot talk to others, by id.
+        hosts: The software version of each other host, by host id. A host is missing if it has sent nothing
+            since this bus started. The version is empty if the host's release does not report it.
+        is_led: This bus knows of a coordinator, so switchovers are possible.
+        problems: The reason why this bus cannot communicate with a host, by host id.
     """
 
     hosts: Mapping[str, str]

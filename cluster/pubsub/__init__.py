@@ -1,1 +1,1 @@
-"""Subscriptions of the whole cluster: which node has subscribers for what."""
+"""Cluster-wide pub/sub routing: tracks which nodes have subscribers for which channels and patterns."""

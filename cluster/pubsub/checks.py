@@ -1,9 +1,10 @@
-"""Confirms subscriptions: tracks which nodes have yet to hear of which of them. No I/O.
+"""Subscription barriers: tracks which nodes have not yet applied another node's subscriptions. No I/O.
 
-A node confirms a subscription to its client once all others know of it. So it asks the bus whether they do.
-The bus asks each of them, after everything it still has to send them, and answers when all have answered or
-are gone. Nodes that are older than the bus are asked when they have connected, and so are other hosts. A host
-is asked as a node is, and asks its own nodes; no host asks a third one for it.
+A node confirms a subscription to its client only once all other nodes know about it, so it sends a barrier to
+the bus. The bus forwards the barrier to each other node, behind the messages already queued for that node,
+and acknowledges it when all have replied or disconnected. Other hosts, and nodes that predate the bus,
+receive the barrier once they connect. Another host is treated like a node: it forwards the barrier to its own
+nodes, but never to a third host.
 """
 
 from collections import deque
@@ -15,8 +16,9 @@ from pycluster.cluster.charter.charter import HostId
 from pycluster.cluster.view import NodeId
 
 CHECKS_MAX = 1_000
-"""How many checks may be open. They become many only while a node hangs; then the oldest are dropped, whose
-nodes no longer wait."""
+"""The maximum number of pending barriers. They only pile up while a node hangs. The oldest are then dropped,
+as their senders have stopped waiting.
+"""
 
 
 @attrs.define
@@ -25,31 +27,32 @@ class _Node:
 
     is_host: bool = False
     question: int | None = None
-    """The number of the next question to it."""
+    """The number of the next barrier to send to this peer."""
     answer: int | None = None
-    """The number of its own last check that was answered with yes."""
+    """The number of this peer's own latest completed barrier, until the acknowledgement is sent."""
 
 
 @attrs.define
 class _Check:
-    """A node's question whether all others know its subscriptions."""
+    """A node's pending barrier, and the peers that have not acknowledged it yet."""
 
     node_id: NodeId
     number: int
-    """The node's number of the check."""
+    """The number that the node gave the barrier."""
     question: int
-    """The bus's number of the question that it asks all others for this check."""
+    """The number under which the bus forwards the barrier to the other peers."""
     missing: set[NodeId]
 
 
 class SubscriptionChecks:
-    """Tracks who has yet to answer whose question.
+    """Tracks which peers have not yet acknowledged which barriers.
 
-    What it handles returns the nodes that there is something to take for.
+    Methods that return a set of nodes return those for which a barrier or an acknowledgement is now ready to
+    be sent.
 
     Args:
-        expected: Nodes that may live already, and will connect soon.
-        expected_hosts: Other hosts of which the same is true.
+        expected: Nodes that may already be running and are expected to connect soon.
+        expected_hosts: Other hosts that are expected to connect soon.
     """
 
     def __init__(self, expected: Iterable[NodeId] = (), expected_hosts: Iterable[HostId] = ()) -> None:
@@ -60,7 +63,9 @@ class SubscriptionChecks:
         self._questions_count = 0
 
     def handle_connected(self, node_id: NodeId, *, is_host: bool = False) -> None:
-        """A node has connected. It has been asked nothing yet, but others may have waited for it."""
+        """Register a connected peer, and queue a barrier for it if pending barriers are waiting for that
+        peer.
+        """
         self._expected.discard(node_id)
         self._expected_hosts.discard(node_id)
         is_missed = any(node_id in check.missing for check in self._checks)
@@ -68,17 +73,19 @@ class SubscriptionChecks:
         self._answer_complete()
 
     def handle_lost(self, node_id: NodeId) -> frozenset[NodeId]:
-        """A node's connection has ended: nobody waits for it any longer, and it waits for nobody."""
+        """Remove a disconnected peer: drop its barriers and stop waiting for its acknowledgements."""
         self._nodes.pop(node_id, None)
         self.forget_checks(node_id)
         return self._remove_missing(node_id, self._questions_count)
 
     def forget_checks(self, node_id: NodeId) -> None:
-        """Drop a node's checks: it may return as another process, which counts from the beginning."""
+        """Drop a node's pending barriers, because it may return as a new process that restarts the
+        numbering.
+        """
         self._checks = deque((check for check in self._checks if check.node_id != node_id), CHECKS_MAX)
 
     def expect_nobody(self) -> frozenset[NodeId]:
-        """Stop waiting for nodes that have not connected by now."""
+        """Stop waiting for expected peers that have not connected yet."""
         absent = self._expected | self._expected_hosts
         self._expected, self._expected_hosts = set(), set()
         return frozenset().union(
@@ -86,8 +93,9 @@ class SubscriptionChecks:
         )
 
     def handle_check(self, node_id: NodeId, number: int) -> frozenset[NodeId]:
-        """A node asks whether all others know the subscriptions that it has announced so far."""
-        # Only another host asks before it has connected: it is asked over a connection of its own.
+        """Start a barrier for all subscriptions that a node has announced so far."""
+        # Only another host can send a barrier before it is registered, because barriers to that host use a
+        # separate connection.
         asking = self._nodes.get(node_id, _Node(is_host=True))
         others, expected = self._nodes.keys() - {node_id}, self._expected - {node_id}
         if asking.is_host:
@@ -101,18 +109,21 @@ class SubscriptionChecks:
         return frozenset(others) | self._answer_complete()
 
     def handle_heard(self, node_id: NodeId, question: int) -> frozenset[NodeId]:
-        """A node has heard everything that it was sent before a question."""
+        """Record that a peer has applied everything that was sent before the barrier `question`."""
         return self._remove_missing(node_id, question)
 
     def take_question(self, node_id: NodeId) -> int | None:
-        """The number of the question to send to a node, after all that it has yet to be sent; None if there
-        is none."""
+        """Take the number of the barrier to send to a peer after its queued messages, or None if there is
+        none.
+        """
         node = self._nodes.get(node_id, _Node())
         question, node.question = node.question, None
         return question
 
     def take_answer(self, node_id: NodeId) -> int | None:
-        """The number of a node's last check that all others have answered; None if there is no news."""
+        """Take the number of a peer's latest completed barrier, or None if none has completed since the last
+        call.
+        """
         node = self._nodes.get(node_id, _Node())
         answer, node.answer = node.answer, None
         return answer

@@ -1,7 +1,7 @@
-"""The frames on links between nodes, as far as the bus reads them when it passes them on. No I/O.
+"""Parses the frames on pub/sub links between nodes, as far as the bus needs to forward them. No I/O.
 
-``node/engine/src/links/frame.rs`` has the whole format. The bus reads who a batch of messages is for, and
-none of the messages, so a batch costs it the same however many there are.
+The complete format is defined in `node/engine/src/links/frame.rs`. The bus parses only the recipients of a
+batch and not its messages, so the parsing cost does not depend on the number of messages.
 """
 
 import struct
@@ -11,38 +11,37 @@ _HELLO, _BATCH = 1, 4
 _PROTOCOL = b"pycluster-link 1"
 _NODES_BYTES_MAX = 1 << 20
 _BATCH_BYTES_MAX = 64 << 20
-"""More than an engine puts into one batch."""
+"""An upper bound on the size of any batch that an engine sends."""
 
 Batch = tuple[bytes, bytes]
-"""The ids of the receiving nodes, separated by spaces, and the messages for them."""
+"""The space-separated ids of the receiving nodes, and the encoded messages for them."""
 
 
 class LinkError(Exception):
-    """The bytes on a link are not what nodes send."""
+    """The data received on a link violates the protocol."""
 
 
 def hello(sender: str) -> bytes:
-    """The first frame on a link."""
+    """Encode the first frame of a link."""
     name = sender.encode()
     return _HEADER.pack(_HELLO, len(name), len(_PROTOCOL)) + name + _PROTOCOL
 
 
 class BatchReader:
-    """Cuts the bytes from one node into batches, however they arrive."""
+    """An incremental parser that splits the byte stream from one node into batches."""
 
     def __init__(self) -> None:
         self._buffer = bytearray()
         self._needed = _HEADER.size
-        """How many bytes it takes to make progress."""
+        """The number of buffered bytes needed before parsing can continue."""
         self.sender = ""
-        """The id of the sending node, as soon as it is known."""
+        """The id of the sending node; empty until its hello has been parsed."""
 
     def feed(self, data: bytes | bytearray) -> list[Batch]:
-        """Take bytes, and return the batches that are complete. Successive ones for the same nodes are
-        merged.
+        """Buffer `data` and return the completed batches. Consecutive batches for the same nodes are merged.
 
         Raises:
-            LinkError: the link is of no further use.
+            LinkError: the data violates the protocol, and the link must be closed.
         """
         self._buffer += data
         joined: list[tuple[bytearray, list[bytearray]]] = []
@@ -65,7 +64,9 @@ class BatchReader:
         return [(bytes(names), b"".join(pieces)) for names, pieces in joined]
 
     def _length_at(self, at: int) -> int:
-        """The length of the frame at this position, with its header."""
+        """Validate the header of the frame at offset `at`, and return the frame's length including the
+        header.
+        """
         kind, first_bytes, second_bytes = _HEADER.unpack_from(self._buffer, at)
         if kind != (_BATCH if self.sender else _HELLO):
             raise LinkError(f"it sent a frame of kind {kind} where none may be")

@@ -1,10 +1,10 @@
-"""Tracks which node has subscribers for what, for the bus. No I/O.
+"""The bus's table of which nodes have subscribers for which channels and patterns. No I/O.
 
-Nodes announce what they have subscribers for, and each hears that of the others. So a node can send the
-others what they want, over links of their own. Shard channels stay within their shard. Hosts tell each other
-of their own nodes.
+Each node announces its subscriptions and receives those of the others. It can then send published messages
+directly to the interested nodes, over separate links. Shard channels are announced only within their shard.
+Each host announces its own nodes to the other hosts.
 
-There may be a million names, and the bus has other work, so everything here is done in portions.
+There may be a million names, so all work is done in small chunks to keep the bus responsive.
 """
 
 import enum
@@ -27,25 +27,25 @@ from pycluster.cluster.view import NodeId
 from pycluster.runtime.frames import encode_frame
 
 NAMES_PER_NODE_MAX = 1_000_000
-"""How many channels and patterns of one node the others can know."""
+"""The maximum number of channels and patterns that one node can announce."""
 
 PARTS_COUNT = 1_024
-"""The number of sets that a node's names are spread over: a million names make a thousand in each."""
+"""The number of buckets that a node's names are hashed into: about a thousand each for a million names."""
 
 PORTION_NAMES = 250
 PORTION_BYTES = 1 << 20
-"""The size of the names in one message, unless there is only one name."""
+"""The maximum total size of the names in one message, unless it holds a single name."""
 
 PENDING_BYTES_MAX = 32 << 20
-"""How much may wait to be sent to one node. If it is further behind, it has to start again when it wakes."""
+"""The maximum backlog for one node. A node that falls further behind must resynchronize from scratch."""
 
 
 class TooManyNamesError(Exception):
-    """A node has more than ``NAMES_PER_NODE_MAX`` names; the others do not hear of the rest."""
+    """A node has exceeded `NAMES_PER_NODE_MAX`. The excess names are not announced to other nodes."""
 
 
 def portions(names: Iterable[bytes]) -> Iterator[tuple[bytes, ...]]:
-    """Split names into portions for messages, in their order; none if there are no names."""
+    """Split names into message-sized chunks, preserving their order. Yields nothing if there are no names."""
     portion: list[bytes] = []
     portion_bytes = 0
     for name in names:
@@ -60,30 +60,30 @@ def portions(names: Iterable[bytes]) -> Iterator[tuple[bytes, ...]]:
 
 @attrs.define
 class NameSet:
-    """A set of names that can be read and dropped in portions while it changes."""
+    """A set of names that can be iterated and freed incrementally while it is being modified."""
 
     count: int = 0
     _parts: defaultdict[int, set[bytes]] = attrs.field(factory=lambda: defaultdict(set), init=False)
 
     def add(self, names: Iterable[bytes]) -> None:
-        """Add names; those that are there already are ignored."""
+        """Add names, ignoring duplicates."""
         for name in names:
             part = self._parts[hash(name) % PARTS_COUNT]
             self.count += name not in part
             part.add(name)
 
     def remove(self, names: Iterable[bytes]) -> None:
-        """Remove names; those that are not there are ignored."""
+        """Remove names, ignoring those that are absent."""
         for name in names:
             part = self._parts[hash(name) % PARTS_COUNT]
             self.count -= name in part
             part.discard(name)
 
     def walk(self) -> Iterator[tuple[bytes, ...]]:
-        """All names in portions, each as it is when its turn comes.
+        """Yield all names in chunks, each computed lazily.
 
-        Names that are there all the time are included, and names that are not there when their portion is
-        made are not.
+        Like `SCAN`, it includes every name that is present throughout. It omits any name that is absent when
+        its chunk is produced.
         """
         gathered: list[bytes] = []
         indexes = [index for index, part in self._parts.items() if part]
@@ -97,21 +97,21 @@ class NameSet:
                 gathered = []
 
     def drop_some(self) -> bool:
-        """Drop a small part of the names; False when there is none left."""
+        """Free one bucket of names. Return False when none remain."""
         if self._parts:
             self._parts.popitem()
         return bool(self._parts)
 
 
 class PeerKind(enum.Enum):
-    """Whose subscriptions a node or host hears, and who hears its own."""
+    """The kind of a peer, which determines whose subscriptions it receives and where its own are sent."""
 
     HERE = enum.auto()
-    """A node of this host. It hears of all others, and they hear of it."""
+    """A node of this host. It receives the subscriptions of all other nodes, and its own go to all peers."""
     ELSEWHERE = enum.auto()
-    """A node of another host. The nodes here hear of it."""
+    """A node of another host. Its subscriptions are sent to the local nodes."""
     HOST = enum.auto()
-    """Another host. It hears of the nodes here."""
+    """Another host. It receives the subscriptions of the local nodes."""
 
 
 @attrs.define
@@ -121,31 +121,33 @@ class _Node:
     shard: str
     kind: PeerKind = PeerKind.HERE
     link: str | None = None
-    """The socket where other nodes reach it; None until it has said so."""
+    """The socket at which other nodes reach this node; None until it has been announced."""
     is_complete: bool = False
     names: dict[Topic, NameSet] = attrs.field(factory=lambda: {topic: NameSet() for topic in Topic})
     pending: deque[bytes] = attrs.field(factory=deque)
-    """Frames with changes of other nodes' subscriptions."""
+    """Queued frames with changes to other nodes' subscriptions."""
     pending_bytes: int = 0
     lists: dict[NodeId, Iterator[bytes]] = attrs.field(factory=dict)
-    """For other nodes, frames with all of their subscriptions; made when it is their turn."""
+    """For each other node, a lazy iterator over the frames of its complete subscription listing."""
 
     def hears(self, speaker: "_Node", topic: Topic | None = None) -> bool:
-        """Whether this one hears of another's subscriptions, to a certain topic or at all."""
+        """Whether this peer receives the subscriptions of `speaker`: those of kind `topic`, or any if
+        None.
+        """
         if self.kind is PeerKind.HOST:
             return speaker.kind is PeerKind.HERE
         return self.kind is PeerKind.HERE and (topic is not Topic.SHARD or self.shard == speaker.shard)
 
 
 class Interest:
-    """All subscriptions of connected nodes, and what each node has yet to hear of the others'."""
+    """The subscriptions of all connected nodes, and the updates queued for each peer."""
 
     def __init__(self) -> None:
         self._nodes: dict[NodeId, _Node] = {}
         self._garbage: list[NameSet] = []
 
     def handle_connected(self, node_id: NodeId, shard: str, kind: PeerKind = PeerKind.HERE) -> None:
-        """A node has connected. It has no subscriptions yet, and will hear of all others'."""
+        """Register a peer with no subscriptions, and queue the listings of the other nodes for it."""
         self.handle_lost(node_id)
         node = _Node(shard, kind)
         self._nodes[node_id] = node
@@ -154,7 +156,7 @@ class Interest:
                 node.lists[other_id] = self._list(other_id, other, node)
 
     def handle_lost(self, node_id: NodeId) -> None:
-        """A node's connection has ended."""
+        """Remove a disconnected peer, and notify the others."""
         node = self._nodes.pop(node_id, None)
         if node is None:
             return
@@ -164,7 +166,7 @@ class Interest:
         self._send_others(node_id, node, PeerGone(node_id=node_id))
 
     def handle_begin(self, node_id: NodeId, message: SubscriptionsBegin) -> None:
-        """A node is about to list all its subscriptions, for the first time or again."""
+        """Reset a node's subscriptions, because it is starting a complete listing."""
         node = self._nodes[node_id]
         self._garbage += node.names.values()
         node.names = {topic: NameSet() for topic in Topic}
@@ -174,11 +176,11 @@ class Interest:
                 other.lists[node_id] = self._list(node_id, node, other)
 
     def handle_subscriptions(self, node_id: NodeId, message: NodeSubscriptions) -> None:
-        """Take over what a node has subscribers for, and for what it has none any more.
+        """Apply a node's added and removed subscriptions, and forward them to the other peers.
 
         Raises:
-            TooManyNamesError: some names went beyond the limit, and were left out.
-            MessageError: the node has not said where others reach it.
+            TooManyNamesError: some names exceeded the limit and were dropped.
+            MessageError: the node has not announced its link socket yet.
         """
         node = self._nodes[node_id]
         if node.link is None:
@@ -194,20 +196,22 @@ class Interest:
             raise TooManyNamesError(f"{node_id} has subscribers for {left_out} names beyond the limit")
 
     def handle_complete(self, node_id: NodeId) -> None:
-        """A node has listed everything that it has subscribers for."""
+        """Mark a node's subscription listing as complete."""
         node = self._nodes[node_id]
         node.is_complete = True
-        # Nodes that still receive the list learn at its end that it is complete.
+        # Peers that are still receiving the listing get `PeerComplete` at its end instead.
         self._send_others(node_id, node, PeerComplete(node_id=node_id), unless_listed=True)
 
     def take_changes(self, node_id: NodeId) -> deque[bytes]:
-        """Take the frames with changes that a node has yet to be sent."""
+        """Take the queued frames with subscription changes for a peer."""
         node = self._nodes[node_id]
         changes, node.pending, node.pending_bytes = node.pending, deque(), 0
         return changes
 
     def next_listed(self, node_id: NodeId) -> bytes | None:
-        """The next frame of the full lists for a node; they are sent before later changes."""
+        """Return the next frame of the complete listings for a peer. Listings are sent before later
+        changes.
+        """
         lists = self._nodes[node_id].lists
         while lists:
             other_id, frames = next(iter(lists.items()))
@@ -217,29 +221,29 @@ class Interest:
         return None
 
     def link_of(self, node_id: NodeId) -> str | None:
-        """The socket where other nodes reach this one; None if it is not known."""
+        """Return the socket at which other nodes reach this node, or None if it is unknown."""
         node = self._nodes.get(node_id)
         return None if node is None else node.link
 
     def has_lists(self, node_id: NodeId) -> bool:
-        """Whether a node has yet to receive full lists."""
+        """Whether complete listings are still queued for a peer."""
         return bool(self._nodes[node_id].lists)
 
     def is_behind(self, node_id: NodeId) -> bool:
-        """Whether more is waiting for a node than is allowed."""
+        """Whether a peer's backlog exceeds `PENDING_BYTES_MAX`."""
         node = self._nodes.get(node_id)
         return node is not None and node.pending_bytes > PENDING_BYTES_MAX
 
     def drop_some(self) -> bool:
-        """Drop a small part of the names of nodes that are gone; False when nothing is left."""
+        """Free one bucket of discarded names. Return False when none remain."""
         if self._garbage and not self._garbage[-1].drop_some():
             self._garbage.pop()
         return bool(self._garbage)
 
     def _list(self, node_id: NodeId, node: _Node, listener: _Node) -> Iterator[bytes]:
-        """Frames with all subscriptions of a node that the listener should hear of.
+        """Yield the frames that list all of a node's subscriptions that `listener` should receive.
 
-        Each frame is up to date when it is made; later changes are sent after it.
+        Each frame is current when it is produced, and later changes are sent after it.
         """
         yield _frame(PeerBegins(node_id=node_id, link=node.link or ""))
         for topic, names in node.names.items():
@@ -264,7 +268,7 @@ class Interest:
                 continue
             if unless_listed and node_id in other.lists:
                 continue
-            # Encoded once for any number of nodes.
+            # Encode the frame once for all recipients.
             frame = frame or _frame(message)
             other.pending.append(frame)
             other.pending_bytes += len(frame)

@@ -1,4 +1,4 @@
-"""One host's part in agreeing on versions of the charter: as a voter, and as a coordinator or candidate."""
+"""One host's Paxos participant: dispatches consensus messages to its acceptor and its proposer."""
 
 import random
 from collections.abc import Callable
@@ -34,19 +34,19 @@ Message = (
     | Recall
     | Recalled
 )
-"""The messages by which hosts agree."""
+"""The messages of the consensus protocol."""
 
 
 class Agreement:
-    """Joins the voter, the coordinator, and the check whether this host's memory is up to date.
+    """Combines the acceptor, the proposer and the startup check for stale persistent state.
 
     Args:
-        vote: From disk.
+        vote: The acceptor state, loaded from disk.
         host_id: This host.
-        outbox: Takes what others have to hear.
-        rng: Spreads attempts to become the coordinator.
-        on_count: Called with each version that this host made count.
-        now_ms: The monotonic time of the start.
+        outbox: Collects outgoing messages.
+        rng: The source of jitter for election timeouts.
+        on_count: Called with each map version that this host commits.
+        now_ms: The monotonic start time.
     """
 
     def __init__(
@@ -72,13 +72,13 @@ class Agreement:
         *,
         now_ms: int,
     ) -> None:
-        """Answer a voter or a coordinator.
+        """Dispatch a consensus message. `Prepare` and `Accept` are ignored until this host may vote.
 
         Args:
-            sender: The host that says it.
-            message: What it says.
-            charter: The newest version that is known to count.
-            report: Makes this host's report on the others, for the answer to a coordinator.
+            sender: The sending host.
+            message: The received message.
+            charter: The latest cluster map that is known to be committed.
+            report: Builds this host's voter report, which is piggybacked on `Accepted`.
             now_ms: The monotonic time.
         """
         whole = self.voter.whole(message) if isinstance(message, AcceptAmended) else message
@@ -110,17 +110,17 @@ class Agreement:
                 self.coordinator.handle_outvoted(whole, now_ms=now_ms)
 
     def may_give_leases(self, *, now_ms: int) -> bool:
-        """Whether this host's memory can be trusted so far that others may write by it."""
+        """Whether this host's persistent state can be trusted enough to grant leases."""
         return self._recollection.may_give_leases(now_ms=now_ms)
 
     def handle_time(self, charter: Charter, *, now_ms: int) -> None:
-        """Do what is due."""
+        """Run the timers that are due."""
         self._recollection.handle_time(charter, now_ms=now_ms)
         if self._recollection.may_vote:
             self.coordinator.handle_time(charter, now_ms=now_ms)
 
     def next_deadline_ms(self, charter: Charter) -> int | None:
-        """When :meth:`handle_time` has something to do; None if never."""
+        """Return when :meth:`handle_time` must next be called, or None if no timer is pending."""
         deadlines = [self._recollection.next_deadline_ms()]
         if self._recollection.may_vote:
             deadlines.append(self.coordinator.next_deadline_ms(charter))

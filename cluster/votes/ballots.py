@@ -1,10 +1,13 @@
-"""How the next version of the charter comes to count: a voter's promises, and a coordinator's rounds.
+"""The Paxos proposer: leader election with pre-vote, phase 1, and one phase 2 round per map version.
 
-The charter is one register, replaced as a whole. A coordinator first collects promises from a majority. It
-then has the newest version that was accepted there accepted again in its own ballot, and only then changes
-anything. Three rules keep what is in force: a version counts when a majority of its voters, and of the voters
-of the version before, has it on disk; a voter accepts nothing of a lower ballot than it has promised; and a
-coordinator proposes nothing of its own before the version that it found counts.
+The cluster map is a single register that is replaced as a whole. A candidate first collects promises from a
+quorum (phase 1). It then commits the newest accepted map that it finds again under its own ballot (phase 2),
+and only then proposes changes. Three rules keep committed maps from being lost:
+
+- A version is committed once a joint quorum has it on disk: a majority of its voters, and a majority of the
+  voters of the previous version.
+- An acceptor rejects ballots lower than the one that it has promised.
+- A coordinator proposes no change of its own until the map that it found is committed.
 """
 
 import random
@@ -32,10 +35,12 @@ from pycluster.cluster.votes.outbox import Outbox
 from pycluster.cluster.votes.voter import Voter
 
 REPEAT_MS = 250
-"""After this long without an answer, a question is repeated."""
+"""A request that has had no reply for this long is sent again."""
 
 SILENCE_MS = 700
-"""After this much silence, a coordinator may be replaced: nearly three of its beats."""
+"""A coordinator may be replaced after this long without a heartbeat, which is nearly three heartbeat
+intervals.
+"""
 
 CHANGES_WAITING_MAX = 4_096
 
@@ -44,7 +49,7 @@ NOT_DECIDED = "another host makes the changes now"
 
 @attrs.define(eq=False)
 class Proposal:
-    """A proposed change; it is over when it ``counts``, or there is a ``problem``."""
+    """A proposed change. It has finished when `counts` or `problem` is set."""
 
     change: Change
     counts: bool = False
@@ -52,13 +57,13 @@ class Proposal:
 
     @property
     def is_over(self) -> bool:
-        """Whether the requester can be answered."""
+        """Whether the proposal has been committed or has failed."""
         return self.counts or bool(self.problem)
 
 
 @attrs.define
 class _Canvassing:
-    """A candidate asks whether others miss the coordinator too."""
+    """The pre-vote state: a candidate checks whether a quorum has also lost contact with the coordinator."""
 
     round: int
     agree: set[HostId]
@@ -67,7 +72,7 @@ class _Canvassing:
 
 @attrs.define
 class _Preparing:
-    """A candidate collects promises, and the newest version that was accepted by those who made them."""
+    """The phase 1 state: a candidate collects promises, and keeps the one with the newest accepted map."""
 
     promised: set[HostId]
     best: Promise | None
@@ -76,12 +81,16 @@ class _Preparing:
 
 @attrs.define
 class _Leading:
-    """The coordinator makes changes; ``proposed`` is on its way to the voters, None while there is nothing to
-    do.
+    """The leader state, in which the coordinator runs phase 2.
 
-    ``accepted_by`` are the voters that have the newest version on disk, ``heard_ms`` tells when each last
-    answered. Until ``voters_until_ms`` the voters stay the same: a lease that the previous ones gave may last
-    until then. ``carried`` are the changes in ``proposed``.
+    Attributes:
+        charter: The last committed map or, at first, the map found in phase 1.
+        proposed: The map that is in flight to the acceptors; None while idle.
+        accepted_by: The acceptors that have the newest version on disk.
+        heard_ms: When each acceptor last replied.
+        voters_until_ms: The voters must not change before this time, because a lease granted by the previous
+            voters may still be valid.
+        carried: The proposals included in `proposed`.
     """
 
     charter: Charter
@@ -94,13 +103,14 @@ class _Leading:
 
 
 class Coordinator:
-    """One host's part in choosing a coordinator and in being one; most of the time it only watches another.
+    """The Paxos proposer of one host. It is a follower most of the time, and otherwise a candidate or the
+    leader.
 
     Args:
-        voter: This host's own memory.
+        voter: This host's own acceptor.
         host_id: This host.
-        rng: Spreads attempts, so that two hosts don't outvote each other for ever.
-        on_count: Called with each version that this coordinator made count.
+        rng: Randomizes timeouts, so that two candidates do not preempt each other forever.
+        on_count: Called with each map version that this coordinator commits.
     """
 
     def __init__(
@@ -123,35 +133,36 @@ class Coordinator:
         self._highest = voter.vote.promised.number
         self._waiting: deque[Proposal] = deque()
         self.ballot = voter.vote.promised
-        """The highest ballot that this host has started itself, or has heard a coordinator of."""
+        """The highest ballot that this host has started, or has seen a coordinator use."""
         self._heard_ms = now_ms - SILENCE_MS
         self._patience_ms = 0
 
     @property
     def leads(self) -> bool:
-        """Whether this host is the coordinator, and the version that it found counts."""
+        """Whether this host is the coordinator and has recommitted the map that it found in phase 1."""
         return isinstance(self._state, _Leading) and self._state.charter is not self._state.proposed
 
     @property
     def is_busy(self) -> bool:
-        """Whether a change is under way."""
+        """Whether a phase 2 round is in flight."""
         return isinstance(self._state, _Leading) and self._state.proposed is not None
 
     @property
     def coordinator(self) -> HostId:
-        """The host that is the coordinator, as far as is known here."""
+        """The current coordinator, as known to this host."""
         return self.ballot.host_id
 
     def propose(self, change: Change) -> Proposal | None:
-        """Queue a change for the next version; None if this host isn't the coordinator, or has too many
-        already."""
+        """Queue a change for the next version. Return None if this host is not the leader or the queue is
+        full.
+        """
         if not self.leads or len(self._waiting) >= CHANGES_WAITING_MAX:
             return None
         self._waiting.append(proposal := Proposal(change))
         return proposal
 
     def hear(self, ballot: Ballot, *, now_ms: int) -> bool:
-        """Take a sign of life of a coordinator; False if its term is over."""
+        """Record a coordinator's heartbeat or `Accept`. Return False if its ballot has been superseded."""
         if ballot < self._voter.vote.promised or ballot < self.ballot:
             return False
         if ballot != self.ballot and ballot.host_id != self._host_id:
@@ -162,17 +173,20 @@ class Coordinator:
         return True
 
     def excuse(self, late_ms: int, *, now_ms: int) -> None:
-        """This host woke up late by so much; the others were not silent for that time."""
+        """Extend the timeouts after this host was stalled for `late_ms`, so that peers are not blamed for the
+        gap.
+        """
         self._heard_ms = min(self._heard_ms + late_ms, now_ms)
         if isinstance(self._state, _Leading):
             heard_ms = self._state.heard_ms
             self._state.heard_ms = {host: min(ms + late_ms, now_ms) for host, ms in heard_ms.items()}
 
     def handle_time(self, charter: Charter, *, now_ms: int) -> None:
-        """Become a candidate if there is no coordinator, repeat questions, and make the queued changes.
+        """Run the timers: start an election, resend requests, step down without a quorum, or propose queued
+        changes.
 
         Args:
-            charter: The newest version that counts, as far as is known here.
+            charter: The latest cluster map that is known to be committed.
             now_ms: The monotonic time.
         """
         match self._state:
@@ -186,11 +200,12 @@ class Coordinator:
                     self._canvass(charter, now_ms)
             case _Preparing() as state:
                 if now_ms >= state.repeat_ms:
-                    # Start again rather than wait for ever: another host may have been promised more.
+                    # Retry with a higher ballot, because the acceptors may have promised another candidate.
                     self._prepare(charter, now_ms)
             case _Leading() as state:
                 if not self._is_heard(state, now_ms):
-                    # A coordinator that can send but not hear would keep everybody from replacing it.
+                    # Check-quorum: a leader that can send but not receive would otherwise block elections
+                    # forever.
                     self._stand_down(now_ms)
                 elif state.proposed is not None and now_ms >= state.repeat_ms:
                     self._send_accepts(state, now_ms)
@@ -198,7 +213,7 @@ class Coordinator:
                     self._propose_next(state, now_ms)
 
     def next_deadline_ms(self, charter: Charter) -> int | None:
-        """When :meth:`handle_time` has something to do."""
+        """Return when :meth:`handle_time` must next be called, or None if no timer is pending."""
         match self._state:
             case None:
                 in_office = self._host_id in charter.voters
@@ -213,14 +228,14 @@ class Coordinator:
                 return state.repeat_ms
 
     def handle_canvass(self, sender: HostId, message: Canvass, *, now_ms: int) -> None:
-        """Answer another voter that asks whether a coordinator is heard here."""
+        """Reply to a pre-vote. It is granted if this host has had no recent contact with a coordinator."""
         is_silent = not self.leads and now_ms - self._heard_ms >= SILENCE_MS
         self._outbox.send(sender, CanvassAnswer(round=message.round, is_silent=is_silent))
 
     def handle_canvass_answer(
         self, sender: HostId, message: CanvassAnswer, charter: Charter, *, now_ms: int
     ) -> None:
-        """Take another voter's answer whether it hears a coordinator."""
+        """Count a pre-vote reply, and start phase 1 once a quorum has granted the pre-vote."""
         state = self._state
         if isinstance(state, _Canvassing) and state.round == message.round and message.is_silent:
             state.agree.add(sender)
@@ -228,14 +243,14 @@ class Coordinator:
                 self._prepare(charter, now_ms)
 
     def handle_promise(self, sender: HostId, message: Promise, *, now_ms: int) -> None:
-        """Take a voter's promise, with the newest version that it has accepted so far."""
+        """Count a promise (phase 1b). With a quorum, start phase 2 for the newest accepted map."""
         state = self._state
         if not isinstance(state, _Preparing) or message.ballot != self.ballot:
             return
         state.promised.add(sender)
         if state.best is None or _rank(message) > _rank(state.best):
             state.best = message
-            # Voters that only this version names have to be asked too.
+            # This map may name voters that have not been sent a `Prepare` yet.
             self._ask_promises(message.accepted, state)
         found = state.best.accepted
         if found.has_majority(state.promised):
@@ -250,7 +265,7 @@ class Coordinator:
             self._send_accepts(leading, now_ms)
 
     def handle_accepted(self, sender: HostId, message: Accepted, *, now_ms: int) -> None:
-        """Take a voter's confirmation that it has a version on disk."""
+        """Count an acceptance (phase 2b), and commit the proposed map once a joint quorum has accepted it."""
         state = self._state
         if not isinstance(state, _Leading) or message.ballot != self.ballot:
             return
@@ -273,29 +288,31 @@ class Coordinator:
                 self._stand_down(now_ms)
 
     def handle_outvoted(self, message: Outvoted, *, now_ms: int) -> None:
-        """Give up if a voter has promised more to another host."""
+        """Handle a nack: step down if it rejects this host's current ballot."""
         self._highest = max(self._highest, message.promised.number)
         if message.ballot == self.ballot and self.ballot.host_id == self._host_id:
             self._stand_down(now_ms)
 
     def hear_voter(self, sender: HostId, *, now_ms: int) -> None:
-        """Note that a voter has answered, so this coordinator can hear it."""
+        """Record a voter's heartbeat reply, and resend the committed map if that voter has not accepted
+        it.
+        """
         state = self._state
         if not isinstance(state, _Leading):
             return
         state.heard_ms[sender] = now_ms
         if state.proposed is None and sender in _electorate(state.charter) - state.accepted_by:
-            # The voter was away when this version came to count, and judges hosts by an older one.
+            # The voter missed this version, and bases its reports on an older map.
             self._outbox.send(sender, Accept(ballot=self.ballot, charter=state.charter))
 
     def give_way(self, ballot: Ballot, *, now_ms: int) -> None:
-        """Let another candidate finish that has this host's promise."""
+        """Restart the election timer after promising another candidate, so that it has time to finish."""
         self._highest = max(self._highest, ballot.number)
         if ballot.host_id != self._host_id:
             self._heard_ms = now_ms
 
     def _is_heard(self, state: _Leading, now_ms: int) -> bool:
-        """Whether a majority has answered lately."""
+        """Whether a quorum has replied recently."""
         lately = {host for host, ms in state.heard_ms.items() if now_ms - ms < 2 * SILENCE_MS}
         return state.charter.has_majority(lately | {self._host_id})
 
@@ -304,7 +321,7 @@ class Coordinator:
 
     def _canvass(self, charter: Charter, now_ms: int) -> None:
         self._round += 1
-        # The random delay lets the first candidate finish before the next one begins.
+        # Randomize the election timeout, so that the first candidate can finish before the next one starts.
         self._patience_ms = self._rng.randrange(SILENCE_MS)
         state = _Canvassing(round=self._round, agree={self._host_id}, repeat_ms=now_ms + REPEAT_MS)
         self._state = state
@@ -338,13 +355,12 @@ class Coordinator:
         for proposal in carried:
             proposal.problem = reasons.get(id(proposal.change), "")
         if proposed is state.charter:
-            # A change that would change nothing has succeeded.
+            # The map is unchanged, so the changes that were not rejected succeed without a Paxos round.
             for proposal in carried:
                 proposal.counts = not proposal.problem
             return
         state.carried = [each for each in carried if not each.problem]
-        # A voter with the previous version on disk is sent only what has changed; if that gets lost, the
-        # whole.
+        # Acceptors that have the previous version get only a delta. A resend carries the complete map.
         up_to_date = state.accepted_by - {self._host_id}
         state.proposed, state.accepted_by = proposed, set()
         self._send_accepts(state, now_ms, up_to_date)
@@ -362,7 +378,9 @@ class Coordinator:
                 self._outbox.send(voter, whole)
 
     def _give_up(self) -> None:
-        """End this host's term or candidature; the changes under way are not decided."""
+        """End this host's term or candidacy, and fail all pending proposals. Those in flight may still be
+        committed by the next coordinator.
+        """
         carried = self._state.carried if isinstance(self._state, _Leading) else []
         for proposal in (*carried, *self._waiting):
             proposal.problem = NOT_DECIDED

@@ -1,9 +1,9 @@
-"""A host's lease: until when its primaries may accept writes, as the voters see it.
+"""Host leases: a host's primaries may accept writes only while a majority of the voters grants it a lease.
 
-A host asks all voters four times a second. Once a majority has agreed, it may write until a second after it
-asked. A voter keeps its promise a little longer than that by its own clock, so that clocks may differ by that
-much. If a host's primaries have to be replaced, the charter puts the host out: its lease is not renewed any
-more, and its slots get new owners when a majority of the voters has seen the last lease end.
+A host sends a request to all voters four times a second. Once a majority has granted it, the lease lasts
+until one second after the request was sent. Each voter honours its grant 5% longer on its own clock, to allow
+for clock drift. To replace a host's primaries, the cluster map fences the host: its lease is no longer
+renewed, and its shards fail over once a quorum has seen the last lease expire.
 """
 
 import attrs
@@ -17,15 +17,15 @@ RENEW_MS = LEASE_MS // 4
 PROMISE_MS = LEASE_MS * 105 // 100
 
 ROUNDS_OPEN_MAX = 4
-"""Answers to older questions than that are useless: the lease that they give is nearly over."""
+"""Replies to older rounds are ignored, because the lease that they would grant has almost expired."""
 
 
 class LeaseHolder:
-    """Tracks this host's own lease.
+    """Renews and tracks this host's own lease.
 
     Args:
-        host_id: The host.
-        now_ms: The monotonic time, as in all calls: one that counts suspended time.
+        host_id: This host.
+        now_ms: The monotonic time. Here and in all methods, it must include time spent suspended.
     """
 
     def __init__(self, host_id: HostId, outbox: Outbox, *, now_ms: int) -> None:
@@ -38,11 +38,11 @@ class LeaseHolder:
         self._until_ms = 0
 
     def until_ms(self, charter: Charter, accepted: Charter) -> int | None:
-        """The end of the lease; None if the host needs none, because no other host can decide anything.
+        """Return when the lease expires, or None if this host is the sole voter and needs no lease.
 
         Args:
-            charter: The version that the host follows.
-            accepted: What this host as a voter has accepted last: it may name further voters.
+            charter: The committed cluster map that this host has applied.
+            accepted: The map that this host last accepted as a voter, which may name additional voters.
         """
         alone = (self._host_id,)
         if all(each == alone for each in (charter.voters, charter.voters_before, accepted.voters)):
@@ -50,14 +50,16 @@ class LeaseHolder:
         return self._until_ms
 
     def begin(self, *, now_ms: int) -> None:
-        """Others are about to vote, and this host had no lease so far: from now on, its right to write has an
-        end."""
+        """Start with one full lease, because this host is about to stop being the sole voter and needed none
+        so far.
+        """
         self._until_ms = max(self._until_ms, now_ms + LEASE_MS)
         self._renew_ms = now_ms
 
     def handle_time(self, charter: Charter, ballot: Ballot, *, now_ms: int) -> None:
-        """Ask the voters again when it is time; ``ballot`` is that of the coordinator that this host
-        knows."""
+        """Request a renewal from all voters if one is due. `ballot` is that of the coordinator this host
+        follows.
+        """
         if now_ms < self._renew_ms:
             return
         self._renew_ms = now_ms + RENEW_MS
@@ -72,38 +74,39 @@ class LeaseHolder:
             self._outbox.send(voter, request)
 
     def next_deadline_ms(self) -> int:
-        """When :meth:`handle_time` has something to do."""
+        """Return when :meth:`handle_time` must next be called."""
         return self._renew_ms
 
     def handle_answer(self, sender: HostId, message: LeaseAnswer, charter: Charter) -> None:
-        """Take a voter's answer."""
+        """Count a voter's reply, and extend the lease once a majority has granted the same round."""
         self._answered[sender] = max(message.round, self._answered.get(sender, 0))
         asked = self._asked.get(message.round)
         if asked is None:
             return
         if message.voters_version > charter.voters_version:
-            # There are newer voters by now, so answers of the old ones are worth nothing.
+            # The voters have changed, so grants from the old set are no longer valid.
             self._asked.clear()
             return
         asked_ms, granted = asked
         if message.is_granted:
             granted.add(sender)
-            # Voters change at least a lease apart, so the previous ones do not matter any more.
+            # No joint quorum is needed: changes of voters are at least one lease apart.
             if 2 * len(granted.intersection(charter.voters)) > len(charter.voters):
                 self._until_ms = max(self._until_ms, asked_ms + LEASE_MS)
 
 
 @attrs.define
 class _Promised:
-    """A voter's promise to one host, and when it last heard of that host."""
+    """The expiry of a voter's grant to one host, and the time of its last contact with that host."""
 
     until_ms: int
     heard_ms: int
 
 
 class LeaseGiver:
-    """Tracks what this voter has promised. Nothing is kept on disk: after a start it waits a whole lease
-    instead."""
+    """Grants leases as a voter. Grants are not persisted; after a restart, the voter waits out a full lease
+    instead.
+    """
 
     def __init__(self, outbox: Outbox, *, now_ms: int) -> None:
         self._outbox = outbox
@@ -115,13 +118,14 @@ class LeaseGiver:
     def handle_request(
         self, sender: HostId, message: LeaseRequest, newest: Charter, *, may_grant: bool = True, now_ms: int
     ) -> None:
-        """Answer a host that asks for its lease.
+        """Grant or deny a host's lease request.
 
         Args:
-            sender: The host.
-            message: Its request.
-            newest: The newest version that this voter has accepted, or knows to count.
-            may_grant: False: this voter may have forgotten which hosts are out.
+            sender: The requesting host.
+            message: The request.
+            newest: The latest cluster map that this voter has accepted or knows to be committed.
+            may_grant: False if this voter's state may be stale, so that it may not know which hosts are
+                fenced.
             now_ms: The monotonic time.
         """
         host = newest.hosts_by_id.get(sender)
@@ -129,7 +133,8 @@ class LeaseGiver:
             return
         promised = self._hosts.setdefault(sender, _Promised(until_ms=0, heard_ms=now_ms))
         if message.is_answered:
-            # A host that can send but not hear has no lease, and its primaries have to be replaced too.
+            # Only count two-way contact: a host that can send but not receive has no lease, and needs a
+            # failover too.
             promised.heard_ms = now_ms
         is_granted = may_grant and not host.is_out and message.version >= host.changed_version
         if is_granted:
@@ -140,16 +145,17 @@ class LeaseGiver:
         )
 
     def excuse(self, late_ms: int, *, now_ms: int) -> None:
-        """This host woke up late by so much: the others were not silent for that time. Promises stay as they
-        are."""
+        """Discount a stall of this host from the silence of the other hosts. Grants keep their expiry
+        times.
+        """
         for promised in self._hosts.values():
             promised.heard_ms = min(promised.heard_ms + late_ms, now_ms)
 
     def report(self, accepted: Charter, *, node_timeout_ms: int, now_ms: int) -> VoterReport:
-        """Report which hosts are silent, and for which hosts that are out the last lease is over."""
+        """Report which hosts are unreachable, and which fenced hosts' leases have expired."""
         if accepted.voters_version != self._voters_version:
             if self._voters_version is not None:
-                # Hosts ask a new voter only when they have heard of it.
+                # Restart the timeouts: hosts contact a new voter only after they have learned of it.
                 self._asked_since_ms = now_ms
             self._voters_version = accepted.voters_version
         silent, over = [], []
@@ -157,7 +163,8 @@ class LeaseGiver:
             promised = self._hosts.get(host.host_id)
             heard_ms = promised.heard_ms if promised else None
             if not host.is_out:
-                # The voters have to hear a host again before it is let in, whoever votes.
+                # Only unfenced hosts get this grace period. A fenced host must actually make contact to be
+                # unfenced.
                 heard_ms = max(self._asked_since_ms, heard_ms or 0)
             if heard_ms is None or now_ms - heard_ms >= node_timeout_ms:
                 silent.append(host.host_id)

@@ -1,4 +1,6 @@
-"""What a host must remember after a restart: its identity, its vote and the charter."""
+"""A host's persistent state (its identity, acceptor state and cluster map), and builders for the
+initial map.
+"""
 
 from collections.abc import Callable, Iterable, Sequence
 
@@ -15,14 +17,15 @@ from pycluster.cluster.view import ClusterView, Role, ShardId, is_counter, is_he
 from pycluster.cluster.votes.voter import Vote
 
 UNKNOWN_RUN = "0" * 40
-"""Stands for a run that was over before runs were recorded."""
+"""A placeholder run id for an incarnation that predates the recording of run ids."""
 
 
 @attrs.frozen(kw_only=True)
 class Memory:
-    """One host's permanent memory: who it is, how often its bus has started, and its vote.
+    """The state that a host persists: its id, the number of times its bus has started, and its acceptor
+    state.
 
-    ``charter`` is the newest version that is known to count; None if it is the one that was accepted last.
+    `charter` is the latest map that is known to be committed, or None if that is the last accepted map.
     """
 
     host_id: HostId = attrs.field(validator=is_hex_id)
@@ -32,15 +35,15 @@ class Memory:
 
     @property
     def known(self) -> Charter:
-        """The newest version that is known to count."""
+        """The latest cluster map that is known to be committed."""
         accepted = self.vote.accepted
-        # What the only voter has on disk counts.
+        # A map that a sole voter has persisted is committed.
         is_alone = accepted.has_majority({self.host_id})
         return accepted if is_alone or self.charter is None else self.charter
 
 
 def first_memory(charter: Charter, host_id: HostId, *, incarnation: int = 0) -> Memory:
-    """Make the memory of a host that begins with this charter."""
+    """Create the initial persistent state of a host from a cluster map."""
     ballot = Ballot(number=0, host_id=host_id)
     return Memory(
         host_id=host_id,
@@ -56,17 +59,18 @@ def first_charter(
     *,
     new_id: Callable[[], str],
 ) -> Charter:
-    """Make the charter of a new cluster on one host: with a shard and an epoch for every primary.
+    """Create the cluster map of a new single-host cluster, with one shard and one epoch per primary.
 
-    Slots are dealt evenly to those that are behind no plain port.
+    The slots are split evenly among the primaries that have no plain port.
 
     Args:
-        cluster_id: Forty hexadecimal digits.
-        plan: Primaries and their replicas, in any order.
-        host_id: The host, which is the only voter.
-        new_id: Makes ids for the shards.
+        cluster_id: 40 hexadecimal digits.
+        plan: The primaries and their replicas, in any order.
+        host_id: The host, which is the sole voter.
+        new_id: Generates shard ids.
+
     Raises:
-        PlanError: no primary, a replica of something that is no primary of the plan, or an id twice.
+        PlanError: there is no primary, a replica's primary is not in the plan, or an id is duplicated.
     """
     primaries = [planned for planned in plan if planned.replica_of is None]
     if not primaries:
@@ -79,7 +83,7 @@ def first_charter(
             raise PlanError(
                 f"{planned.name} replicates {planned.replica_of}, which is no primary of the plan"
             )
-    # Epochs are dealt like slots, one to each shard: from the first version on, an epoch names one owner.
+    # Give each shard its own config epoch, so that an epoch identifies one primary from the first version on.
     shards = tuple(
         ShardRecord(
             shard_id=shard_ids[primary.node_id],
@@ -99,7 +103,7 @@ def first_charter(
 
 
 def member_of(planned: PlannedNode, host_id: HostId, shard_id: ShardId) -> MemberRecord:
-    """Make the charter's record of a planned node."""
+    """Create the cluster map record for a planned node."""
     return MemberRecord(
         node_id=planned.node_id,
         host_id=host_id,
@@ -115,10 +119,10 @@ def member_of(planned: PlannedNode, host_id: HostId, shard_id: ShardId) -> Membe
 def joining(
     charter: Charter, plan: Iterable[PlannedNode], host_id: HostId, *, new_id: Callable[[], str]
 ) -> list[AddMember]:
-    """Make the changes that add the nodes of a plan, one for each that is no member yet.
+    """Return one `AddMember` change for each planned node that is not a member yet.
 
-    A replica joins the shard of the node that it is to replicate. If there is none, and for a primary, a new
-    shard begins.
+    A replica joins the shard of its primary. A primary, or a replica whose primary is unknown, gets a new
+    shard.
     """
     shard_ids = {member.node_id: member.shard_id for member in charter.members}
     changes = []
@@ -133,10 +137,10 @@ def joining(
 def with_members_of(
     charter: Charter, plan: Iterable[PlannedNode], host_id: HostId, *, new_id: Callable[[], str]
 ) -> Charter:
-    """Make the next version, with all nodes of the plan; the same charter if it has them already.
+    """Return the next map version with all planned nodes added, or the same map if it already has them.
 
     Raises:
-        PlanError: they do not fit.
+        PlanError: a node conflicts with the map.
     """
     changes = joining(charter, plan, host_id, new_id=new_id)
     if not changes:
@@ -148,8 +152,10 @@ def with_members_of(
 
 
 def charter_of_view(view: ClusterView, host_id: HostId) -> Charter:
-    """Make the charter of a cluster that the first release stored as a view; which runs had its data is
-    unknown."""
+    """Convert a view, which is what the first release stored, to a cluster map.
+
+    A view does not record which incarnations held the data, so no primary incarnation is named.
+    """
     owners = [node for node in view.nodes if node.role is Role.PRIMARY]
     shards = tuple(
         ShardRecord(

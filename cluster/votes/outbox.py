@@ -1,4 +1,4 @@
-"""Messages that a host's core wants to send, some of them only after its memory is on disk."""
+"""A host's outgoing messages, some of which must wait until its state has been persisted."""
 
 import attrs
 
@@ -7,10 +7,10 @@ from pycluster.cluster.charter.charter import HostId
 
 @attrs.frozen(kw_only=True)
 class Envelope:
-    """A message for a host's bus.
+    """A message addressed to a host's bus.
 
-    ``otherwise`` is sent instead to a host that knows only the first release's messages; None: the same
-    message.
+    `otherwise` is the fallback for a host that supports only the first release's messages. If it is None,
+    that host gets the same message.
     """
 
     to: HostId
@@ -19,7 +19,7 @@ class Envelope:
 
 
 class Outbox:
-    """Collects messages. Those that promise something wait until the promise is on disk."""
+    """Collects outgoing messages, and holds back those that must not be sent before the state is durable."""
 
     def __init__(self) -> None:
         self._free: list[Envelope] = []
@@ -27,28 +27,28 @@ class Outbox:
         self.must_save = False
 
     def send(self, to: HostId, message: object, otherwise: object | None = None) -> None:
-        """Add a message that may leave at any time; for ``otherwise`` see :class:`Envelope`."""
+        """Queue a message that can be sent immediately. For `otherwise`, see :class:`Envelope`."""
         self._free.append(Envelope(to=to, message=message, otherwise=otherwise))
 
     def send_saved(self, to: HostId, message: object) -> None:
-        """Add a message that may leave when the present memory is on disk."""
+        """Queue a message that may be sent only after the current state has been persisted."""
         self.must_save = True
         self._bound.append(Envelope(to=to, message=message))
 
     def take_own(self, host_id: HostId) -> list[Envelope]:
-        """Take the messages of this host to itself that need no disk."""
+        """Take this host's messages to itself that do not wait for a save."""
         own = [each for each in self._free if each.to == host_id]
         if own:
             self._free = [each for each in self._free if each.to != host_id]
         return own
 
     def take_free(self) -> list[Envelope]:
-        """Take the messages that may leave now."""
+        """Take the messages that can be sent immediately."""
         free, self._free = self._free, []
         return free
 
     def take_bound(self) -> list[Envelope]:
-        """Take the messages that may leave once the present memory is on disk; the caller saves it."""
+        """Take the messages that wait for a save. The caller must persist the state before sending them."""
         bound, self._bound = self._bound, []
         self.must_save = False
         return bound

@@ -1,10 +1,12 @@
-"""Finds out whether a voter's memory is up to date: one whose state file was restored must not vote by it.
+"""Detects stale acceptor state at startup: a voter whose state file was restored from a backup must not vote.
 
-A voter that starts asks the others what they have heard from it, and votes when all have answered, or a
-majority after a second. If one of them has heard of a later promise than the voter remembers, it does not
-vote until it is added anew. Promises that only hosts heard which are away, or have restarted since, are
-missed. Leases are votes too, but hosts whose lease ends can't write, so a voter that starts keeps them
-waiting for a moment only.
+A starting voter queries the others for the highest ballot that they have seen it promise. It votes once all
+have replied, or once a quorum has replied and one second has passed. If a reply names a later promise than
+its state file does, it does not vote until it is removed and added again. The check misses promises that were
+seen only by hosts that are unreachable or have since restarted.
+
+Granting leases needs current state too, but a host without a lease cannot accept writes. A starting voter
+therefore withholds leases only briefly.
 """
 
 from pycluster.cluster.charter.charter import Charter, HostId
@@ -15,16 +17,18 @@ from pycluster.cluster.votes.voter import Vote
 
 PATIENCE_MS = 1_000
 LEASE_PATIENCE_MS = 250
-"""A bus restarts in a third of a second: with this, leases that the last one gave are renewed in time."""
+"""How long a starting voter withholds leases. A bus restarts in a third of a second, so the leases that the
+previous bus granted are still renewed in time.
+"""
 
 
 class Recollection:
-    """What a host remembers of its own votes, and what it has heard of others'.
+    """Checks this voter's persisted promise against its peers, and records their promises for their checks.
 
     Args:
-        vote: From disk.
+        vote: The acceptor state, loaded from disk.
         host_id: This host.
-        now_ms: The monotonic time of the start.
+        now_ms: The monotonic start time.
     """
 
     def __init__(self, vote: Vote, host_id: HostId, outbox: Outbox, *, now_ms: int) -> None:
@@ -36,24 +40,24 @@ class Recollection:
         self._answered = {host_id}
         self._heard: dict[HostId, Ballot] = {}
         self.has_forgotten = False
-        """Whether others have heard more from this host than it remembers."""
+        """Whether a peer has seen a later promise from this host than its state file contains."""
         self.may_vote = vote.accepted.has_majority({host_id})
-        """The only voter has nobody to ask."""
+        """Whether the check has passed. A sole voter has no peers to query and passes at once."""
 
     def may_give_leases(self, *, now_ms: int) -> bool:
-        """Whether other hosts may get leases from this one."""
+        """Whether this voter may grant leases."""
         return self.may_vote or (not self.has_forgotten and now_ms - self._began_ms >= LEASE_PATIENCE_MS)
 
     def hear(self, sender: HostId, message: Promise | Accepted | Prepare | Accept) -> None:
-        """Note what a voter has promised."""
+        """Record the ballot that a message shows its sender to have promised."""
         self._heard[sender] = max(message.ballot, self._heard.get(sender, message.ballot))
 
     def handle_recall(self, sender: HostId) -> None:
-        """Answer a voter that has started, and asks what was heard from it."""
+        """Reply to a restarted voter with the highest ballot that it was seen to promise."""
         self._outbox.send(sender, Recalled(promised=self._heard.get(sender)))
 
     def handle_recalled(self, sender: HostId, message: Recalled) -> None:
-        """Take another host's answer about what it has heard from this one."""
+        """Record a peer's reply, and mark the local state as stale if the reply names a later promise."""
         if self.may_vote:
             return
         self._answered.add(sender)
@@ -61,12 +65,13 @@ class Recollection:
             self.has_forgotten = True
 
     def handle_time(self, charter: Charter, *, now_ms: int) -> None:
-        """Ask again if necessary, and decide whether this host may vote."""
+        """Resend the query if necessary, and decide whether this host may vote."""
         if self.may_vote:
             return
         voters = {*charter.voters, *charter.voters_before}
         if self._host_id not in voters:
-            # The coordinator that adds it again asks for nothing that it has promised before.
+            # This host is not a voter, so its old promises do not matter to the coordinator that adds it
+            # again.
             self.may_vote, self.has_forgotten = True, False
         elif not self.has_forgotten and self._is_answered(charter, voters, now_ms):
             self.may_vote = True
@@ -76,7 +81,9 @@ class Recollection:
                 self._outbox.send(voter, Recall())
 
     def next_deadline_ms(self) -> int | None:
-        """When :meth:`handle_time` has something to do."""
+        """Return when :meth:`handle_time` must next be called, or None once the check has passed or
+        failed.
+        """
         return None if self.may_vote or self.has_forgotten else self._ask_ms
 
     def _is_answered(self, charter: Charter, voters: set[HostId], now_ms: int) -> bool:

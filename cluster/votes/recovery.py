@@ -1,9 +1,8 @@
-"""Lets a cluster continue without hosts that are gone for good, though too few voters are left to decide it.
+"""Disaster recovery after a loss of quorum: forces a new cluster map without the permanently lost hosts.
 
-A person has confirmed that these hosts are off. Data that only they had is given up, and the charter begins a
-new history: its versions and ballots are far above all that the lost hosts can have reached. If one of them
-returns nevertheless, it hears that it no longer belongs to the cluster, and its nodes send their clients to
-the others.
+An operator must have confirmed that these hosts are off. Data that only they held is lost. The map version
+and the ballot jump far above anything that the lost hosts can have reached. If one of them returns anyway, it
+learns that it no longer belongs to the cluster, and its nodes redirect their clients to the remaining hosts.
 """
 
 from collections.abc import Collection
@@ -16,15 +15,16 @@ from pycluster.cluster.votes.memory import Memory
 from pycluster.cluster.votes.voter import Vote
 
 HISTORY_STEP = 2**20
-"""More versions and ballots than a host can make while it is cut off."""
+"""The jump in version and ballot number: more than a host can use up while it is partitioned."""
 
 
 def without_hosts(memory: Memory, lost: Collection[HostId]) -> Memory:
-    """Make the memory of a host that decides alone from now on.
+    """Return the persistent state that makes this host the sole voter and removes the `lost` hosts.
 
     Args:
-        memory: Of a host whose bus is not alive.
-        lost: Other hosts. Shards that were on them alone are gone, and their slots have no owner.
+        memory: The state of a host whose bus is not running.
+        lost: The hosts to remove. Shards that existed only on them are dropped, and their slots become
+            unassigned.
     """
     charter = _remaining(memory.known, memory.host_id, lost)
     ballot = Ballot(number=memory.vote.promised.number + HISTORY_STEP, host_id=memory.host_id)
@@ -34,7 +34,7 @@ def without_hosts(memory: Memory, lost: Collection[HostId]) -> Memory:
 
 
 def lost_shards(charter: Charter, lost: Collection[HostId]) -> list[ShardRecord]:
-    """The shards of which no other host has a copy."""
+    """Return the shards whose nodes are all on `lost` hosts."""
     return [
         shard
         for shard in charter.shards
@@ -52,7 +52,7 @@ def _remaining(charter: Charter, host_id: HostId, lost: Collection[HostId]) -> C
         if shard.shard_id in gone:
             continue
         if shard.imports or shard.open_slots:
-            # Slots that were on their way stay where they were.
+            # Abort all migrations; the slots stay with their current owners.
             shard = attrs.evolve(shard, entry_version=version, imports=(), open_slots=())
         if not nodes.issuperset((shard.owner, *(run.node_id for run in shard.sync_set))):
             shard = _without_nodes(shard, charter, nodes, version)
@@ -70,12 +70,12 @@ def _remaining(charter: Charter, host_id: HostId, lost: Collection[HostId]) -> C
 
 
 def _without_nodes(shard: ShardRecord, charter: Charter, nodes: Collection[str], version: int) -> ShardRecord:
-    """A shard without the nodes that are gone."""
+    """Return the shard's entry restricted to the surviving `nodes`."""
     counted = tuple(run for run in shard.sync_set if run.node_id in nodes)
     if shard.owner in nodes:
         return attrs.evolve(shard, entry_version=version, sync_set=counted)
-    # The named owner is only provisional. All copies show what they have, and the one with the most is
-    # entered.
+    # This primary is provisional. With no incarnation named, a failover compares all nodes and promotes the
+    # one with the most data.
     candidates = [run.node_id for run in counted]
     candidates += [each.node_id for each in charter.members_by_shard[shard.shard_id] if each.node_id in nodes]
     return attrs.evolve(

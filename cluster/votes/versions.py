@@ -1,4 +1,4 @@
-"""Sends versions of the charter that count from host to host, as what has changed where that is enough."""
+"""Distributes committed cluster maps to the other hosts (the Paxos learners), as deltas where possible."""
 
 from pycluster.cluster.charter.amendment import Amendment, amended, amendment_of
 from pycluster.cluster.charter.charter import Charter, HostId, HostRecord
@@ -6,15 +6,16 @@ from pycluster.cluster.messages.peers import CharterAmended, CharterMissing, Cha
 from pycluster.cluster.votes.outbox import Outbox
 
 KEPT_MAX = 8
-"""A host that is more versions behind is sent the whole charter."""
+"""The number of recent versions kept as delta bases. A host that is further behind gets the complete map."""
 
 
 class Versions:
-    """The version that a host follows and some before it, to tell others what has changed since theirs.
+    """Keeps the current cluster map and a few earlier versions, from which it computes deltas for other
+    hosts.
 
     Args:
         host_id: This host.
-        charter: What it follows at first.
+        charter: The initial cluster map.
     """
 
     def __init__(self, host_id: HostId, charter: Charter, outbox: Outbox) -> None:
@@ -23,22 +24,23 @@ class Versions:
         self._kept: dict[int, Charter] = {}
         self._amended: dict[int, CharterAmended] = {}
         self._followed: dict[HostId, int] = {}
-        """The newest version that each other host has shown to follow."""
+        """The map version that each other host last reported having applied."""
         self.enter(charter)
 
     def enter(self, charter: Charter) -> None:
-        """Follow a later version from now on."""
+        """Record a newer committed map as the current one."""
         self._kept[charter.version] = charter
         if len(self._kept) > KEPT_MAX:
             del self._kept[next(iter(self._kept))]
-        # A message that goes to many hosts is one object, so it is encoded once.
+        # Messages are cached per version, so that one sent to many hosts is encoded only once.
         self._amended.clear()
         self._whole = CharterNews(charter=charter)
 
     def announce(self) -> None:
-        """Tell all hosts what the newest version has changed.
+        """Send all hosts the delta from the previous version to the current one.
 
-        A host that has missed earlier versions says so, or shows it when it asks for its lease.
+        A host that has missed earlier versions replies with `CharterMissing`, or reveals the gap in its next
+        lease request.
         """
         if len(self._kept) > 1:
             before = list(self._kept)[-2]
@@ -46,12 +48,12 @@ class Versions:
                 self.update(host.host_id, before)
 
     def handle_follower(self, host_id: HostId, version: int) -> None:
-        """Another host shows which version it follows; it is sent the newest if that is an earlier one."""
+        """Record the version that another host has applied, and send it the current map if it is behind."""
         self._followed[host_id] = version
         self.update(host_id, version)
 
     def uninformed(self) -> tuple[HostRecord, ...]:
-        """The hosts that have yet to show that they follow the newest version, but for those that are out."""
+        """Return the unfenced hosts that have not yet confirmed the current version."""
         newest = self._whole.charter
         return tuple(
             host
@@ -62,8 +64,7 @@ class Versions:
         )
 
     def update(self, host_id: HostId, version: int) -> None:
-        """Send a host the newest version if it follows this earlier one; 0 stands for one that is not known
-        here."""
+        """Send the current map to a host that has the older `version`. Version 0 forces the complete map."""
         newest = self._whole.charter
         if version >= newest.version or host_id == self._host_id:
             return
@@ -73,14 +74,18 @@ class Versions:
         self._outbox.send(host_id, self._amended.get(version, self._whole), otherwise=self._whole)
 
     def amended(self, sender: HostId, amendment: Amendment) -> Charter | None:
-        """Apply another host's amendment; None if there is no later version in it, or the host is asked for
-        more."""
+        """Apply a delta from another host, and return the new map.
+
+        Return None if the delta is stale or cannot be applied. In the second case, the missing data is
+        requested from the sender.
+        """
         newest = self._whole.charter
         if amendment.version <= newest.version:
             return None
         charter = amended(newest, amendment)
         if charter is None:
-            # The amendment did not fit the version that it was made for, so only the whole charter can help.
+            # If the delta failed although its base version matches, only the complete map can help (version
+            # 0).
             version = 0 if amendment.since == newest.version else newest.version
             self._outbox.send(sender, CharterMissing(version=version))
         return charter

@@ -1,4 +1,4 @@
-"""A voter's memory: what it has promised, and what it has accepted."""
+"""The Paxos acceptor: the highest promised ballot and the last accepted cluster map."""
 
 from collections.abc import Callable
 
@@ -21,7 +21,7 @@ from pycluster.cluster.votes.outbox import Outbox
 
 @attrs.frozen(kw_only=True)
 class Vote:
-    """What a voter must never forget; it is on disk before anybody hears of it."""
+    """The acceptor's durable state. It is persisted before any reply that depends on it is sent."""
 
     promised: Ballot
     accepted_ballot: Ballot
@@ -29,7 +29,7 @@ class Vote:
 
 
 class Voter:
-    """One host as a voter."""
+    """The Paxos acceptor of one host."""
 
     def __init__(self, vote: Vote, host_id: HostId, outbox: Outbox) -> None:
         self.vote = vote
@@ -37,7 +37,9 @@ class Voter:
         self._outbox = outbox
 
     def handle_prepare(self, sender: HostId, message: Prepare) -> None:
-        """Promise to accept nothing of a lower ballot, unless a higher one was promised already."""
+        """Handle phase 1: promise to reject lower ballots, or nack if a higher ballot was already
+        promised.
+        """
         if message.ballot < self.vote.promised:
             self._outvote(sender, message.ballot)
             return
@@ -45,14 +47,17 @@ class Voter:
             ballot=message.ballot, accepted_ballot=self.vote.accepted_ballot, accepted=self.vote.accepted
         )
         if sender == self._host_id:
-            # A candidate's own promise was on disk before it asked.
+            # A candidate's own promise was persisted before it sent `Prepare`.
             self._outbox.send(sender, answer)
             return
         self.vote = attrs.evolve(self.vote, promised=message.ballot)
         self._outbox.send_saved(sender, answer)
 
     def handle_accept(self, sender: HostId, message: Accept, report: Callable[[], VoterReport]) -> None:
-        """Accept a version, unless a higher ballot was promised."""
+        """Handle phase 2: accept the map, or nack if a higher ballot was promised.
+
+        A delayed `Accept` for an older version of the same ballot is acknowledged but not stored.
+        """
         if message.ballot < self.vote.promised:
             self._outvote(sender, message.ballot)
             return
@@ -68,13 +73,16 @@ class Voter:
         self._outbox.send_saved(sender, answer)
 
     def whole(self, message: AcceptAmended) -> Accept | None:
-        """The Accept that an amendment stands for; None if this voter has accepted another version before."""
+        """Expand a delta into a complete `Accept`. Return None if the last accepted map is not the delta's
+        base.
+        """
         charter = amended(self.vote.accepted, message.amendment)
         return None if charter is None else Accept(ballot=message.ballot, charter=charter)
 
     def promise_self(self, ballot: Ballot) -> None:
-        """Promise this host's own ballot before it asks others, or after a restart it could use the same one
-        again."""
+        """Promise this host's own ballot before `Prepare` is sent, so that a restart cannot reuse the
+        ballot.
+        """
         self.vote = attrs.evolve(self.vote, promised=ballot)
         self._outbox.must_save = True
 
