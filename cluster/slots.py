@@ -129,7 +129,7 @@ def split_evenly(primary_count: int) -> tuple[SlotRange, ...]:
         ValueError: `primary_count` is not between 1 and 16384.
     """
     if not 1 <= primary_count <= SLOT_COUNT:
-        raise ValueError(f"{SLOT_COUNT} slots cannot be dealt to {primary_count} primaries")
+        raise ValueError(f"{SLOT_COUNT} slots cannot be divided among {primary_count} primaries")
     share = SLOT_COUNT / primary_count
     # Round halves up; Python's `round()` would round them to even.
     ends = [math.floor(share * (index + 1) - 1 + 0.5) for index in range(primary_count)]

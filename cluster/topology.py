@@ -12,8 +12,8 @@ from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeId, NodeReco
 
 NOBODY = 0xFFFF
 
-NOT_HEARD = "The cluster is down: this node has not heard from its bus yet"
-UNDECIDED = "The cluster is down: it is not decided yet who has the newest data of this shard"
+NOT_HEARD = "The cluster is down: this node has not received the cluster topology from its bus yet"
+UNDECIDED = "The cluster is down: no primary has been chosen for this shard yet"
 NOT_COVERED = "The cluster is down"
 
 
@@ -49,7 +49,7 @@ class Topology:
 
 def vacant_reason(me: NodeRecord) -> str:
     """Return the CLUSTERDOWN message for a shard that has no primary."""
-    return f"The cluster is down: this shard waits for {me.waits_for}" if me.waits_for else UNDECIDED
+    return f"The cluster is down: this shard is waiting for {me.waits_for}" if me.waits_for else UNDECIDED
 
 
 UNHEARD = Topology(

@@ -40,7 +40,7 @@ class UnknownNodeError(LookupError):
 def is_hex_id(_instance: object, attribute: "attrs.Attribute[Any]", value: object) -> None:
     """An attrs validator for ids, which are 40 lower-case hexadecimal digits."""
     if not isinstance(value, str) or not _HEX_ID.fullmatch(value):
-        raise ValueError(f"{attribute.name} has to be forty hexadecimal digits, not {value!r:.60}")
+        raise ValueError(f"{attribute.name} must be 40 hexadecimal digits, not {value!r:.60}")
 
 
 def is_host(_instance: object, attribute: "attrs.Attribute[Any]", value: object) -> None:
@@ -50,7 +50,7 @@ def is_host(_instance: object, attribute: "attrs.Attribute[Any]", value: object)
         or len(value) > HOST_CHARS_MAX
         or not all("!" <= char <= "~" for char in value)
     ):
-        raise ValueError(f"{attribute.name} is no host name or address: {value!r:.60}")
+        raise ValueError(f"{attribute.name} is not a valid host name or address: {value!r:.60}")
 
 
 is_port = and_(instance_of(int), ge(0), le(PORT_MAX))
@@ -114,7 +114,9 @@ class SlotImport:
     @slots.validator
     def _check_slots(self, _attribute: object, slots: tuple[SlotRange, ...]) -> None:
         if not slots or not are_normal(slots):
-            raise ValueError(f"slots of import {self.number} are none, overlap, touch or do not ascend")
+            raise ValueError(
+                f"slot ranges of import {self.number} are empty, overlap, are adjacent or are not sorted"
+            )
 
 
 @attrs.frozen(kw_only=True)
@@ -173,9 +175,9 @@ class NodeRecord:
 
     def __attrs_post_init__(self) -> None:
         if not are_normal(self.slots):
-            raise ValueError(f"slots of node {self.node_id} overlap, touch or do not ascend")
+            raise ValueError(f"slot ranges of node {self.node_id} overlap, are adjacent or are not sorted")
         if self.slots and self.role is Role.REPLICA:
-            raise ValueError(f"replica {self.node_id} cannot own slots: its shard's primary does")
+            raise ValueError(f"replica {self.node_id} cannot own slots: only a primary can")
 
     @property
     def is_failing(self) -> bool:
@@ -204,7 +206,7 @@ class ClusterView:
 
     def __attrs_post_init__(self) -> None:
         if len(self.nodes) > NODE_COUNT_MAX:
-            raise ValueError(f"a cluster has {NODE_COUNT_MAX} nodes at most, not {len(self.nodes)}")
+            raise ValueError(f"a cluster can have at most {NODE_COUNT_MAX} nodes, not {len(self.nodes)}")
         if len({node.node_id for node in self.nodes}) != len(self.nodes):
             raise ValueError("two nodes have the same id")
         primary_shards = [node.shard_id for node in self.nodes if node.role is Role.PRIMARY]
@@ -215,7 +217,8 @@ class ClusterView:
         for node in self.nodes:
             if node.config_epoch > self.current_epoch:
                 raise ValueError(
-                    f"node {node.node_id} is in epoch {node.config_epoch}, beyond {self.current_epoch}"
+                    f"node {node.node_id} has config epoch {node.config_epoch}, which exceeds the "
+                    f"current epoch {self.current_epoch}"
                 )
 
     @cached_property

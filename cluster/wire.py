@@ -104,7 +104,7 @@ def _scalar(kind: type) -> Codec:
     def decode(plain: object) -> object:
         # Use `type()`, because `isinstance()` would accept a bool as an int.
         if type(plain) is not kind:
-            raise _MismatchError(f"has to be {kind.__name__}, not {type(plain).__name__}")
+            raise _MismatchError(f"must be {kind.__name__}, not {type(plain).__name__}")
         return plain
 
     def decode_int(plain: object) -> object:
@@ -118,11 +118,11 @@ def _scalar(kind: type) -> Codec:
 
 def _decode_slot_range(plain: object) -> SlotRange:
     if type(plain) is not list or len(plain) != 2 or any(type(slot) is not int for slot in plain):
-        raise _MismatchError("has to be two slots")
+        raise _MismatchError("must be a pair of slot numbers")
     try:
         return SlotRange(*plain)
     except ValueError as exc:
-        raise _MismatchError(f"is wrong: {exc}") from exc
+        raise _MismatchError(f"is invalid: {exc}") from exc
 
 
 def _optional(inner: Codec) -> Codec:
@@ -135,7 +135,7 @@ def _optional(inner: Codec) -> Codec:
 def _sequence(inner: Codec) -> Codec:
     def decode(plain: object) -> tuple[Any, ...]:
         if type(plain) is not list:
-            raise _MismatchError(f"has to be an array, not {type(plain).__name__}")
+            raise _MismatchError(f"must be an array, not {type(plain).__name__}")
         values: list[Any] = []
         try:
             for item in plain:
@@ -151,7 +151,7 @@ def _sequence(inner: Codec) -> Codec:
 def _mapping(inner: Codec) -> Codec:
     def decode(plain: object) -> dict[str, Any]:
         if type(plain) is not dict or not all(type(key) is str for key in plain):
-            raise _MismatchError("has to be a map with text keys")
+            raise _MismatchError("must be a map with string keys")
         return _decode_items(plain, dict.fromkeys(plain, inner), "[{!r:.60}]")
 
     return Codec(lambda values: {key: inner.encode(value) for key, value in values.items()}, decode)
@@ -162,7 +162,7 @@ def _enumeration(kind: type[enum.Enum]) -> Codec:
 
     def decode(plain: object) -> enum.Enum:
         if type(plain) is not str or plain not in members:
-            raise _MismatchError(f"is no {kind.__name__}: {plain!r:.60}")
+            raise _MismatchError(f"is not a valid {kind.__name__}: {plain!r:.60}")
         return members[plain]
 
     return Codec(lambda member: member.value, decode)
@@ -184,18 +184,18 @@ def _record(kind: type[attrs.AttrsInstance]) -> Codec:
 
     def decode(plain: object) -> object:
         if type(plain) is not dict:
-            raise _MismatchError(f"has to be a map, not {type(plain).__name__}")
+            raise _MismatchError(f"must be a map, not {type(plain).__name__}")
         if not plain.keys() <= codecs.keys():
             plain = {name: value for name, value in plain.items() if name in codecs}
         if not required <= plain.keys():
-            raise _MismatchError(f"lacks the field {min(required - plain.keys())!r}")
+            raise _MismatchError(f"is missing the field {min(required - plain.keys())!r}")
         values = _decode_items(plain, codecs, ".{}")
         try:
             return kind(**values)
         except (ValueError, TypeError) as exc:
             # The built-in attrs validators pass extra arguments to the exception; only the first is the
             # message.
-            raise _MismatchError(f"is wrong: {exc.args[0] if exc.args else exc}") from exc
+            raise _MismatchError(f"is invalid: {exc.args[0] if exc.args else exc}") from exc
 
     return Codec(encode, decode)
 

@@ -64,7 +64,9 @@ def add_members(directory: Path, nodes: Sequence[PlannedNode]) -> None:
     if charter is memory.known:
         return
     if not charter.has_majority({memory.host_id}):
-        raise PlanError("other hosts vote too, and have to be asked")
+        raise PlanError(
+            "cannot add nodes while the bus is stopped: the cluster has other voters, which must agree"
+        )
     state_file.save(attrs.evolve(memory, vote=attrs.evolve(memory.vote, accepted=charter), charter=None))
 
 
@@ -95,7 +97,7 @@ def rebuild_state(
         default=None,
     )
     if newest is None:
-        raise NothingKnownError("no node has kept a view of this cluster")
+        raise NothingKnownError("no node has saved a view of this cluster")
     if elsewhere := [node.name for node in newest.nodes if node.node_id not in nodes]:
         raise OtherHostsError(f"the cluster has nodes on other hosts, such as {elsewhere[0]}")
     host_id = clock.new_node_id()

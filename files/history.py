@@ -141,7 +141,7 @@ def passages_of(lines: Iterable[str]) -> list[Passage]:
             fields = {name: value for name, value in json.loads(line).items() if name in known}
             passages.append(Passage(**fields))
         except (ValueError, TypeError, AttributeError):
-            log.warning("left out a damaged line of the history: %.80s", line)
+            log.warning("skipped a corrupt line in the failover history: %.80s", line)
     # Lines may be out of order, because a record is written only after waiting for the first write.
     return sorted(passages, key=lambda each: each.unix_ms)
 

@@ -127,26 +127,26 @@ def parse(data: bytes) -> Saved | ViewState:
         StateFileError: the data is invalid; the message gives the reason.
     """
     if len(data) < _PREFIX_BYTES + _DIGEST_BYTES:
-        raise StateFileError(f"{len(data)} bytes are too few for a state file")
+        raise StateFileError(f"the state file is truncated: it has only {len(data)} bytes")
     if data[: len(MAGIC)] != MAGIC:
-        raise StateFileError("this is no state file: it does not begin as one")
+        raise StateFileError("not a state file: the magic number is wrong")
     version = int.from_bytes(data[len(MAGIC) : len(MAGIC) + 4], "big")
     if version == 1:
         return _parse_view(data)
     if version not in (FORMAT_VERSION, FORMAT_WITH_SETTINGS):
         raise StateFileError(
-            f"format version {version} is unknown: this program writes {FORMAT_WITH_SETTINGS}"
+            f"unknown format version {version}: this release supports versions up to {FORMAT_WITH_SETTINGS}"
         )
     prefix, digest = data[:_PREFIX_BYTES], data[_PREFIX_BYTES : _PREFIX_BYTES + _DIGEST_BYTES]
     if digest != _digest(prefix):
-        raise StateFileError("the header's checksum does not agree: the file was damaged")
+        raise StateFileError("header checksum mismatch: the file is corrupt")
     area_bytes = int.from_bytes(prefix[len(MAGIC) + 4 :], "big")
     if len(data) != HEADER_BYTES + 2 * area_bytes:
         raise StateFileError(f"the file has {len(data)} bytes instead of {HEADER_BYTES + 2 * area_bytes}")
     areas = (data[HEADER_BYTES : HEADER_BYTES + area_bytes], data[HEADER_BYTES + area_bytes :])
     whole = [found for each in areas if (found := _parse_area(each)) is not None]
     if not whole:
-        raise StateFileError("both areas are damaged")
+        raise StateFileError("both copies of the state in the file are corrupt")
     number, body = max(whole)
     return Saved(memory=_decode(Memory, body), number=number, area_bytes=area_bytes, version=version)
 
@@ -166,7 +166,7 @@ def _parse_view(data: bytes) -> ViewState:
     if length != len(body):
         raise StateFileError(f"the body has {len(body)} bytes instead of {length}")
     if digest != _digest(prefix + body):
-        raise StateFileError("the checksum does not agree: the file was damaged")
+        raise StateFileError("checksum mismatch: the file is corrupt")
     return _decode(ViewState, body, without="accepted_claims")
 
 

@@ -80,7 +80,7 @@ class Caretaker:
         """Start moving a replica to another shard or out of the cluster. Only one can leave a shard at a
         time.
         """
-        assert self._charter is not None, "who leads has a charter"
+        assert self._charter is not None, "the coordinator always has a cluster map"
         left = self._charter.members_by_id[node_id].shard_id
         self._restless.add(left)
         return self._cares[left].begin_move(node_id, shard_id, now_ms=now_ms)

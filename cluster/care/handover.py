@@ -34,10 +34,10 @@ class Outcome(enum.Enum):
 
     DONE = "done"
     NO_COPY = "no replica of this shard has all data and is connected"
-    BARRED = "its replicas lead only if a person says so: cluster-replica-no-failover"
+    BARRED = "cluster-replica-no-failover prevents the automatic promotion of this shard's replicas"
     LOADING = "the replica is still loading its files"
     REFUSES = "the replica would refuse writes"
-    TOO_LATE = "no replica has caught up in time"
+    TOO_LATE = "no replica caught up in time"
     OWNER_DOWN = "the primary is down"
     REPLACED = NOT_DECIDED
 
@@ -74,7 +74,7 @@ class Handover:
             return Decision()
         owner = runs.live(leader)
         if owner is None:
-            return Decision(waits_for="its owner's end")
+            return Decision(waits_for="its primary to exit")
         is_paused = owner.data is not None and owner.data.pause == shard.entry_version
         if self._candidates is None:
             counting = [

@@ -148,7 +148,7 @@ class NodeHealth:
         if life is None:
             raise HelloRefusedError(f"node {run.node_id} is not a member of this cluster on this host")
         if run.run_id in life.ended_runs:
-            raise HelloRefusedError(f"run {run.run_id} of node {run.node_id} is over")
+            raise HelloRefusedError(f"incarnation {run.run_id} of node {run.node_id} has already exited")
         self._begin(life, run.run_id, pid)
         if (life.host, life.port, life.announced) != (host, port, announced):
             life.host, life.port, life.announced = host, port, announced

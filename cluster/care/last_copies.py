@@ -57,10 +57,11 @@ def waits_for_spared(shard: ShardRecord, members: Sequence[MemberRecord], runs: 
     if not spared:
         return ""
     names = names_of(members)
-    hang = "hangs" if len(spared) == 1 else "hang"
+    hang = "is" if len(spared) == 1 else "are"
     return (
-        f"{' or '.join(names[node_id] for node_id in spared)}, which {hang} with data that no other node "
-        "may have; `kill -9` or `restart --force` gives that up"
+        f"{' or '.join(names[node_id] for node_id in spared)}, which {hang} not responding and may "
+        "hold the only current data; to recover now and risk losing recent writes, use `kill -9` "
+        "or `restart --force`"
     )
 
 

@@ -46,9 +46,9 @@ PATIENCE_MS = 60_000
 REPEAT_MS = 250
 """A change or directive that has had no effect for this long is sent again."""
 
-CANCELLED = "it was cancelled"
-TOO_BUSY = "the target does not keep up with the changes to these slots"
-NO_COPY = "no replica of the target has all its data"
+CANCELLED = "the migration was cancelled"
+TOO_BUSY = "the target cannot keep up with the writes to these slots"
+NO_COPY = "the target has no in-sync replica"
 
 
 @attrs.frozen(kw_only=True)
@@ -111,9 +111,9 @@ class Migration:
         """
         source, target = charter.shards_by_id.get(self.source), charter.shards_by_id.get(self.target)
         if source is None or target is None:
-            return self._end("one of the two shards is gone")
+            return self._end("the source or target shard no longer exists")
         if not self.slots:
-            return self._end("there are no slots to be moved")
+            return self._end("there are no slots to migrate")
         if source is not target and are_within(self.slots, target.slots):
             self.have_moved = True
             return Progress()
@@ -128,11 +128,13 @@ class Migration:
         if begun is not None and (self._is_cancelled or is_late or begun.slots != self.slots):
             return self._drop(begun, now_ms)
         if self._is_cancelled or is_late:
-            return self._end(CANCELLED if self._is_cancelled else self._last_problem or "nothing gets on")
+            return self._end(
+                CANCELLED if self._is_cancelled else self._last_problem or "the migration made no progress"
+            )
         if not are_within(self.slots, source.slots):
-            return self._end("not all of the slots are the source's")
+            return self._end("the source shard does not own all of the slots")
         if not is_calm:
-            self._last_problem = "one of the two shards is without a primary"
+            self._last_problem = "the source or target shard has no primary"
         if begun is not None:
             is_ready = is_calm and has_copy
             if is_calm and not has_copy:
@@ -148,10 +150,13 @@ class Migration:
         for shard, what in ((source, "source"), (target, "target")):
             report = None if shard.leader is None else runs.live(shard.leader)
             if report is None or report.data is None:
-                self._last_problem = f"the primary of the {what} is down"
+                self._last_problem = f"the primary of the {what} shard is down"
                 return Progress(wake_ms=now_ms + REPEAT_MS)
             if not report.data.moves_slots:
-                return self._end(f"the primary of the {what} is of an older version, which cannot move slots")
+                return self._end(
+                    f"the primary of the {what} shard runs an older version that cannot migrate slots; "
+                    "upgrade it first"
+                )
         begin = BeginImport(shard_id=self.target, source=self.source, slots=self.slots)
         _, refused = amend(charter, [begin])
         if refused:
@@ -169,7 +174,7 @@ class Migration:
     ) -> Progress:
         """Advance an import that is in the cluster map, which implies that neither primary has changed."""
         source, target = charter.shards_by_id[self.source], charter.shards_by_id[self.target]
-        assert source.leader is not None, "an import ends with the owner"
+        assert source.leader is not None, "an import is removed when its source loses its primary"
         wanted = ExportErrand(run=source.leader, number=begun.number, slots=begun.slots, target=target.owner)
         run = runs.live(source.leader)
         report = None if run is None or run.data is None else run.data.export

@@ -13,8 +13,8 @@ MOVE_MS = 5_000
 """How long the remaining replicas may take to receive the writes that only the leaving replica
 acknowledged.
 """
-STILL_NEEDED = "its shard needs this replica to confirm writes"
-NO_OTHER_COPY = "no other replica of its shard has all data yet"
+STILL_NEEDED = "the shard needs this replica to acknowledge writes"
+NO_OTHER_COPY = "no other replica of the shard is up to date yet"
 
 
 @attrs.define(kw_only=True)

@@ -95,7 +95,7 @@ class ShardCare:
         if self.move is None:
             self.move = move
         else:
-            move.problem = "another replica is leaving this shard"
+            move.problem = "another replica is already being moved out of this shard"
         return move
 
     def give_up(self) -> None:
@@ -168,7 +168,7 @@ class ShardCare:
         rules = self._rules_without_owner(rules)
         members = charter.members_by_shard[shard.shard_id]
         decision = self.succession.decide(shard, members, runs, rules, now_ms=now_ms)
-        self.waits_for = waits_for_spared(shard, members, runs) or decision.waits_for or "its next owner"
+        self.waits_for = waits_for_spared(shard, members, runs) or decision.waits_for or "a new primary"
         if self.move is not None:
             self.move.problem, self.move = Outcome.OWNER_DOWN.value, None
         self.vacant_since_ms = now_ms if self.vacant_since_ms is None else self.vacant_since_ms

@@ -26,7 +26,7 @@ DELAY_FIRST_MS = 1_000
 DELAY_MAX_MS = 30_000
 """The cap on the promotion backoff. A primary that dies within three seconds of its promotion is replaced
 after one second, the next after two, and so on, so that a command that crashes the server cannot take down
-every replica in quick succession.
+every replica at once.
 """
 
 
@@ -105,7 +105,7 @@ class Succession:
         if now_ms < not_before_ms and _are_others_there(shard, members, runs):
             return Decision(
                 wake_ms=not_before_ms,
-                waits_for="a moment, as its last owner died soon after it began to serve",
+                waits_for="a failover backoff, because the last primary died soon after its promotion",
             )
         if self._looked_ms is None:
             self._looked_ms = now_ms
@@ -252,16 +252,19 @@ def _what_for(
     names = names_of(members)
     unasked = [report.run.node_id for report in candidates.unasked if report.run.node_id in awaited]
     if unasked:
-        return f"the offsets of {', '.join(names[node_id] for node_id in unasked)}"
+        return f"the replication offsets of {', '.join(names[node_id] for node_id in unasked)}"
     missing = [name for node_id, name in names.items() if node_id in awaited]
-    return f"what the files of {', '.join(missing) or names.get(shard.owner, 'its owner')} hold"
+    return f"the data files of {', '.join(missing) or names.get(shard.owner, 'its primary')} to be loaded"
 
 
 def _what_else_for(shard: ShardRecord, members: Sequence[MemberRecord], barred: Iterable[Run]) -> str:
     """Describe the wait of a shard whose most advanced replicas are barred from automatic promotion."""
     names = names_of(members)
     those = ", ".join(sorted(names[run.node_id] for run in barred))
-    return f"{names.get(shard.owner, 'its owner')}, as {those} may not lead: cluster-replica-no-failover"
+    return (
+        f"{names.get(shard.owner, 'its primary')}, because cluster-replica-no-failover prevents promoting "
+        f"{those}"
+    )
 
 
 def _enter(shard: ShardRecord, candidates: Candidates, rules: Rules) -> Decision:

@@ -109,7 +109,9 @@ class ChangeMemberAddress:
     def apply(self, draft: Charter) -> Charter:
         known = draft.members_by_id.get(self.member.node_id)
         if known is None or (known.shard_id, known.host_id) != (self.member.shard_id, self.member.host_id):
-            raise ChangeRefusedError(f"node {self.member.node_id} is no such member")
+            raise ChangeRefusedError(
+                f"node {self.member.node_id} is not a member of the expected shard and host"
+            )
         members = (self.member if each is known else each for each in draft.members)
         return attrs.evolve(draft, members=tuple(members))
 
@@ -124,11 +126,13 @@ class MoveMember:
     def apply(self, draft: Charter) -> Charter:
         left, joined = draft.shard_of(self.node_id), draft.shards_by_id.get(self.shard_id)
         if left is None or joined is None:
-            raise ChangeRefusedError(f"there is no node {self.node_id} or no shard {self.shard_id}")
+            raise ChangeRefusedError(f"node {self.node_id} or shard {self.shard_id} does not exist")
         if left is joined:
-            raise ChangeRefusedError(f"node {self.node_id} is in shard {self.shard_id} already")
+            raise ChangeRefusedError(f"node {self.node_id} is already in shard {self.shard_id}")
         if self.node_id in (left.owner, *(run.node_id for run in left.sync_set)):
-            raise ChangeRefusedError(f"node {self.node_id} still counts in shard {left.shard_id}")
+            raise ChangeRefusedError(
+                f"node {self.node_id} is still the primary or an in-sync replica of shard {left.shard_id}"
+            )
         members = (
             attrs.evolve(each, shard_id=self.shard_id) if each.node_id == self.node_id else each
             for each in draft.members
@@ -154,7 +158,9 @@ class SetHostOut:
         if host is None:
             raise ChangeRefusedError(f"host {self.host_id} is not part of the cluster")
         if host.is_out == self.is_out:
-            raise ChangeRefusedError(f"host {self.host_id} is {'out' if self.is_out else 'in'} already")
+            raise ChangeRefusedError(
+                f"host {self.host_id} is already {'fenced' if self.is_out else 'unfenced'}"
+            )
         changed = attrs.evolve(host, is_out=self.is_out, changed_version=draft.version)
         return attrs.evolve(draft, hosts=tuple(changed if each is host else each for each in draft.hosts))
 
@@ -167,7 +173,7 @@ class AddHost:
 
     def apply(self, draft: Charter) -> Charter:
         if self.host.host_id in draft.hosts_by_id:
-            raise ChangeRefusedError(f"host {self.host.host_id} is part of the cluster already")
+            raise ChangeRefusedError(f"host {self.host.host_id} is already part of the cluster")
         return attrs.evolve(draft, hosts=(*draft.hosts, self.host))
 
 
@@ -180,11 +186,9 @@ class ChangeVoter:
 
     def apply(self, draft: Charter) -> Charter:
         if draft.voters != draft.voters_before:
-            raise ChangeRefusedError("voters change one at a time")
+            raise ChangeRefusedError("only one voter can be added or removed at a time")
         if (self.host_id in draft.voters) == self.votes:
-            raise ChangeRefusedError(
-                f"host {self.host_id} {'votes' if self.votes else 'does not vote'} already"
-            )
+            raise ChangeRefusedError(f"host {self.host_id} is {'already' if self.votes else 'not'} a voter")
         if self.host_id not in draft.hosts_by_id:
             raise ChangeRefusedError(f"host {self.host_id} is not part of the cluster")
         voters = {*draft.voters} ^ {self.host_id}
@@ -205,9 +209,11 @@ class SettleVoters:
 def _current(draft: Charter, shard_id: ShardId, entry_version: int) -> ShardRecord:
     shard = draft.shards_by_id.get(shard_id)
     if shard is None:
-        raise ChangeRefusedError(f"there is no shard {shard_id}")
+        raise ChangeRefusedError(f"shard {shard_id} does not exist")
     if shard.entry_version != entry_version:
-        raise ChangeRefusedError(f"shard {shard_id} has changed in version {shard.entry_version}")
+        raise ChangeRefusedError(
+            f"shard {shard_id} was changed concurrently, in version {shard.entry_version}"
+        )
     return shard
 
 
@@ -215,7 +221,7 @@ def _check_members(draft: Charter, shard: ShardRecord, runs: Iterable[Run]) -> N
     for run in runs:
         member = draft.members_by_id.get(run.node_id)
         if member is None or member.shard_id != shard.shard_id:
-            raise ChangeRefusedError(f"node {run.node_id} is no member of shard {shard.shard_id}")
+            raise ChangeRefusedError(f"node {run.node_id} is not a member of shard {shard.shard_id}")
 
 
 def with_shard(draft: Charter, shard: ShardRecord) -> Charter:

@@ -125,14 +125,16 @@ class ShardRecord(_Entry):
 
     def __attrs_post_init__(self) -> None:
         if self.plain_port and (self.slots or self.imports or self.open_slots):
-            raise ValueError(f"shard {self.shard_id} cannot have slots behind a plain port")
+            raise ValueError(f"shard {self.shard_id} cannot have both slots and a plain port")
         if not are_normal(self.slots):
-            raise ValueError(f"slots of shard {self.shard_id} overlap, touch or do not ascend")
+            raise ValueError(f"slot ranges of shard {self.shard_id} overlap, are adjacent or are not sorted")
         if any(left.slot >= right.slot for left, right in pairwise(self.open_slots)):
-            raise ValueError(f"open slots of shard {self.shard_id} do not ascend")
+            raise ValueError(f"open slots of shard {self.shard_id} are not in strictly ascending order")
         nodes = [self.owner, *(run.node_id for run in self.sync_set)]
         if len(set(nodes)) != len(nodes):
-            raise ValueError(f"a node has two parts in shard {self.shard_id}")
+            raise ValueError(
+                f"a node is listed twice among the primary and in-sync set of shard {self.shard_id}"
+            )
 
     @cached_property
     def leader(self) -> Run | None:
@@ -178,21 +180,21 @@ class Charter:
 
     def __attrs_post_init__(self) -> None:
         if len(self.members) > NODE_COUNT_MAX:
-            raise ValueError(f"a cluster has {NODE_COUNT_MAX} nodes at most, not {len(self.members)}")
+            raise ValueError(f"a cluster can have at most {NODE_COUNT_MAX} nodes, not {len(self.members)}")
         if not 1 <= len(self.voters) <= VOTERS_MAX or len(set(self.voters)) != len(self.voters):
-            raise ValueError(f"a cluster has 1 to {VOTERS_MAX} voters, each once")
+            raise ValueError(f"a cluster must have 1 to {VOTERS_MAX} distinct voters")
         for kind, ids, count in (
             ("host", self.hosts_by_id, len(self.hosts)),
             ("node", self.members_by_id, len(self.members)),
             ("shard", self.shards_by_id, len(self.shards)),
         ):
             if len(ids) != count:
-                raise ValueError(f"a {kind} is in the charter twice")
+                raise ValueError(f"the cluster map contains a duplicate {kind} id")
         if not self.hosts_by_id.keys() >= {*self.voters}:
-            raise ValueError("a voter is no host of the cluster")
+            raise ValueError("a voter is not a host of the cluster")
         for member in self.members:
             if member.host_id not in self.hosts_by_id or member.shard_id not in self.shards_by_id:
-                raise ValueError(f"node {member.node_id} is on a host or in a shard that does not exist")
+                raise ValueError(f"node {member.node_id} refers to a host or shard that does not exist")
         for shard in self.shards:
             self._check_shard(shard)
         if (slot := first_overlap(slots for shard in self.shards for slots in shard.slots)) is not None:
@@ -204,11 +206,13 @@ class Charter:
 
     def _check_shard(self, shard: ShardRecord) -> None:
         if max(shard.config_epoch, shard.entry_version) > self.version:
-            raise ValueError(f"shard {shard.shard_id} is of a later version than {self.version}")
+            raise ValueError(
+                f"shard {shard.shard_id} has a version newer than cluster map version {self.version}"
+            )
         for node_id in (shard.owner, *(run.node_id for run in shard.sync_set)):
             member = self.members_by_id.get(node_id)
             if member is None or member.shard_id != shard.shard_id:
-                raise ValueError(f"node {node_id} is no member of shard {shard.shard_id}")
+                raise ValueError(f"node {node_id} is not a member of shard {shard.shard_id}")
 
     def _check_moving_slots(self) -> None:
         """Check that imported and open slots belong to the right shards, and that no slot is in two
@@ -216,17 +220,22 @@ class Charter:
         """
         imported = [slots for shard in self.shards for each in shard.imports for slots in each.slots]
         if (slot := first_overlap(imported)) is not None:
-            raise ValueError(f"slot {slot} is on its way twice")
+            raise ValueError(f"slot {slot} is part of two migrations")
         for shard in self.shards:
             for each in shard.imports:
                 source = self.shards_by_id.get(each.source)
                 if source is None or source is shard or not are_within(each.slots, source.slots):
-                    raise ValueError(f"shard {shard.shard_id} imports slots that are not its source's")
+                    raise ValueError(
+                        f"shard {shard.shard_id} imports slots that the source shard does not own"
+                    )
             for opened in shard.open_slots:
                 if any(opened.slot in slots for slots in shard.slots) is opened.is_import:
-                    raise ValueError(f"slot {opened.slot} is open the wrong way in shard {shard.shard_id}")
+                    raise ValueError(
+                        f"shard {shard.shard_id} cannot import slot {opened.slot} if it owns it, or "
+                        "migrate it if it does not"
+                    )
                 if any(opened.slot in slots for slots in imported):
-                    raise ValueError(f"slot {opened.slot} is on its way twice")
+                    raise ValueError(f"slot {opened.slot} is part of two migrations")
 
     @cached_property
     def digest(self) -> bytes:

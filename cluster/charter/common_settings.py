@@ -41,9 +41,9 @@ class CommonSettings:
     def __attrs_post_init__(self) -> None:
         names = [each.name for each in self.entries]
         if names != sorted({*names}):
-            raise ValueError("a common setting is there twice, or out of order")
+            raise ValueError("cluster-wide settings are duplicated or not sorted by name")
         if (chars := sum(len(each.name) + len(each.value) for each in self.entries)) > CHARS_MAX:
-            raise ValueError(f"settings of a cluster have {CHARS_MAX} characters at most, not {chars}")
+            raise ValueError(f"cluster-wide settings can total at most {CHARS_MAX} characters, not {chars}")
 
     @cached_property
     def data(self) -> bytes:

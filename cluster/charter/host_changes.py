@@ -34,9 +34,9 @@ class RemoveHost:
         if host is None:
             raise ChangeRefusedError(f"host {self.host_id} is not part of the cluster")
         if not host.is_out:
-            raise ChangeRefusedError(f"host {self.host_id:.8} is not lost: it was heard a moment ago")
+            raise ChangeRefusedError(f"host {self.host_id:.8} is not lost: it was reachable a moment ago")
         if self.host_id in (*draft.voters, *draft.voters_before):
-            raise ChangeRefusedError(f"host {self.host_id:.8} still votes")
+            raise ChangeRefusedError(f"host {self.host_id:.8} is still a voter")
         leaving = {member.node_id for member in draft.members if member.host_id == self.host_id}
         members = tuple(member for member in draft.members if member.node_id not in leaving)
         staying = {member.shard_id for member in members}
@@ -47,7 +47,10 @@ class RemoveHost:
                     raise ChangeRefusedError(f"{shard.title}: no other host has this data")
                 continue
             if leaving.intersection((shard.owner, *(run.node_id for run in shard.sync_set))):
-                raise ChangeRefusedError(f"{shard.title}: what host {self.host_id:.8} has may be needed")
+                raise ChangeRefusedError(
+                    f"{shard.title}: host {self.host_id:.8} still has the primary or an in-sync "
+                    "replica, whose data may be needed"
+                )
             is_smaller = any(each.node_id in leaving for each in draft.members_by_shard[shard.shard_id])
             shards.append(attrs.evolve(shard, entry_version=draft.version) if is_smaller else shard)
         if not shards:

@@ -23,7 +23,7 @@ class AddMember:
     def apply(self, draft: Charter) -> Charter:
         member, shards = self.member, draft.shards
         if member.node_id in draft.members_by_id:
-            raise ChangeRefusedError(f"node {member.node_id} is a member already")
+            raise ChangeRefusedError(f"node {member.node_id} is already a member")
         if member.shard_id not in draft.shards_by_id:
             begun = ShardRecord(
                 shard_id=member.shard_id,
@@ -50,9 +50,11 @@ class RemoveMember:
     def apply(self, draft: Charter) -> Charter:
         shard = draft.shard_of(self.node_id)
         if shard is None:
-            raise ChangeRefusedError(f"node {self.node_id} is no member")
+            raise ChangeRefusedError(f"node {self.node_id} is not a member")
         if self.node_id in (shard.owner, *(run.node_id for run in shard.sync_set)):
-            raise ChangeRefusedError(f"node {self.node_id} still counts in shard {shard.shard_id}")
+            raise ChangeRefusedError(
+                f"node {self.node_id} is still the primary or an in-sync replica of shard {shard.shard_id}"
+            )
         return attrs.evolve(
             draft,
             members=tuple(each for each in draft.members if each.node_id != self.node_id),
@@ -79,11 +81,11 @@ class RemoveShard:
     def apply(self, draft: Charter) -> Charter:
         shard = draft.shards_by_id.get(self.shard_id)
         if shard is None:
-            raise ChangeRefusedError(f"there is no shard {self.shard_id}")
+            raise ChangeRefusedError(f"shard {self.shard_id} does not exist")
         if shard.slots or (shard.plain_port and not self.drops_data):
             raise ChangeRefusedError(f"shard {self.shard_id} still holds {shard.title}")
         if len(draft.shards) == 1:
-            raise ChangeRefusedError("this is the last shard")
+            raise ChangeRefusedError("the last shard cannot be removed")
         return attrs.evolve(
             draft,
             members=tuple(each for each in draft.members if each.shard_id != self.shard_id),

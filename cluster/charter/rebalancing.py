@@ -215,7 +215,7 @@ def _shares(shards: Collection[WeightedShard], held: Mapping[ShardId, int], tota
 
     weights = sum(Fraction(shard.weight) for shard in shards)
     if not weights:
-        raise NoTakerError("no shard is left that could have the slots")
+        raise NoTakerError("no remaining shard can receive the slots")
     quotas = {shard.shard_id: total * Fraction(shard.weight) / weights for shard in shards}
     shares = {shard_id: int(quota) for shard_id, quota in quotas.items()}
     uneven = [shard_id for shard_id, quota in quotas.items() if quota != shares[shard_id]]

@@ -31,7 +31,7 @@ class ChangeSettings:
             raise ChangeRefusedError(OVERTAKEN)
         entries = {each.name: each for each in draft.common.entries}
         if missing := [name for name in self.taken_back if name not in entries]:
-            raise ChangeRefusedError(f"the cluster gives its nodes no {missing[0]}")
+            raise ChangeRefusedError(f"{missing[0]} is not set as a cluster-wide setting")
         entries |= {
             name: CommonSetting(name=name, value=value, version=draft.version)
             for name, value in self.given.items()

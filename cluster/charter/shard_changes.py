@@ -17,9 +17,13 @@ class BeginShard:
     def apply(self, draft: Charter) -> Charter:
         left = draft.shard_of(self.node_id)
         if left is None or self.shard_id in draft.shards_by_id:
-            raise ChangeRefusedError(f"there is no node {self.node_id}, or a shard {self.shard_id} already")
+            raise ChangeRefusedError(
+                f"node {self.node_id} does not exist, or shard {self.shard_id} already exists"
+            )
         if self.node_id in (left.owner, *(run.node_id for run in left.sync_set)):
-            raise ChangeRefusedError(f"node {self.node_id} still counts in shard {left.shard_id}")
+            raise ChangeRefusedError(
+                f"node {self.node_id} is still the primary or an in-sync replica of shard {left.shard_id}"
+            )
         begun = ShardRecord(
             shard_id=self.shard_id,
             slots=(),
@@ -41,9 +45,12 @@ class GiveShardUp:
     def apply(self, draft: Charter) -> Charter:
         left, joined = draft.shard_of(self.node_id), draft.shards_by_id.get(self.shard_id)
         if left is None or joined is None or left is joined:
-            raise ChangeRefusedError(f"node {self.node_id} has no shard {self.shard_id} to go to")
+            raise ChangeRefusedError(
+                f"node {self.node_id} cannot join shard {self.shard_id}: one of them does not exist, or "
+                "the node is already in that shard"
+            )
         if left.slots or left.plain_port or left.imports or left.open_slots:
-            raise ChangeRefusedError(f"shard {left.shard_id} still holds {left.title}, or is to get slots")
+            raise ChangeRefusedError(f"shard {left.shard_id} still holds {left.title}, or is importing slots")
         if len(draft.members_by_shard[left.shard_id]) > 1:
             raise ChangeRefusedError("its replicas would be left without a primary")
         # Nodes compare entry versions, so the destination's entry must be newer than the one that the node

@@ -30,11 +30,11 @@ class BeginImport:
     def apply(self, draft: Charter) -> Charter:
         target, source = _shard(draft, self.shard_id), _shard(draft, self.source)
         if target.leader is None or source.leader is None:
-            raise ChangeRefusedError("one of the two shards has no owner")
+            raise ChangeRefusedError("the source or target shard has no primary")
         if any(each.source == self.source for each in target.imports):
-            raise ChangeRefusedError("other slots are on their way from there already")
+            raise ChangeRefusedError("a migration between these two shards is already in progress")
         if not self.slots:
-            raise ChangeRefusedError("no slots are to be moved")
+            raise ChangeRefusedError("there are no slots to migrate")
         taken = {each.number for shard in draft.shards for each in shard.imports}
         numbers = count(draft.version * IMPORTS_PER_VERSION)
         begun = SlotImport(
@@ -89,7 +89,7 @@ class MoveSlots:
         moved = _import(target, self.number)
         if moved.since != self.since:
             raise ChangeRefusedError(
-                f"the source of import {self.number} has gone on in version {moved.since}"
+                f"the source of import {self.number} resumed writes in version {moved.since}"
             )
         source = _shard(draft, moved.source)
         # Remove the import first: while it exists, its slots must belong to the source.
@@ -171,16 +171,18 @@ class CloseSlots:
 def _shard(draft: Charter, shard_id: ShardId) -> ShardRecord:
     shard = draft.shards_by_id.get(shard_id)
     if shard is None:
-        raise ChangeRefusedError(f"there is no shard {shard_id}")
+        raise ChangeRefusedError(f"shard {shard_id} does not exist")
     if shard.plain_port:
-        raise ChangeRefusedError(f"shard {shard_id} is behind port {shard.plain_port}, and has no slots")
+        raise ChangeRefusedError(
+            f"shard {shard_id} serves plain port {shard.plain_port} and cannot have slots"
+        )
     return shard
 
 
 def _import(shard: ShardRecord, number: int) -> SlotImport:
     found = next((each for each in shard.imports if each.number == number), None)
     if found is None:
-        raise ChangeRefusedError(f"import {number} is over")
+        raise ChangeRefusedError(f"import {number} is no longer in progress")
     return found
 
 

@@ -59,9 +59,15 @@ class KnownView:
             MessageError: the update is not based on the cached version, or would make the view inconsistent.
         """
         if update.since_version != self._version or update.version <= self._version:
-            raise MessageError(f"an update of version {update.since_version} has come, not {self._version}")
+            raise MessageError(
+                f"received a view update based on version {update.since_version}, but the cached "
+                f"version is {self._version}"
+            )
         if update.current_epoch < self._current_epoch:
-            raise MessageError(f"epoch {update.current_epoch} follows {self._current_epoch}")
+            raise MessageError(
+                f"view update has epoch {update.current_epoch}, older than the cached epoch "
+                f"{self._current_epoch}"
+            )
         records = self._records | {node.node_id: node for node in update.nodes}
         for node_id in update.gone:
             records.pop(node_id, None)
@@ -84,7 +90,7 @@ def _whole(
             older, version=version, current_epoch=current_epoch, nodes=tuple(records.values())
         )
     except ValueError as exc:
-        raise MessageError(f"an update does not fit: {exc}") from exc
+        raise MessageError(f"view update is inconsistent: {exc}") from exc
 
 
 def routing_of(node: NodeRecord | None) -> tuple[object, ...]:

@@ -64,7 +64,7 @@ def encode(message: object) -> dict[str, Any]:
     """
     name = type(message).__name__
     if not is_message_class(type(message)):
-        raise TypeError(f"{name} is no message")
+        raise TypeError(f"{name} is not a registered message type")
     version = getattr(message, "protocol_version", PROTOCOL_VERSION)
     return {"v": version, "t": name, **to_plain(message)}
 
@@ -79,7 +79,7 @@ def decode(frame: dict[str, Any]) -> object:
     fields = dict(frame)
     version, name = fields.pop("v", None), fields.pop("t", None)
     if type(version) is not int or version not in VERSIONS_UNDERSTOOD:
-        raise MessageError(f"protocol version {version!r:.60} is not understood")
+        raise MessageError(f"unsupported protocol version {version!r:.60}")
     kind = _classes.get(name) if type(name) is str else None
     if kind is None:
         raise UnknownMessageError(name, fields)

@@ -69,12 +69,12 @@ class BatchReader:
         """
         kind, first_bytes, second_bytes = _HEADER.unpack_from(self._buffer, at)
         if kind != (_BATCH if self.sender else _HELLO):
-            raise LinkError(f"it sent a frame of kind {kind} where none may be")
+            raise LinkError(f"received an unexpected frame of kind {kind}")
         if first_bytes > _NODES_BYTES_MAX or second_bytes > _BATCH_BYTES_MAX:
-            raise LinkError(f"it sent a frame of {first_bytes + second_bytes} bytes")
+            raise LinkError(f"received an oversized frame of {first_bytes + second_bytes} bytes")
         return int(_HEADER.size + first_bytes + second_bytes)
 
     def _hear_hello(self, sender: bytearray, protocol: bytearray) -> None:
         if protocol != _PROTOCOL or not sender:
-            raise LinkError("it speaks another protocol")
+            raise LinkError("the peer uses a different link protocol")
         self.sender = sender.decode(errors="replace")

@@ -184,7 +184,7 @@ class Interest:
         """
         node = self._nodes[node_id]
         if node.link is None:
-            raise MessageError("subscriptions come behind SubscriptionsBegin")
+            raise MessageError("received subscriptions before SubscriptionsBegin")
         names = node.names[message.topic]
         names.remove(message.removed)
         room = max(NAMES_PER_NODE_MAX - sum(names.count for names in node.names.values()), 0)
@@ -193,7 +193,9 @@ class Interest:
         peer = PeerSubscriptions(node_id=node_id, topic=message.topic, added=added, removed=message.removed)
         self._send_others(node_id, node, peer, topic=message.topic)
         if left_out := len(message.added) - len(added):
-            raise TooManyNamesError(f"{node_id} has subscribers for {left_out} names beyond the limit")
+            raise TooManyNamesError(
+                f"node {node_id} exceeds the subscription limit by {left_out} channels or patterns"
+            )
 
     def handle_complete(self, node_id: NodeId) -> None:
         """Mark a node's subscription listing as complete."""

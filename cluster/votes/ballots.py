@@ -44,7 +44,7 @@ intervals.
 
 CHANGES_WAITING_MAX = 4_096
 
-NOT_DECIDED = "another host makes the changes now"
+NOT_DECIDED = "the coordinator changed before the request completed"
 
 
 @attrs.define(eq=False)

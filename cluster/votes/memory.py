@@ -81,7 +81,7 @@ def first_charter(
     for planned in plan:
         if planned.replica_of is not None and planned.replica_of not in shard_ids:
             raise PlanError(
-                f"{planned.name} replicates {planned.replica_of}, which is no primary of the plan"
+                f"{planned.name} replicates {planned.replica_of}, which is not a primary in the plan"
             )
     # Give each shard its own config epoch, so that an epoch identifies one primary from the first version on.
     shards = tuple(
