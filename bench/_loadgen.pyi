@@ -1,4 +1,4 @@
-"""The native load generator: one run a call, on the calling thread, the GIL released."""
+"""The native load generator. Each call performs one run on the calling thread, with the GIL released."""
 
 from typing import Literal
 
@@ -30,38 +30,40 @@ def run(
     password: str | None = None,
     protocol: Literal["redis", "memcached", "memcached-meta"] = "redis",
 ) -> LoadReport:
-    """Put load on the server, or the cluster, at ``host:port`` and report what was measured.
+    """Generate load against the server or cluster at ``host:port`` and return the measurements.
 
     Args:
-        rate: Operations a second, all connections together: an open loop, whose operations are due at this
-            rate whatever the server does. None: a closed loop.
-        pipeline: Commands each client of a closed loop sends at once, 1 to 10000; the next ones follow when
-            all are answered.
-        connections: 1 to 20000 in all; a cluster spreads them over its primaries, at least one each.
-        ops: Length in operations; give either this or ``duration_s``.
-        duration_s: Length in seconds, up to a day.
-        warmup_s: Load before the measurement starts.
-        keys: Number of distinct keys: ``key:`` and a zero-padded number, which at ``key_size`` 16 are the
-            keys of ``redis-benchmark -r``.
-        key_size: Bytes of every key, up to 64 KiB.
-        value_size: Bytes of every value, up to 16 MiB: random letters.
-        reads: GETs in proportion to ``writes``, which are SETs; drawn at random.
-        distribution: ``sequential`` takes the keys in turn, which fills a server with ``ops=keys, reads=0``.
+        rate: Total operations per second over all connections. Selects an open loop, which schedules
+            operations at this rate however fast the server responds. None selects a closed loop.
+        pipeline: Pipeline depth of each closed-loop client, 1 to 10000. The next batch is sent once all
+            replies have arrived.
+        connections: Total connections, 1 to 20000. In a cluster they are spread over the primaries, with at
+            least one each.
+        ops: Number of operations to run. Pass either this or ``duration_s``.
+        duration_s: Duration in seconds, up to one day.
+        warmup_s: Seconds of load before measurement starts.
+        keys: Number of distinct keys. A key is ``key:`` plus a zero-padded number; at ``key_size`` 16 these
+            are the keys of ``redis-benchmark -r``.
+        key_size: Key size in bytes, up to 64 KiB.
+        value_size: Value size in bytes, up to 16 MiB. Values are random letters.
+        reads: Weight of GETs relative to ``writes``, the weight of SETs. Each operation is drawn at random.
+        distribution: ``sequential`` visits the keys in order, so ``ops=keys, reads=0`` fills a server.
         zipf_exponent: Skew of ``zipf``, above 0 and at most 10.
-        expire_s: Writes carry EX with this many seconds.
-        cluster: Route keys by CLUSTER SLOTS, following MOVED and ASK. None: if the server serves slots.
-        spin: Poll without sleeping: sends within about a microsecond of the due time and takes a whole core.
-            Otherwise a kernel timer wakes the generator, some tens of microseconds late.
-        lag_max_s: Longest wait for a connection that can take an operation, up to 600; then it is shed.
-        seed: The same seed gives the same operations.
-        username: Of the login, with ``password``; None: the default user.
-        password: None: there is no login.
-        protocol: What the server speaks; memcached's are for one server without a login.
+        expire_s: TTL in seconds, sent as EX with every write.
+        cluster: Route keys by CLUSTER SLOTS and follow MOVED and ASK. None enables this if the server serves
+            slots.
+        spin: Busy-poll, which sends within about a microsecond of the scheduled time but uses a full core.
+            Otherwise a kernel timer wakes the generator, tens of microseconds late.
+        lag_max_s: Seconds an operation may wait for an available connection before it is shed, up to 600.
+        seed: Random seed. The same seed produces the same operations.
+        username: User to authenticate as, with ``password``. None means the default user.
+        password: None disables authentication.
+        protocol: Wire protocol. The memcached protocols support only a single server without authentication.
 
     Raises:
         ValueError: A setting is out of range.
-        ConnectionError: The server could not be reached at the start, refuses the login, or is no cluster
-            although it had to be.
-        OSError: The system refused sockets or timers.
-        KeyboardInterrupt: The run was interrupted; there is no report.
+        ConnectionError: The server was unreachable at the start, rejected the credentials, or is not a
+            cluster although ``cluster`` is true.
+        OSError: Sockets or timers could not be created.
+        KeyboardInterrupt: The run was interrupted, and no report is returned.
     """

@@ -1,4 +1,4 @@
-"""A headless chromium, driven by the DevTools protocol over a pair of sockets."""
+"""Headless Chromium, controlled through the DevTools protocol over a socket pair."""
 
 import contextlib
 import json
@@ -21,13 +21,13 @@ FLAGS = (
     "--disable-background-networking",
     "--disable-component-update",
     "--disable-sync",
-    # Whatever it would still ask for by itself stays on this machine.
+    # Keep any remaining background requests from leaving this machine.
     "--no-proxy-server",
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
     "--remote-debugging-pipe",
 )
 TIMEOUT_S = 60.0
-# It reads commands from descriptor 3 and answers on 4, which Popen cannot number.
+# Chromium reads commands from fd 3 and replies on fd 4. `Popen` cannot assign fd numbers, so a shell does.
 _WITH_PIPES = ("sh", "-c", 'exec "$@" 3<&0 4>&0 </dev/null', "sh")
 _FIRST_PAINT = """new Promise(resolve => new PerformanceObserver(list => {
     for (const entry of list.getEntriesByName("first-contentful-paint")) resolve(entry.startTime);
@@ -35,10 +35,10 @@ _FIRST_PAINT = """new Promise(resolve => new PerformanceObserver(list => {
 
 
 class Browser:
-    """One that runs.
+    """A running Chromium instance.
 
     Raises:
-        BenchError: It has ended, refused a command, or did not answer within ``TIMEOUT_S``.
+        BenchError: Chromium exited, rejected a command, or did not reply within ``TIMEOUT_S``.
     """
 
     def __init__(self, link: socket.socket, log: Path) -> None:
@@ -48,7 +48,9 @@ class Browser:
         self._calls = 0
 
     def first_paint_ms(self, url: str) -> float:
-        """From the start of navigation in a new tab to the first contentful paint, by the page's clock."""
+        """Open ``url`` in a new tab and return the time to first contentful paint, as measured by the
+        page.
+        """
         tab = self.call("Target.createTarget", url="about:blank")["targetId"]
         session = self.call("Target.attachToTarget", targetId=tab, flatten=True)["sessionId"]
         if problem := self.call("Page.navigate", session, url=url).get("errorText"):
@@ -58,7 +60,9 @@ class Browser:
         return float(painted["result"]["value"])
 
     def call(self, method: str, session: str | None = None, **parameters: object) -> dict[str, Any]:
-        """The result of a command to the browser, or to the tab of a session; events are passed over."""
+        """Send a command to the browser, or to the tab of ``session``, and return its result. Skips
+        events.
+        """
         self._calls += 1
         request = {"id": self._calls, "method": method, "params": parameters}
         if session is not None:
@@ -84,7 +88,7 @@ class Browser:
 
 
 def find_chromium() -> str:
-    """The program's path; raises BenchError if there is none."""
+    """Return the path of Chromium, or raise `BenchError` if it is not installed."""
     program = shutil.which("chromium")
     if program is None:
         raise BenchError("chromium is not installed (Debian: apt-get install chromium)")
@@ -93,11 +97,11 @@ def find_chromium() -> str:
 
 @contextlib.contextmanager
 def browsing(program: str) -> Iterator[Browser]:
-    """Start it with a new profile, and end it afterwards."""
+    """Run Chromium with a fresh profile for the duration of the block."""
     ours, theirs = socket.socketpair()
-    # Its helpers may write to the profile for a moment after it has ended.
+    # Chromium's child processes may still write to the profile briefly after it exits.
     with ours, tempfile.TemporaryDirectory(prefix="pycluster-bench-", ignore_cleanup_errors=True) as parent:
-        # As root it does not start with a sandbox.
+        # Chromium refuses to start as root unless the sandbox is disabled.
         as_root = ("--no-sandbox",) if os.geteuid() == 0 else ()
         argv = [*_WITH_PIPES, program, *FLAGS, *as_root, f"--user-data-dir={parent}/profile", "about:blank"]
         log = Path(parent, "output")
@@ -107,7 +111,7 @@ def browsing(program: str) -> Iterator[Browser]:
         try:
             yield Browser(ours, log)
         finally:
-            # It ends by itself, with all its helpers, when nobody drives it.
+            # Chromium and its child processes exit when the DevTools connection closes.
             ours.close()
             with contextlib.suppress(subprocess.TimeoutExpired):
                 process.wait(STOP_TIMEOUT_S)

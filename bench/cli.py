@@ -1,4 +1,4 @@
-"""``pycluster bench``: put load on a server or a cluster and print what it answered."""
+"""``pycluster bench``: generate load against a server or cluster and print the results."""
 
 import json
 import os
@@ -19,13 +19,13 @@ from pycluster.supervisor.terminal import Terminal
 RATE_DEFAULT = 10_000.0
 FILL_CONNECTIONS = 8
 FILL_PIPELINE = 32
-# Columns of output that goes to a file or a pipe.
+# Output width in columns when writing to a file or pipe.
 OUTPUT_WIDTH = 120
 
 
 @attrs.frozen
 class Address:
-    """Where a server is, and how to log in there."""
+    """A server address with optional credentials."""
 
     host: str
     port: int
@@ -34,7 +34,7 @@ class Address:
 
 
 def read_address(_ctx: click.Context, _argument: click.Parameter, value: str) -> Address:
-    """``HOST:PORT`` or ``redis://[USER]:PASSWORD@HOST:PORT``; an IPv6 address may stand in brackets."""
+    """Parse ``HOST:PORT`` or ``redis://[USER]:PASSWORD@HOST:PORT``. An IPv6 address may be in brackets."""
     if value.startswith("rediss://"):
         raise click.BadParameter("bench does not speak TLS")
     login, at, place = value.removeprefix("redis://").rstrip("/").rpartition("@")
@@ -51,14 +51,14 @@ def read_address(_ctx: click.Context, _argument: click.Parameter, value: str) ->
 
 
 class Mix(click.ParamType[tuple[int, int]]):
-    """``READS:WRITES``, whole numbers, not both 0."""
+    """A ``READS:WRITES`` ratio of two integers, at least one of them nonzero."""
 
     name = "reads:writes"
 
     def convert(
         self, value: object, param: click.Parameter | None, ctx: click.Context | None
     ) -> tuple[int, int]:
-        """Split at the colon."""
+        """Parse the ratio into ``(reads, writes)``."""
         reads, colon, writes = str(value).partition(":")
         if not (colon and reads.isdecimal() and writes.isdecimal() and int(reads) + int(writes) > 0):
             self.fail(f"{value} is not READS:WRITES", param, ctx)
@@ -153,12 +153,17 @@ def bench(
     seed: int,
     as_json: bool,
 ) -> None:
-    """Put load on a server or cluster and report its latency.
+    """Benchmark a server or cluster and report its latency.
 
-    HOST:PORT is the server, or any node of the cluster; redis://[USER]:PASSWORD@HOST:PORT logs in
-    first. Operations are due at a fixed rate, however slow the
-    server is, and latency is measured from the time they were due. Keys named key:000... to key:999... are
-    overwritten.
+    HOST:PORT is the server, or any node of the cluster. To authenticate, use
+    redis://[USER]:PASSWORD@HOST:PORT. Operations are scheduled at a fixed rate however slow the server is,
+    and latency is measured from the scheduled time. Keys named key:000... to key:999... are overwritten.
+
+    \b
+    Examples:
+      pycluster bench 127.0.0.1:7000
+      pycluster bench 127.0.0.1:7000 --rate 50000 --duration 30
+      pycluster bench 127.0.0.1:7000 --pipeline 16 --mix 1:1 --json
     """
     if rate is not None and pipeline is not None:
         raise click.UsageError("--rate makes an open loop and --pipeline a closed one: give one of them")
@@ -187,7 +192,7 @@ def bench(
         zipf_exponent=zipf_exponent,
         expire_s=expire_s,
         cluster=cluster,
-        # Busy polling beside the server on one core would starve it.
+        # On a single core, busy polling would starve the server.
         spin=open_loop and len(os.sched_getaffinity(0)) > 1 if spin is None else spin,
         lag_max_s=lag_max_s,
         seed=seed,

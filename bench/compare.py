@@ -1,4 +1,4 @@
-"""``scripts/bench``: pycluster's engine side by side with another server, row by row."""
+"""``scripts/bench``: run each benchmark against pycluster's engine and another server, and compare them."""
 
 import json
 from pathlib import Path
@@ -30,7 +30,7 @@ from pycluster.bench.servers import ServerKind
 
 ROUNDS_DEFAULT = 5
 ROUNDS_QUICK = 2
-# Columns of output that goes to a file or a pipe.
+# Output width in columns when writing to a file or pipe.
 OUTPUT_WIDTH = 160
 WITHOUT_PEER = (
     Acknowledged,
@@ -44,11 +44,11 @@ WITHOUT_PEER = (
     PlainRelay,
     RollingRestart,
 )
-"""Kinds of work about what only pycluster has."""
+"""Benchmark types for features that only pycluster has."""
 
 
 class UnknownRowError(click.ClickException):
-    """``--only`` names no row; said in one line, without how the command is used."""
+    """``--only`` matches no benchmark. Reported in one line, without the usage text."""
 
     exit_code = 2
 
@@ -93,7 +93,16 @@ def main(
     list_rows: bool,
     is_check: bool,
 ) -> None:
-    """Compare the engine with Valkey on one machine, in one run, by turns."""
+    """Compare the engine with Valkey on this machine.
+
+    The rounds of the two servers alternate within a single run.
+
+    \b
+    Examples:
+      scripts/bench --list
+      scripts/bench --only get --quick
+      scripts/bench --all --json results.json
+    """
     console, progress = _console(), _console(stderr=True)
     if list_rows:
         for work in WORKS:
@@ -120,7 +129,7 @@ def main(
         try:
             rows.append(_row(work, kinds, rounds=rounds, quick=quick, cores=cores))
         except servers.BenchError as exc:
-            # The other rows take long enough that one bad row must not cost them.
+            # A full run is slow, so one failing benchmark must not discard the other results.
             failed.append(work.name)
             progress.print(f"  [bold red]failed[/]: {escape(str(exc))}")
         else:
@@ -145,7 +154,7 @@ def main(
 def _row(
     work: AnyWork, kinds: tuple[ServerKind, ...], *, rounds: int, quick: bool, cores: Cores
 ) -> results.RowResult:
-    """Measure one row; some are about what only pycluster has, and have no peer."""
+    """Run one benchmark. Benchmarks of pycluster-only features run without a peer."""
     if isinstance(work, WITHOUT_PEER):
         kinds = kinds[:1]
         if kinds[0].name != "pycluster":
@@ -157,13 +166,13 @@ def _row(
 
 
 def _console(*, stderr: bool = False) -> Console:
-    """A console wide enough for the table also where the output is no terminal."""
+    """Return a console that is wide enough for the table even if the output is not a terminal."""
     console = Console(stderr=stderr, highlight=False)
     return console if console.is_terminal else Console(stderr=stderr, highlight=False, width=OUTPUT_WIDTH)
 
 
 def _glance(row: results.RowResult) -> str:
-    """The row's figures in one line."""
+    """Format the metrics of a benchmark as one line."""
     return ", ".join(
         f"{result.figure.name} {results.number(result.subject_median)} {result.figure.unit}"
         + (f" ({result.ratio:.2f}x)" if result.ratio is not None else "")

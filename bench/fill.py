@@ -1,4 +1,4 @@
-"""Filling a server before it is measured."""
+"""Populate a server with data before a benchmark."""
 
 import contextlib
 import itertools
@@ -28,7 +28,7 @@ def fill(
     expire_s: int | None = None,
     cluster: bool = False,
 ) -> None:
-    """Write every string key once, in the whole cluster of that node if it is in one.
+    """Write every string key once. With ``cluster``, the keys are spread over the node's entire cluster.
 
     Raises:
         BenchError: A write failed.
@@ -53,7 +53,7 @@ def fill(
 
 
 def fill_dataset(port: int, dataset: Dataset, *, quick: bool) -> int:
-    """Fill a server; bytes of keys, fields, members and values.
+    """Load ``dataset`` into a server and return the total bytes of its keys, fields, members and values.
 
     Raises:
         BenchError: A write failed.
@@ -65,7 +65,7 @@ def fill_dataset(port: int, dataset: Dataset, *, quick: bool) -> int:
     hashes, sorted_sets = dataset.hashes // by, dataset.sorted_sets // by
     with contextlib.closing(Connection(port)) as connection:
         commands, unanswered = _collections(hashes, sorted_sets), 0
-        # One batch ahead, so that the next one is made while the server works.
+        # Keep one batch in flight, so that the next one is built while the server is busy.
         while batch := list(itertools.islice(commands, COMMANDS_PER_BATCH)):
             connection.send(b"".join(batch))
             connection.receive(unanswered)
@@ -84,7 +84,10 @@ def _name(kind: str, index: int) -> str:
 
 
 def _collections(hashes: int, sorted_sets: int) -> Iterator[bytes]:
-    """The commands as they are sent. Numbers go into a ready request: word by word takes many seconds."""
+    """Yield encoded HSET and ZADD commands.
+
+    Numbers are substituted into a pre-encoded template, because encoding each argument takes many seconds.
+    """
     fields = (
         word for field in range(FIELDS) for word in (f"field:{field}", f"{_gap(FIELD_VALUE_BYTES - 1)}v")
     )
@@ -106,5 +109,5 @@ def _gap(digits: int) -> str:
 
 
 def _with_gaps(command: Command) -> bytes:
-    """A request as a format, which takes a number for each gap and keeps its length."""
+    """Encode ``command`` as a ``%`` template in which each run of ``#`` takes a number of that width."""
     return re.sub(rb"#+", lambda gap: b"%%0%dd" % len(gap[0]), encode(command))

@@ -1,4 +1,4 @@
-"""``scripts/bench --guard``: what a change costs, row by row, beside the build of another commit."""
+"""``scripts/bench --guard``: detect performance regressions against the build of another commit."""
 
 import contextlib
 import math
@@ -30,7 +30,7 @@ LIMITS_PERCENT = {
     "hgetall-10": 3.0,
     "evalsha-p16": 3.0,
 }
-"""The rows that matter most, and how much more processor time an operation of each may take."""
+"""The most important benchmarks, with the allowed increase in CPU time per operation for each."""
 
 LIMIT_OF_OTHERS_PERCENT = 3.0
 COST, THROUGHPUT = "cpu per op", "throughput"
@@ -39,19 +39,19 @@ ROUNDS_PER_LAP = 3
 REQUESTS_MAX = 100_000
 PRIORITY = -10
 AUTOGROUP = Path("/proc/self/autogroup")
-"""Where Linux shares its cores by session, this is the session's priority."""
+"""Holds the session's priority when Linux schedules by session (autogroup)."""
 CONFIDENCE = 0.95
-# With fewer, not even the lowest and the highest bound the median with that confidence.
+# With fewer samples, even the minimum and maximum do not bound the median at that confidence.
 LAPS_MIN = 6
 
 Load: TypeAlias = ClosedLoop | RequestLoad
 Ratios: TypeAlias = dict[str, list[float]]
-"""Figure name to one ratio a lap, of the subject by the baseline."""
+"""Maps a metric name to its subject/baseline ratios, one per lap."""
 
 
 @attrs.frozen
 class Change:
-    """By how many percent a figure has grown, and between which two that is for sure."""
+    """The percentage increase of a metric, with its confidence interval."""
 
     percent: float
     low: float
@@ -59,16 +59,16 @@ class Change:
 
 
 def change(ratios: Sequence[float]) -> Change:
-    """The median of independent ratios, and the ranks that it lies between with ``CONFIDENCE``.
+    """Return the median change of independent ratios, with a rank-based interval at ``CONFIDENCE``.
 
-    Ranks ask nothing of the distribution, which has long tails on a busy machine.
+    Ranks assume nothing about the distribution, which has long tails on a busy machine.
 
     Args:
-        ratios: At least ``LAPS_MIN``.
+        ratios: At least ``LAPS_MIN`` samples.
     """
     ranked = sorted((ratio - 1) * 100 for ratio in ratios)
     count, rank = len(ranked), 0
-    # How likely it is that so few of them, or fewer, lie on one side of the true median.
+    # Probability that at most `rank` samples lie on one side of the true median.
     unlikely = 1 / 2**count
     while unlikely + math.comb(count, rank + 1) / 2**count <= (1 - CONFIDENCE) / 2:
         rank += 1
@@ -77,7 +77,10 @@ def change(ratios: Sequence[float]) -> Change:
 
 
 def describe(row: str, ratios: Ratios, baseline: str) -> str:
-    """``get-100-p16: 4.0 % slower than 1a2b3c4, 2.0 to 6.0 %; throughput ...``, slower by processor time."""
+    """Format a result as ``get-100-p16: 4.0 % slower than 1a2b3c4, 2.0 to 6.0 %; throughput ...``.
+
+    "Slower" and "faster" refer to CPU time.
+    """
     cost, throughput = change(ratios[COST]), change(ratios[THROUGHPUT])
     if cost.low <= 0 <= cost.high:
         found = f"as fast as {baseline}, {cost.low:+.1f} to {cost.high:+.1f} %"
@@ -89,7 +92,7 @@ def describe(row: str, ratios: Ratios, baseline: str) -> str:
 
 
 def groups(works: Sequence[Load]) -> list[list[Load]]:
-    """Rows that want the same of a server, so that one can serve them all."""
+    """Group the benchmarks by server configuration, so that each group can share one server."""
     by_server: dict[object, list[Load]] = {}
     for work in works:
         wants = (work.options, work.replicas, work.tls) if isinstance(work, ClosedLoop) else ((), 0, False)
@@ -100,13 +103,13 @@ def groups(works: Sequence[Load]) -> list[list[Load]]:
 def measure_lap(
     works: Sequence[Load], subject: ServerKind, baseline: ServerKind, cores: Cores, *, swapped: bool
 ) -> dict[str, dict[str, float]]:
-    """Each row's ratios with new processes of both.
+    """Start fresh subject and baseline processes and return the ratios of each benchmark.
 
-    Where a process got its memory makes more of a difference than chance between its rounds does. So a lap
-    counts as one measurement. Rounds that follow each other are compared, as the machine was as busy then.
+    The memory placement of a process causes more variance than the noise between its rounds, so a lap counts
+    as one sample. Adjacent rounds are compared, because they ran under similar machine load.
 
     Raises:
-        BenchError: A server or the load failed.
+        BenchError: A server or the load generator failed.
     """
     kinds = (baseline, subject) if swapped else (subject, baseline)
     ratios = {}
@@ -130,7 +133,7 @@ def _short(work: Load) -> Load:
 
 @contextlib.contextmanager
 def preferred() -> Iterator[None]:
-    """Come before others on a busy machine, where that is allowed: they disturb less, and it ends sooner."""
+    """Raise the scheduling priority if permitted, which reduces noise and run time on a busy machine."""
     before = os.getpriority(os.PRIO_PROCESS, 0)
     try:
         os.setpriority(os.PRIO_PROCESS, 0, PRIORITY)
@@ -156,7 +159,15 @@ def _median_ratio(new: list[Numbers], old: list[Numbers], figure: str) -> float:
 @click.option("--baseline", type=click.Path(path_type=Path), required=True, hidden=True)
 @click.option("--baseline-name", required=True, hidden=True)
 def main(only: tuple[str, ...], minutes: float, baseline: Path, baseline_name: str) -> None:
-    """Compare this checkout with another commit; status 1 if a row is slower than its limit for sure."""
+    """Check this checkout for regressions against another commit.
+
+    Exits with status 1 if a row has slowed down by more than its limit, with 95 % confidence.
+
+    \b
+    Examples:
+      scripts/bench --guard
+      scripts/bench --guard HEAD~5 --only get-100-p16 --minutes 3
+    """
     try:
         chosen = choose(only) if only else [work for work in WORKS if work.name in LIMITS_PERCENT]
     except ValueError as exc:
@@ -168,7 +179,7 @@ def main(only: tuple[str, ...], minutes: float, baseline: Path, baseline_name: s
     ratios: dict[str, Ratios] = {work.name: {COST: [], THROUGHPUT: []} for work in works}
     laps, start_ms = 0, clock.monotonic_ms()
     with preferred():
-        # Another lap has to fit into the time.
+        # Start another lap only if it is expected to fit into the time budget.
         while laps < LAPS_MIN or (clock.monotonic_ms() - start_ms) * (laps + 1) / laps < minutes * 60_000:
             try:
                 new, cores = server_kind("pycluster"), choose_cores(None, None)

@@ -1,4 +1,4 @@
-"""One load: its settings, and what it measured."""
+"""Settings and results of a load generator run."""
 
 from typing import Any, Literal, TypedDict
 
@@ -7,7 +7,7 @@ import attrs
 
 @attrs.frozen(kw_only=True)
 class LoadSettings:
-    """One load as ``_loadgen.run`` takes it; see there for meaning and ranges."""
+    """The arguments of ``_loadgen.run``, which documents their meaning and ranges."""
 
     host: str
     port: int
@@ -33,12 +33,12 @@ class LoadSettings:
     password: str | None = attrs.field(default=None, repr=False)
 
     def arguments(self) -> dict[str, Any]:
-        """Keyword arguments of ``_loadgen.run``."""
+        """Return the settings as keyword arguments for ``_loadgen.run``."""
         return attrs.asdict(self)
 
 
 class LatencySummary(TypedDict):
-    """A distribution of latencies in microseconds, to about a thousandth; all 0 when ``count`` is."""
+    """A latency distribution in microseconds, accurate to about 0.1 %. All fields are 0 if ``count`` is 0."""
 
     count: int
     min_us: float
@@ -52,40 +52,45 @@ class LatencySummary(TypedDict):
 
 
 class LoadReport(TypedDict):
-    """What a run measured; the warm-up is left out everywhere."""
+    """The measurements of one run, excluding the warm-up."""
 
     elapsed_s: float
-    """From the end of the warm-up to the last answer."""
+    """Time from the end of the warm-up to the last reply."""
     ops: int
-    """Operations that came due, whatever became of them: ``ops_done`` + errors + ``ops_shed``."""
+    """All scheduled operations, whatever their outcome: ``ops_done`` + errors + ``ops_shed``."""
     ops_done: int
     """Operations answered without an error."""
     rate_per_s: float
-    """``ops_done`` by ``elapsed_s``."""
+    """``ops_done`` divided by ``elapsed_s``."""
     hits: int
     """Reads that found their key."""
     misses: int
-    """Reads that did not."""
+    """Reads that did not find their key."""
     errors: dict[str, int]
-    """By the error reply's first word; ``connection lost``, ``unanswered``, ``no owner``,
-    ``too many redirects`` and ``protocol error: ...`` are the generator's own. At most 65 kinds."""
+    """Error counts keyed by the first word of the error reply, for at most 65 kinds.
+
+    ``connection lost``, ``unanswered``, ``no owner``, ``too many redirects`` and ``protocol error: ...`` come
+    from the generator itself.
+    """
     ops_shed: int
-    """Operations never sent: no connection could take them within ``lag_max_s``."""
+    """Operations that were never sent because no connection became available within ``lag_max_s``."""
     saturated: bool
-    """Operations were shed, so the server fell behind and the latencies are too good."""
+    """True if operations were shed: the server fell behind, so the latencies are underestimated."""
     redirects: int
     """MOVED and ASK replies that were followed."""
     refreshes: int
-    """Slot tables taken over after the first."""
+    """Slot map refreshes after the initial load."""
     connections_lost: int
-    """Connections that were lost or refused while the load ran."""
+    """Connections that were lost or refused during the run."""
     latency: LatencySummary
-    """Reads and writes together, from the due time (open loop) or the sending (closed loop) to the reply."""
+    """Latency of reads and writes combined, from the scheduled time (open loop) or send time (closed
+    loop).
+    """
     read_latency: LatencySummary
     write_latency: LatencySummary
     lateness: LatencySummary
-    """How late the generator itself sent what a connection could take at once; 0 in a closed loop."""
+    """The generator's own send delay when a connection was available. 0 in a closed loop."""
     cpu_s: float
-    """CPU time of the generator, with connecting and warm-up."""
+    """CPU time of the generator, including connection setup and warm-up."""
     primaries: int
-    """Servers that own slots; 1 for a server alone."""
+    """Number of servers that own slots; 1 for a standalone server."""

@@ -1,4 +1,4 @@
-"""The readable form of one load's report."""
+"""Format a load report for the terminal."""
 
 from collections.abc import Iterator
 
@@ -8,19 +8,19 @@ from rich.text import Text
 
 from pycluster.bench.load import LatencySummary, LoadReport, LoadSettings
 
-# Beyond this share of the rate asked for, the server or the generator did not keep up.
+# If the achieved rate falls short by more than this fraction, the server or the generator did not keep up.
 RATE_SHORTFALL_MAX = 0.01
-# An open loop whose generator is later than this shows its own latency, not the server's.
+# If the generator's own delay exceeds this, an open loop measures the generator instead of the server.
 LATENESS_P99_US_MAX = 100.0
 
 
 def to_tables(settings: LoadSettings, report: LoadReport) -> Iterator[RenderableType]:
-    """What was asked, what was reached, latencies, and what to be wary of."""
+    """Yield the parts of the report: settings, throughput, latency table, remarks and warnings."""
     yield _headline(settings, report)
     summaries = {"all": report["latency"]}
     if report["read_latency"]["count"] and report["write_latency"]["count"]:
         summaries |= {"reads": report["read_latency"], "writes": report["write_latency"]}
-    # A line for each percentile: beside each other they would be too wide for many terminals.
+    # One row per percentile, because one column each would be too wide for many terminals.
     columns = (Column(name, justify="right") for name in summaries)
     table = Table("us", *columns, box=None, pad_edge=False, header_style="bold")
     table.add_row("count", *(f"{summary['count']:,}" for summary in summaries.values()))

@@ -1,4 +1,4 @@
-"""A connection that speaks memcached's protocol, for loads that react to what they find."""
+"""A minimal memcached client, for workloads that depend on the replies."""
 
 import socket
 from collections.abc import Iterable
@@ -9,7 +9,7 @@ from pycluster.bench.servers import BenchError
 
 
 class MemcachedConnection:
-    """Blocking; raises BenchError for any answer but those that are expected."""
+    """A blocking connection. Any unexpected reply raises `BenchError`."""
 
     def __init__(self, port: int) -> None:
         self._socket = socket.create_connection(("127.0.0.1", port), timeout=30)
@@ -17,7 +17,7 @@ class MemcachedConnection:
         self._input = self._socket.makefile("rb")
 
     def fetch(self, keys: Iterable[bytes]) -> set[bytes]:
-        """Those of the keys that have a value."""
+        """Return the subset of ``keys`` that exist."""
         self._socket.sendall(b"get %b\r\n" % b" ".join(keys))
         found = set()
         while (line := self._input.readline()) != b"END\r\n":
@@ -29,7 +29,7 @@ class MemcachedConnection:
         return found
 
     def store(self, items: Iterable[tuple[bytes, bytes]]) -> None:
-        """Set these values."""
+        """Store the given key-value pairs in one pipeline."""
         commands = [b"set %b 0 0 %d\r\n%b\r\n" % (key, len(value), value) for key, value in items]
         self._socket.sendall(b"".join(commands))
         for _ in commands:
@@ -37,7 +37,7 @@ class MemcachedConnection:
                 raise BenchError(f"{line!r} in answer to set")
 
     def stats(self) -> dict[str, str]:
-        """The server's general statistics."""
+        """Return the server's general statistics."""
         self._socket.sendall(b"stats\r\n")
         found = {}
         while (line := self._input.readline()) != b"END\r\n":

@@ -1,4 +1,4 @@
-"""How long another client has to wait while something happens."""
+"""A latency probe that measures how long an operation stalls other clients."""
 
 import os
 import time
@@ -14,7 +14,7 @@ PROBE_LEAD_S = 0.05
 
 
 def longest_wait_ms(port: int, act: Callable[[], None], *, after_s: float = PROBE_AFTER_S) -> float:
-    """The longest that a GET took while ``act`` ran and for ``after_s`` seconds afterwards."""
+    """Return the maximum GET latency while ``act`` runs and for ``after_s`` seconds afterwards."""
     longest_us = 0.0
     with ThreadPoolExecutor(max_workers=1, initializer=_give_way) as pool:
         acting = pool.submit(_after_lead, act)
@@ -37,15 +37,15 @@ def longest_wait_ms(port: int, act: Callable[[], None], *, after_s: float = PROB
 
 
 def _after_lead(act: Callable[[], None]) -> None:
-    """Act once the probe is asking: a stall at the very beginning would pass while that connects."""
+    """Call ``act`` once the probe has connected, so that a stall at the very start is not missed."""
     time.sleep(PROBE_LEAD_S)
     act()
 
 
 def _give_way() -> None:
-    """Let this thread run only while no other one wants its core.
+    """Move this thread to ``SCHED_IDLE``, so that it runs only when its core is otherwise idle.
 
-    What acts shares a core with what measures. As equals they take turns of milliseconds, which would be
-    taken for the server's: a reply that has come waits until its reader is let run.
+    The action shares a core with the probe. At equal priority they would alternate in time slices of
+    milliseconds, and the time a reply waits for the probe to be scheduled would count as server latency.
     """
     os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))

@@ -1,26 +1,26 @@
-"""What a running process costs: CPU time to the nanosecond, resident and proportional memory."""
+"""Resource usage of a running process: CPU time in nanoseconds, RSS and PSS."""
 
 import time
 from pathlib import Path
 
 import attrs
 
-# Linux numbers the CPU clock of another process by its pid; this kind counts all its threads, ended ones too.
+# Linux derives a process's CPU clock id from its pid. This clock type counts all threads, even exited ones.
 _CPUCLOCK_SCHED = 2
 
 
 @attrs.frozen(kw_only=True)
 class MemoryUse:
-    """Memory of one process, in bytes."""
+    """Memory usage of one process, in bytes."""
 
     rss_bytes: int
-    """Resident: every page it has mapped in, shared or not."""
+    """Resident set size: all resident pages, whether shared or not."""
     pss_bytes: int
-    """Proportional: a page shared by n processes counts for a n-th."""
+    """Proportional set size: a page shared by n processes counts as 1/n."""
 
 
 def cpu_ns(pid: int) -> int:
-    """CPU nanoseconds that all threads of a process have used, user and system together.
+    """Return the user plus system CPU time of all threads of a process, in nanoseconds.
 
     Raises:
         ProcessLookupError: There is no such process.
@@ -32,7 +32,7 @@ def cpu_ns(pid: int) -> int:
 
 
 def memory_use(pid: int) -> MemoryUse:
-    """Memory of a process, summed over its mappings by the kernel.
+    """Return the memory usage of a process, as summed over its mappings by the kernel.
 
     Raises:
         ProcessLookupError: There is no such process.

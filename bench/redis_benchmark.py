@@ -1,4 +1,4 @@
-"""Running redis-benchmark, and reading what it prints."""
+"""Run redis-benchmark and parse its output."""
 
 import csv
 import io
@@ -14,7 +14,7 @@ TIMEOUT_S = 300.0
 
 @attrs.frozen(kw_only=True)
 class ClosedLoopResult:
-    """What redis-benchmark measured; it counts latency from the sending of a whole pipeline."""
+    """The results of redis-benchmark, which measures latency from the time the entire pipeline is sent."""
 
     throughput_per_s: float
     p50_us: float
@@ -33,12 +33,12 @@ def run(
     login: tuple[str, str] | None = None,
     options: tuple[str, ...] = (),
 ) -> ClosedLoopResult:
-    """Run redis-benchmark once, on the cores of the calling thread; ``login`` is a user and its password.
+    """Run redis-benchmark once, with the CPU affinity of the calling thread.
 
-    ``options`` are further ones of redis-benchmark.
+    ``login`` is a (user, password) pair. ``options`` are extra redis-benchmark arguments.
 
     Raises:
-        BenchError: It is not installed, failed, or took longer than ``TIMEOUT_S``.
+        BenchError: redis-benchmark is not installed, failed, or took longer than ``TIMEOUT_S``.
     """
     program = shutil.which("redis-benchmark")
     if program is None:
@@ -61,10 +61,10 @@ def run(
 
 
 def parse_csv(text: str) -> ClosedLoopResult:
-    """Read the last line of its CSV output by the names in the first.
+    """Parse the last row of redis-benchmark's CSV output, using the header for the column names.
 
     Raises:
-        BenchError: The output has another form.
+        BenchError: The output has an unexpected format.
     """
     rows = list(csv.DictReader(io.StringIO(text)))
     try:

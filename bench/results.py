@@ -1,4 +1,4 @@
-"""Medians, ratios and verdicts of a comparison, and their forms: table, Markdown, JSON."""
+"""Medians, ratios and verdicts of a comparison, rendered as a table, Markdown or JSON."""
 
 import datetime
 import platform
@@ -20,7 +20,10 @@ _VERDICT_STYLES: dict[Verdict, str] = {"target": "green", "floor": "yellow", "mi
 
 @attrs.frozen(kw_only=True)
 class FigureResult:
-    """One figure over all rounds; ``peer`` is empty where the row has none, and alone is judged by."""
+    """The values of one metric over all rounds.
+
+    ``peer`` is empty if the benchmark has no peer. The verdict ignores ``further_peers``.
+    """
 
     figure: Figure
     subject: tuple[float, ...]
@@ -28,7 +31,7 @@ class FigureResult:
     further_peers: tuple[tuple[float, ...], ...] = ()
 
     def against(self, index: int) -> Self:
-        """The same with one of the further peers as the peer."""
+        """Return a copy in which ``further_peers[index]`` is the peer."""
         peer = self.further_peers[index] if self.further_peers else ()
         return attrs.evolve(self, peer=peer, further_peers=())
 
@@ -42,12 +45,12 @@ class FigureResult:
 
     @property
     def ratio(self) -> float | None:
-        """Subject's median by peer's; None without a peer, or when the peer's is 0."""
+        """The subject's median divided by the peer's, or None if there is no peer or its median is 0."""
         return self.subject_median / self.peer_median if self.peer_median else None
 
     @property
     def verdict(self) -> Verdict:
-        """What was reached; empty when the figure has no limits or they cannot be judged."""
+        """The best limit that was met. Empty if the metric has no limits or they cannot be evaluated."""
         value = self.subject_median if self.figure.limits == "value" else self.ratio
         if value is None or self.figure.floor is None:
             return ""
@@ -59,7 +62,7 @@ class FigureResult:
 
 @attrs.frozen(kw_only=True)
 class RowResult:
-    """One row of the comparison."""
+    """The results of one benchmark, which is one row of the comparison."""
 
     work: Work
     figures: tuple[FigureResult, ...]
@@ -67,7 +70,7 @@ class RowResult:
 
 @attrs.frozen(kw_only=True)
 class Comparison:
-    """A whole run: who was compared, where and when; by default here and today."""
+    """A complete run: the servers compared, the machine (default: this one) and the date (default: today)."""
 
     subject: str
     peer: str
@@ -82,7 +85,7 @@ class Comparison:
 def row_result(
     work: Work, subject: list[Numbers], peer: Sequence[Numbers] = (), *further: list[Numbers]
 ) -> RowResult:
-    """Gather the rounds of a row by figure."""
+    """Group the per-round results of a benchmark by metric."""
     figures = tuple(
         FigureResult(
             figure=figure,
@@ -100,7 +103,7 @@ def _today() -> str:
 
 
 def machine() -> str:
-    """Processor, number of cores and kernel of this machine."""
+    """Describe this machine: CPU model, core count and kernel version."""
     try:
         lines = Path("/proc/cpuinfo").read_text(encoding="utf-8").splitlines()
     except OSError:
@@ -116,7 +119,7 @@ def machine() -> str:
 
 
 def number(value: float | None) -> str:
-    """A value with about three significant digits; a dash for None."""
+    """Format a value with about three significant digits, or None as a dash."""
     if value is None:
         return "-"
     magnitude = abs(value)
@@ -155,7 +158,7 @@ def _cells(result: FigureResult, comparison: Comparison) -> tuple[str, ...]:
 
 
 def to_table(comparison: Comparison) -> Table:
-    """The comparison for a terminal."""
+    """Render the comparison as a terminal table."""
     caption = f"{comparison.date}, {comparison.machine}, medians of {comparison.rounds} rounds"
     title = f"{comparison.subject} against {comparison.peer}"
     table = Table(title=title, caption=caption + (" (quick)" if comparison.quick else ""))
@@ -174,7 +177,7 @@ def to_table(comparison: Comparison) -> Table:
 
 
 def to_markdown(comparison: Comparison) -> str:
-    """The comparison for ``docs/benchmarks.md`` and ``bench/goals.md``: the figures that have limits."""
+    """Render the metrics that have limits as Markdown, for ``docs/benchmarks.md`` and ``bench/goals.md``."""
     headings = (
         "row",
         "work",
@@ -203,7 +206,7 @@ def to_markdown(comparison: Comparison) -> str:
 
 
 def to_json(comparison: Comparison) -> dict[str, object]:
-    """The comparison with every round, for later evaluation."""
+    """Return the comparison as JSON data, including every round, for later analysis."""
     rows = [
         {
             "name": row.work.name,

@@ -1,4 +1,4 @@
-"""A server's second port, which takes TLS: its certificate, and the options for both sides."""
+"""A server's additional TLS port, with its certificate and the server and client options."""
 
 import shutil
 import subprocess
@@ -9,13 +9,13 @@ import attrs
 
 from pycluster.bench.servers import BenchError, free_ports
 
-# The server's other port is chosen later, and elsewhere.
+# The server's plaintext port is chosen later, from a different range.
 FIRST_PORT, LAST_PORT = 23_000, 24_000
 
 
 @attrs.frozen(kw_only=True)
 class TlsPort:
-    """The port, and the files that server and clients need for it."""
+    """A TLS port with the certificate and key files that the server and clients need."""
 
     port: int
     certificate: Path
@@ -23,10 +23,10 @@ class TlsPort:
 
     @classmethod
     def make(cls, directory: Path) -> Self:
-        """Choose a free port, and make a certificate that vouches for itself.
+        """Choose a free port and generate a self-signed certificate.
 
         Raises:
-            BenchError: There is no openssl, or it failed.
+            BenchError: openssl is not installed, or failed.
         """
         program = shutil.which("openssl")
         if program is None:
@@ -48,11 +48,11 @@ class TlsPort:
 
     @property
     def server_options(self) -> tuple[str, ...]:
-        """Redis's options."""
+        """The Redis server options that enable this port."""
         files = ("--tls-cert-file", str(self.certificate), "--tls-key-file", str(self.key))
         return ("--tls-port", str(self.port), *files, "--tls-auth-clients", "no")
 
     @property
     def client_options(self) -> tuple[str, ...]:
-        """Those of redis-benchmark and redis-cli."""
+        """The TLS options for redis-benchmark and redis-cli."""
         return ("--tls", "--cacert", str(self.certificate))

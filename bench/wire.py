@@ -1,4 +1,4 @@
-"""A plain connection that sends ready-made requests and counts or checks what comes back."""
+"""A minimal RESP connection that sends pre-encoded requests and counts or checks the replies."""
 
 import socket
 from collections.abc import Iterable
@@ -13,10 +13,11 @@ TIMEOUT_S = 120.0
 
 
 class Connection:
-    """One connection to a server on the loopback interface.
+    """A blocking connection to a server on the loopback interface.
 
     Raises:
-        BenchError: The server closed it, answered with an error, or did not answer within ``TIMEOUT_S``.
+        BenchError: The server closed the connection, replied with an error, or did not reply within
+            ``TIMEOUT_S``.
     """
 
     def __init__(self, port: int) -> None:
@@ -25,7 +26,7 @@ class Connection:
         self._reader = hiredis.Reader()
 
     def fileno(self) -> int:
-        """The socket's descriptor."""
+        """Return the socket's file descriptor."""
         return self._socket.fileno()
 
     def close(self) -> None:
@@ -33,11 +34,11 @@ class Connection:
         self._socket.close()
 
     def send(self, request: bytes) -> None:
-        """Send bytes, however long the server takes to read them."""
+        """Send the entire request, blocking until the server has accepted it."""
         self._socket.sendall(request)
 
     def receive(self, replies: int) -> None:
-        """Wait for so many replies; none may be an error."""
+        """Read ``replies`` replies and raise if any is an error."""
         while replies:
             reply = self._reader.gets()
             if reply is False:
@@ -48,7 +49,7 @@ class Connection:
                 replies -= 1
 
     def receive_waiting(self) -> list[object]:
-        """What has come, after waiting for some if nothing has: replies or messages."""
+        """Block until data arrives, then return all complete replies and pub/sub messages."""
         self._reader.feed(self._read())
         received: list[object] = []
         while (reply := self._reader.gets()) is not False:
@@ -56,7 +57,7 @@ class Connection:
         return received
 
     def sum(self, replies: int) -> int:
-        """Wait for so many replies, all of them numbers, and add them up."""
+        """Read ``replies`` integer replies and return their sum."""
         total = 0
         while replies:
             reply = self._reader.gets()
@@ -70,13 +71,13 @@ class Connection:
         return total
 
     def skip(self, count: int) -> int:
-        """Read so many bytes without a look at them; returns how many more came with them."""
+        """Discard at least ``count`` bytes without parsing, and return how many extra bytes were read."""
         while count > 0:
             count -= len(self._read())
         return -count
 
     def run(self, commands: Iterable[Command]) -> None:
-        """Send commands one after another and wait for each reply."""
+        """Send commands one at a time, waiting for each reply."""
         for command in commands:
             self.send(encode(command))
             self.receive(1)
@@ -89,7 +90,7 @@ class Connection:
         return reply
 
     def measure_reply(self, request: bytes, replies: int) -> int:
-        """Bytes of the replies to a request, of which there are so many."""
+        """Send ``request`` and return the total size in bytes of its ``replies`` replies."""
         self.send(request)
         total = 0
         while replies:
@@ -115,7 +116,7 @@ class Connection:
 
 
 def encode(command: Command) -> bytes:
-    """A command as a RESP array."""
-    # hiredis takes any number of words; its stub says one.
+    """Encode a command as a RESP array."""
+    # hiredis accepts any number of arguments, but its type stub declares a one-element tuple.
     packed: bytes = hiredis.pack_command(command)  # type: ignore[arg-type]
     return packed

@@ -1,1 +1,1 @@
-"""Faults that are caused in a running cluster on purpose, with a workload whose history is checked."""
+"""Fault injection for a running cluster, with a client workload whose history is checked for consistency."""

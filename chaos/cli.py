@@ -1,4 +1,4 @@
-"""``pycluster chaos``: causes faults in a running cluster, and says whether it has kept its promises."""
+"""``pycluster chaos``: inject faults into a running cluster and check its consistency guarantees."""
 
 import random
 import time
@@ -76,14 +76,22 @@ def chaos(
     html: Path | None,
     history: TextIO | None,
 ) -> None:
-    """Kill and stop processes of a running cluster while clients use it, and check what they saw.
+    """Inject faults into a cluster and check its guarantees.
 
-    It writes to keys whose names begin with "chaos:", and leaves them there. With --hosts, it makes a cluster
-    of several hosts on this machine, stops them, cuts and delays the links between them, and removes them.
+    Kills and pauses processes of a running cluster while clients use it, then checks the history of their
+    operations. The clients write to keys that start with "chaos:" and do not delete them.
 
-    In acknowledged mode, reads and writes at cluster, plain and memcached ports must be linearizable.
+    With --hosts, creates a temporary multi-host cluster on this machine, stops its hosts, and cuts and delays
+    the links between them. In acknowledged mode, reads and writes on cluster, plain and memcached ports must
+    be linearizable.
 
-    Exit status 1 if the cluster has not kept what it promises, or if the check is inconclusive.
+    Exits with status 1 if a guarantee was violated or the check is inconclusive.
+
+    \b
+    Examples:
+      pycluster chaos --seconds 30
+      pycluster chaos --faults kill-primary,stop --seed 7 --html run.html
+      pycluster chaos --hosts 3 --scenario host_cut_off
     """
     plan = Plan(
         kinds=_kinds(faults, HOST_KINDS if hosts else KINDS),
@@ -136,7 +144,7 @@ def chaos(
 
 
 def _describe_coverage(outcome: Outcome) -> str:
-    """The numbers of direct operations by kind of port."""
+    """Summarize the number of direct-client operations per port type."""
     completed = Counter(each.endpoint.split()[0] for each in outcome.transactions if each.end != NEVER)
     parts = [f"{count} at {kind} ports" for kind, count in sorted(completed.items())]
     indeterminate = len(outcome.transactions) - completed.total()
@@ -144,7 +152,7 @@ def _describe_coverage(outcome: Outcome) -> str:
 
 
 def _kinds(faults: str, known: Sequence[str]) -> Sequence[str]:
-    """The named faults, or all; raises InputError for an unknown one."""
+    """Parse a comma-separated list of faults; empty means all. Raises `InputError` for an unknown fault."""
     kinds = [name.strip() for name in faults.split(",") if name.strip()]
     if unknown := [name for name in kinds if name not in known]:
         raise InputError(f"unknown fault {', '.join(unknown)}; there are {', '.join(known)}")
@@ -152,7 +160,7 @@ def _kinds(faults: str, known: Sequence[str]) -> Sequence[str]:
 
 
 def describe(verdict: Verdict) -> str:
-    """A sentence or two about a verdict."""
+    """Summarize a verdict in one line."""
     parts = [
         f"{verdict.writes} confirmed writes, longest gap {verdict.longest_gap_ms:.0f} ms",
         f"{verdict.failures} errors",

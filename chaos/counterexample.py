@@ -1,4 +1,4 @@
-"""Reduces a non-linearizable history to a few operations, and formats them."""
+"""Reduce a non-linearizable history to a few operations, and format them."""
 
 import time
 from collections.abc import Sequence
@@ -37,7 +37,7 @@ def shrink(history: Sequence[Transaction], *, timeout_s: float = TIMEOUT_S) -> l
 
 
 def format_counterexample(history: Sequence[Transaction], *, origin: float) -> str:
-    """One line per operation, with times in seconds since ``origin``."""
+    """Format one line per operation, with times in seconds since ``origin``."""
     lines = []
     for each in history[:LINES_MAX]:
         end = "?" if each.end == NEVER else f"{each.end - origin:.4f}"

@@ -44,7 +44,7 @@ class Recorder:
     _numbers: "itertools.count[int]" = attrs.field(factory=lambda: itertools.count(1), init=False)
 
     def new_value(self) -> str:
-        """A value that has not been written before."""
+        """Return a value that has not been written before."""
         return str(next(self._numbers))
 
 
@@ -62,7 +62,7 @@ class DirectClient(ABC):
 
     @staticmethod
     def to(endpoint: Endpoint, recorder: Recorder, timeout_s: float) -> "DirectClient":
-        """A client for the endpoint's protocol."""
+        """Create a client for the endpoint's protocol."""
         kind = MemcachedClient if endpoint.kind is PortKind.MEMCACHED else RespClient
         return kind(endpoint, recorder, timeout_s)
 
@@ -76,11 +76,11 @@ class DirectClient(ABC):
 
     @abstractmethod
     def random_read(self, keys: Keys, rng: random.Random) -> Transaction | None:
-        """Run any read-only operation of the protocol."""
+        """Run a randomly chosen read-only operation."""
 
     @abstractmethod
     def random_write(self, keys: Keys, rng: random.Random) -> Transaction | None:
-        """Run any writing operation of the protocol."""
+        """Run a randomly chosen write operation."""
 
     @abstractmethod
     def close(self) -> None:
@@ -276,7 +276,8 @@ class MemcachedClient(DirectClient):
     def _call(self, *lines: str) -> list[str]:
         reply = self._connection.execute(*lines)
         if reply[0].startswith(("SERVER_ERROR", "CLIENT_ERROR", "ERROR")):
-            # A server that rejects a request's first line may answer its data as a second request.
+            # A server that rejects the command line may treat the data block as a second request and reply
+            # again.
             self.close()
             raise IndeterminateError(reply[0])
         return reply

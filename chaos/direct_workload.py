@@ -20,20 +20,20 @@ GROUPS_PER_SHARD = 2
 KEY_NAMES = ("a", "b", "c")
 PAUSE_S = 0.015
 IDLE_PAUSE_S = 0.1
-"""The pause of a client whose port served none of its recent requests, as at a replica."""
+"""Pause used when a client's port rejected all of its recent requests, as a replica does."""
 EXPLORE_PROBABILITY = 0.2
-"""How often a client picks any key group, rather than one that its port is known to serve."""
+"""Probability that a client picks any key group, rather than one that its port is known to serve."""
 OPERATIONS_MAX = 1_000_000
-"""The clients stop at this length of the history."""
+"""The clients stop once the history reaches this length."""
 
 
 class DirectWorkload:
-    """Runs registers, compare-and-set, MULTI and scripts on a few groups of keys that share a slot.
+    """Runs register operations, compare-and-set, MULTI and scripts on a few groups of same-slot keys.
 
-    Readers have connections of their own, so they continue while a write waits for its replicas.
+    Readers have their own connections, so they continue while a write waits for its replicas.
 
     Args:
-        topology: The cluster.
+        topology: The cluster's endpoints and cluster map.
         seed: Determines the operations, but not their timing.
         warn: Called with a message for each port that cannot be checked.
     """
@@ -57,11 +57,11 @@ class DirectWorkload:
         return self._recorder.history
 
     def client(self, endpoint: Endpoint, timeout_s: float = OPERATION_TIMEOUT_S) -> DirectClient:
-        """A new client that records into this history."""
+        """Create a client that records into this history."""
         return DirectClient.to(endpoint, self._recorder, timeout_s)
 
     def new_group(self, shard: ShardRecord, tag_index: int = 0) -> Keys:
-        """Unused keys of one slot of the shard. Groups with the same ``tag_index`` share that slot."""
+        """Return unused keys in one slot of ``shard``. Groups with the same ``tag_index`` share that slot."""
         ranges = [(each.start, each.end) for each in shard.slots]
         tag = next(itertools.islice(keys_in(ranges, "tag"), tag_index, None)) if ranges else "plain"
         prefix = f"chaos:{{{tag}}}:{self._run_id}:{next(self._group_numbers)}"
@@ -94,7 +94,7 @@ class DirectWorkload:
             self.gate.set()
 
     def _is_usable(self, endpoint: Endpoint, warn: Callable[[str], None]) -> bool:
-        """False for a memcached port that requires a login: the cluster stores only password hashes."""
+        """Return False for a memcached port that needs a password, since the cluster stores only hashes."""
         if endpoint.kind is not PortKind.MEMCACHED:
             return True
         with closing(self.client(endpoint)) as client:

@@ -1,4 +1,4 @@
-"""Faults on one host: processes killed and stopped, restarts, hand-overs."""
+"""Single-host faults: killed and paused processes, restarts and switchovers."""
 
 import random
 import signal
@@ -20,13 +20,13 @@ KINDS = ("kill-primary", "kill-replica", "stop", "kill-bus", "kill-bus-and-prima
 
 
 class Faults(Timeline):
-    """Causes faults in a running cluster.
+    """Injects faults into a running cluster.
 
     Args:
-        directory: The cluster's.
-        config: The cluster's.
-        connect: Makes a client.
-        seed: Decides what happens to which node.
+        directory: The cluster's directory.
+        config: The cluster's configuration.
+        connect: Creates a client.
+        seed: Determines which node each fault hits.
         tell: Called with each event.
     """
 
@@ -46,7 +46,7 @@ class Faults(Timeline):
 
     @property
     def kinds(self) -> Mapping[str, Callable[[], str]]:
-        """The faults by name; each returns a description of what it has done."""
+        """The faults by name. Each returns a description of what it did."""
         return {
             "kill-primary": self.kill_primary,
             "kill-replica": self.kill_replica,
@@ -58,12 +58,12 @@ class Faults(Timeline):
         }
 
     def happen(self, name: str) -> None:
-        """Cause a fault, and record it."""
+        """Inject the named fault and record it."""
         begin = time.monotonic()
         self.note(self.kinds[name](), at=begin)
 
     def kill_primary(self) -> str:
-        """Kill a primary, as the kernel does when memory is short."""
+        """Kill a primary with SIGKILL, as the OOM killer would."""
         return self._signal(self._choose("primary"), signal.SIGKILL, "killed the primary")
 
     def kill_replica(self) -> str:
@@ -71,11 +71,11 @@ class Faults(Timeline):
         return self._signal(self._choose("replica"), signal.SIGKILL, "killed the replica")
 
     def stop_primary(self) -> str:
-        """Suspend a primary, like a debugger or a machine that swaps: it exists, and does nothing."""
+        """Pause a primary with SIGSTOP, simulating a debugger or heavy swapping: alive but unresponsive."""
         return self._signal(self._choose("primary"), signal.SIGSTOP, "stopped the primary")
 
     def kill_bus(self) -> str:
-        """Kill the bus; nodes serve on without it."""
+        """Kill the bus. The nodes keep serving without it."""
         bus = adoption.living_bus(self._directory)
         if bus is None:
             return "there is no bus to be killed"
@@ -83,18 +83,18 @@ class Faults(Timeline):
         return "killed the bus"
 
     def kill_bus_and_primary(self) -> str:
-        """Kill the bus and a primary, so that nobody sees the primary end."""
+        """Kill the bus and then a primary, so that the primary's exit goes unobserved."""
         return f"{self.kill_bus()}; {self.kill_primary()}"
 
     def restart_node(self) -> str:
-        """Restart any node, as planned."""
+        """Gracefully restart a random node."""
         node = self._rng.choice(self.look().nodes)
         with suppress(SupervisorError):
             control.request(self._directory.control_socket, {"t": "Restart", "node": node.node_id})
         return f"restarted {node.name}"
 
     def fail_over(self) -> str:
-        """Have a replica take over, as planned."""
+        """Request a switchover to a random replica."""
         node = self._choose("replica")
         if node is None:
             return "there is no replica to take over"
@@ -116,11 +116,11 @@ class Faults(Timeline):
         return f"{what} {node.name}"
 
     def look(self) -> ClusterReport:
-        """The present state of the cluster."""
+        """Return the current state of the cluster."""
         return control.request_report(self._directory.control_socket)
 
     def missing(self) -> str:
-        """What the cluster lacks to be whole; empty if nothing."""
+        """Describe why the cluster is not healthy, or return an empty string if it is."""
         try:
             nodes = self.look().nodes
         except SupervisorError as exc:

@@ -7,7 +7,7 @@ from typing import TextIO
 import attrs
 
 NEVER = float("inf")
-"""The end of an indeterminate operation."""
+"""The end time of an indeterminate operation."""
 
 Item = tuple[str, str | None]
 """A key and its value; None if the key does not exist."""

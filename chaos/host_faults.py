@@ -1,4 +1,4 @@
-"""Faults of whole hosts, and of the links between them."""
+"""Faults of entire hosts and of the network links between them."""
 
 import random
 import time
@@ -10,16 +10,16 @@ from pycluster.chaos.timeline import Event, Timeline
 
 KINDS = ("cut-off", "mute", "deafen", "split", "delay", "freeze", "kill-host")
 FAULT_S_MIN, FAULT_S_MAX = 0.2, 5.0
-"""From a moment that nobody should notice to more than the node timeout and a lease."""
+"""Fault durations range from a blip that should go unnoticed to more than the node timeout plus a lease."""
 DELAY_MS_MAX = 200
 
 
 class HostFaults(Timeline):
-    """Causes faults in a cluster of several hosts.
+    """Injects faults into a multi-host cluster.
 
     Args:
-        cluster: The hosts.
-        seed: Decides what happens to which host, and for how long.
+        cluster: The cluster's hosts.
+        seed: Determines which host each fault hits, and for how long.
         tell: Called with each event.
     """
 
@@ -29,7 +29,7 @@ class HostFaults(Timeline):
         self._rng = random.Random(seed)
 
     def happen(self, name: str) -> None:
-        """Cause a fault of a host for a while, and record it."""
+        """Inject the named fault into a random host for a random duration, and record it."""
         lan = self._cluster.lan
         delay_ms = self._rng.randint(1, DELAY_MS_MAX)
         harms: dict[str, tuple[str, Callable[[Host], AbstractContextManager[None]]]] = {
@@ -48,12 +48,12 @@ class HostFaults(Timeline):
             time.sleep(seconds)
 
     def missing(self) -> str:
-        """What the cluster lacks to be whole; empty if nothing."""
+        """Describe why the cluster is not healthy, or return an empty string if it is."""
         return self._cluster.missing()
 
     @contextmanager
     def split(self, host: Host) -> Iterator[None]:
-        """Cut this host off from the others, while clients reach all of them."""
+        """Partition ``host`` from the other hosts, while clients can still reach all of them."""
         alone, others = [host.machine], [each.machine for each in self._cluster.hosts if each != host]
         with self._cluster.lan.cut(alone, others), self._cluster.lan.cut(others, alone):
             yield

@@ -1,4 +1,4 @@
-"""Named faults between hosts, each with an expected outcome that is checked."""
+"""Named multi-host fault scenarios, each of which checks an expected outcome."""
 
 import time
 from collections.abc import Callable, Mapping
@@ -18,10 +18,10 @@ from pycluster.cluster.charter.charter import ShardRecord
 
 DELAY_MS = 100
 DELAYED_S = 5.0
-"""Longer than the node timeout and a lease."""
+"""Longer than the node timeout plus a lease."""
 BOTH_SIDES_S = 2.0
 KEPT_S = 2.0
-"""A write that was confirmed this long before a fault is not lost in eventual mode either."""
+"""A write acknowledged this long before a fault survives even in eventual mode."""
 LATE_WRITES = 8
 MOVING_KEYS = 2_048
 MOVING_VALUE = 16 * 1024 * "x"
@@ -30,28 +30,28 @@ BATCH = 64
 
 @attrs.frozen(kw_only=True)
 class HostStage:
-    """The stage for a scenario: a cluster of several hosts, whole at first."""
+    """The context of a scenario: a multi-host cluster that starts out healthy."""
 
     cluster: HostCluster
     faults: HostFaults
     connect: Callable[[], Cluster[str]]
 
     def play(self, name: str) -> None:
-        """Play a scenario to its end; the cluster is whole again then."""
+        """Run the named scenario and wait until the cluster is healthy again."""
         SCENARIOS[name](self)
         self.faults.wait_healed()
 
     def say(self, text: str, *, is_fault: bool = False) -> None:
-        """Record something in the timeline."""
+        """Record an event in the timeline."""
         self.faults.note(text, is_fault=is_fault)
 
     def led_by(self, host: Host) -> list[ShardRecord]:
-        """The shards whose primary is on this host."""
+        """Return the shards whose primary is on ``host``."""
         charter, host_id = self.cluster.charter, host.host_id
         return [shard for shard in charter.shards if charter.members_by_id[shard.owner].host_id == host_id]
 
     def see_replaced(self, host: Host, shards: list[ShardRecord]) -> None:
-        """Return once others lead these shards, and confirm writes."""
+        """Wait until ``shards`` have failed over to other hosts and acknowledge writes again."""
         begin = time.monotonic()
         if all(self.led_by(host) for _ in looks(GIVE_UP_S)):
             raise UnexpectedError(f"host {host.name} was not replaced in {GIVE_UP_S:.0f} s")
@@ -62,7 +62,7 @@ class HostStage:
 
 
 def host_cut_off(stage: HostStage) -> None:
-    """Nothing reaches a host or leaves it: the others continue without it."""
+    """A host is fully isolated, and the remaining hosts continue without it."""
     host = stage.cluster.leading()[0]
     shards = stage.led_by(host)
     with stage.cluster.lan.cut_off(host.machine):
@@ -71,7 +71,7 @@ def host_cut_off(stage: HostStage) -> None:
 
 
 def links_cut_in_one_direction(stage: HostStage) -> None:
-    """First nobody hears a host, and then one hears nobody: both are replaced, as they get no lease."""
+    """One host cannot send, then one cannot receive. Each loses its lease, so its primaries fail over."""
     lan = stage.cluster.lan
     for cut, text in ((lan.muted, "is heard by nobody"), (lan.deafened, "hears nobody")):
         host = stage.cluster.leading()[0]
@@ -83,7 +83,7 @@ def links_cut_in_one_direction(stage: HostStage) -> None:
 
 
 def links_delayed(stage: HostStage) -> None:
-    """A host is far away, which is no reason to replace anybody."""
+    """Added latency on one host's links must not trigger a failover."""
     host, owners = stage.cluster.leading()[0], stage.cluster.owners()
     with stage.cluster.lan.delayed(host.machine, DELAY_MS):
         stage.say(f"host {host.name} is {DELAY_MS} ms further away", is_fault=True)
@@ -94,7 +94,7 @@ def links_delayed(stage: HostStage) -> None:
 
 
 def clients_on_both_sides(stage: HostStage) -> None:
-    """Hosts don't hear each other; some clients are on either side, and others reach all."""
+    """The hosts are partitioned. Some clients are on each side, and others can reach all hosts."""
     host = stage.cluster.leading()[0]
     shards = stage.led_by(host)
     with stage.faults.split(host):
@@ -104,8 +104,9 @@ def clients_on_both_sides(stage: HostStage) -> None:
 
 
 def stopped_past_its_lease(stage: HostStage) -> None:
-    """All processes of a host stop, others replace them, and then they continue, with writes that came
-    meanwhile."""
+    """A host is paused until its primaries have failed over, then resumes with writes queued in its
+    sockets.
+    """
     host = stage.cluster.leading()[0]
     shards, charter = stage.led_by(host), stage.cluster.charter
     owner = charter.members_by_id[shards[0].owner]
@@ -127,7 +128,7 @@ def stopped_past_its_lease(stage: HostStage) -> None:
 
 
 def host_lost_during_migration(stage: HostStage) -> None:
-    """While slots move from one host to another, first the one is cut off, and then the other."""
+    """The source host is isolated during one slot migration, and the target host during another."""
     for is_source in (True, False):
         stage.cluster.spread()
         source, target = stage.cluster.leading()[:2]
@@ -156,7 +157,9 @@ def host_lost_during_migration(stage: HostStage) -> None:
 
 
 def plain_port_loses_its_host(stage: HostStage) -> None:
-    """The host with the data behind a plain port is cut off: the others serve the port, with the data."""
+    """The host with a plain port's primary is isolated. The other hosts keep serving the port and its
+    data.
+    """
     add_plain_port(stage.cluster.hosts)
     stage.faults.wait_healed()
     stage.say(f"each host serves the plain port {PLAIN_PORT}")
@@ -193,14 +196,14 @@ SCENARIOS: Mapping[str, Callable[[HostStage], None]] = {
 
 
 def places_of_clients(scenario: str | None, cluster: HostCluster) -> tuple[Place, ...]:
-    """Where the clients of a scenario run: outside, unless it is about clients on hosts as well."""
+    """Return where a scenario's clients run: outside the hosts, unless it also needs clients on the hosts."""
     if scenario not in (None, clients_on_both_sides.__name__):
         return (cluster.outside.entered,)
     return tuple(machine.entered for machine in cluster.lan.machines)
 
 
 def _fill(stage: HostStage, keys: list[str]) -> None:
-    """Write large values to keys, all of them confirmed."""
+    """Write a large value to each key, retrying until all writes are acknowledged."""
     with stage.connect() as cluster:
         for first in range(0, len(keys), BATCH):
             insist(partial(_set, cluster, keys[first : first + BATCH]))
@@ -214,7 +217,7 @@ def _set(cluster: Cluster[str], keys: list[str]) -> None:
 
 
 def _count(stage: HostStage, keys: list[str]) -> None:
-    """Check that all keys are there."""
+    """Check that every key still has its value."""
     with stage.connect() as cluster:
         lengths = [insist(partial(cluster.execute, "STRLEN", key)) for key in keys]
     found = lengths.count(len(MOVING_VALUE))
@@ -225,7 +228,7 @@ def _count(stage: HostStage, keys: list[str]) -> None:
 
 def _wait_for_import(stage: HostStage) -> None:
     begin = time.monotonic()
-    # Without a pause between two checks: it may not take long.
+    # Poll without sleeping, because the migration may finish quickly.
     while not any(shard.imports for shard in stage.cluster.charter.shards):
         if time.monotonic() - begin > GIVE_UP_S:
             raise UnexpectedError("no slots are on their way")

@@ -1,4 +1,4 @@
-"""A cluster of several hosts on this machine, each with its own network, directory and processes."""
+"""A multi-host cluster on this machine. Each host has its own network namespace, directory and processes."""
 
 import shutil
 import signal
@@ -27,23 +27,23 @@ from pycluster.supervisor.report.report import SERVING
 
 PORT, BUS_PORT = 7000, 17000
 SHARDS = 2
-"""Each host has a copy of both, and two hosts lead one each."""
+"""Every host runs a node of each shard, and the two primaries are on different hosts."""
 START_TIMEOUT_S = 150
-"""Longer than a host takes to give up by itself and say why."""
+"""Longer than a host's own startup timeout, so that the host can report why it failed."""
 
 
 def memory_in(directory: Path) -> Memory:
-    """The memory of a host's bus, from disk; raises FileNotFoundError before its first start."""
+    """Load the persistent state of a host's bus. Raises `FileNotFoundError` before the host's first start."""
     return memory_of(load(directory / STATE_NAME)[1], lambda: "")
 
 
 def leading_in(charter: Charter) -> set[str]:
-    """The ids of the hosts that have a primary."""
+    """Return the ids of the hosts that run a primary."""
     return {charter.members_by_id[shard.owner].host_id for shard in charter.shards}
 
 
 class Host:
-    """One host, on a machine of its own."""
+    """One cluster host, running on its own simulated machine."""
 
     def __init__(self, machine: Machine, path: Path) -> None:
         self.machine = machine
@@ -53,24 +53,24 @@ class Host:
 
     @property
     def name(self) -> str:
-        """Its name for people."""
+        """The name shown in reports, which is the host's IP address."""
         return self.machine.address
 
     @property
     def charter(self) -> Charter:
-        """The version that its bus has on disk."""
+        """The cluster map that this host's bus has persisted."""
         return self._memory().known
 
     @property
     def host_id(self) -> str:
-        """Its id in the charter."""
+        """The host's id in the cluster map."""
         return self._memory().host_id
 
     def start(self, *options: str) -> None:
-        """Start its part of the cluster, and return once it serves. It ends with this process.
+        """Start this host and wait until it serves. The host exits when this process does.
 
         Raises:
-            StartError: it does not come up; the text says why.
+            StartError: The host failed to start. The message gives the reason.
         """
         place = ("--bind", self.machine.address, "--port", str(PORT), "--bus-port", str(BUS_PORT))
         with self.machine.entered():
@@ -82,19 +82,19 @@ class Host:
             )
         self._lifeline.settimeout(START_TIMEOUT_S)
         try:
-            # There is one line when all nodes serve, or none if the command has ended.
+            # The supervisor writes a line once all nodes serve. EOF means that it has exited.
             if not self._lifeline.recv(1):
                 raise StartError(f"host {self.name}: {last_complaint(self._supervisor)}")
         except TimeoutError as exc:
             raise StartError(f"host {self.name} does not serve after {START_TIMEOUT_S} s") from exc
 
     def join(self, other: "Host") -> None:
-        """Start it as a part of another host's cluster; raises StartError."""
+        """Start this host and join it to the cluster of ``other``. Raises `StartError` on failure."""
         secret = str(other.directory.path / "secret")
         self.start("--join", f"{other.machine.address}:{BUS_PORT}", "--secret-file", secret)
 
     def kill(self) -> None:
-        """End all its processes at once, like a power cut."""
+        """Kill all of the host's processes at once, simulating a power failure."""
         self.machine.kill_all()
         if self._lifeline is not None and self._supervisor is not None:
             self._lifeline.close()
@@ -102,7 +102,7 @@ class Host:
 
     @contextmanager
     def frozen(self) -> Iterator[None]:
-        """Freeze all its processes, like a virtual machine that is paused."""
+        """Pause all of the host's processes during the block, simulating a paused virtual machine."""
         processes = self.machine.processes()
         try:
             for process in processes:
@@ -113,7 +113,7 @@ class Host:
                 process.send_signal(signal.SIGCONT)
 
     def command(self, *words: str) -> "subprocess.Popen[str]":
-        """Start a command of pycluster on the host."""
+        """Start a pycluster command on this host."""
         with self.machine.entered():
             return subprocess.Popen(
                 [sys.executable, "-m", *self._words(words[0]), *words[1:]],
@@ -125,7 +125,7 @@ class Host:
             )
 
     def missing(self) -> str:
-        """What its nodes lack to be well; empty if nothing."""
+        """Describe the host's unhealthy nodes, or return an empty string if there are none."""
         try:
             nodes = control.request_report(self.directory.control_socket).nodes
         except SupervisorError as exc:
@@ -144,16 +144,17 @@ class Host:
 
 
 class HostCluster:
-    """A cluster on several hosts, and a machine ``outside`` for clients, for the duration of a ``with``
-    block.
+    """Context manager that runs a multi-host cluster, plus an ``outside`` machine for clients.
 
-    The block itself runs on that machine.
+    The ``with`` block itself runs in the network namespace of ``outside``.
 
     Args:
-        count: How many hosts there are.
-        options: Those of ``pycluster up`` for all of them.
-    Raises (on entering the block):
-        SupervisorError: this process may not make networks, or the cluster did not come up.
+        count: The number of hosts.
+        options: ``pycluster up`` options that apply to all hosts.
+
+    Raises:
+        SupervisorError: On entry, if this process may not create network namespaces or the cluster failed to
+            start.
     """
 
     def __init__(self, count: int, options: Sequence[str]) -> None:
@@ -193,14 +194,15 @@ class HostCluster:
 
     @property
     def charter(self) -> Charter:
-        """The newest version that a host has on disk."""
+        """The newest cluster map that any host has persisted."""
         return max((host.charter for host in self.hosts), key=lambda each: each.version)
 
     def spread(self) -> None:
-        """Have each shard led by another host, with its share of the slots.
+        """Rebalance the cluster so that each shard has its share of the slots and a primary on a different
+        host.
 
         Raises:
-            StartError: that does not succeed.
+            StartError: The rebalance failed or timed out.
         """
         rebalance = self.hosts[0].command("rebalance")
         problem = last_complaint(rebalance)
@@ -214,17 +216,17 @@ class HostCluster:
         raise StartError(f"one host leads all after {START_TIMEOUT_S} s")
 
     def owners(self) -> list[MemberRecord]:
-        """The primary of each shard."""
+        """Return the primary of each shard."""
         charter = self.charter
         return [charter.members_by_id[shard.owner] for shard in charter.shards]
 
     def leading(self) -> list[Host]:
-        """The hosts that have a primary."""
+        """Return the hosts that run a primary."""
         ids = leading_in(self.charter)
         return [host for host in self.hosts if host.host_id in ids]
 
     def missing(self) -> str:
-        """What the cluster lacks to be whole; empty if nothing."""
+        """Describe why the cluster is not healthy, or return an empty string if it is."""
         with suppress(FileNotFoundError):
             charter = self.charter
             behind = [host for host in self.hosts if host.charter != charter]

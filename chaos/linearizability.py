@@ -50,7 +50,7 @@ class Operation:
     value: str | None
 
     def on(self, key: str) -> Transaction:
-        """The same operation as a transaction on ``key``."""
+        """Convert this operation to a transaction on ``key``."""
         items = ((key, self.value),)
         if self.is_write:
             return Transaction(begin=self.begin, end=self.end, writes=items, command="SET")
@@ -58,7 +58,7 @@ class Operation:
 
 
 def is_linearizable(operations: Sequence[Operation]) -> bool:
-    """Whether :func:`check` proves the history of one register linearizable."""
+    """Return whether :func:`check` proves the history of one register linearizable."""
     return check([each.on("") for each in operations]) is Result.LINEARIZABLE
 
 
@@ -101,7 +101,7 @@ def _resolve_indeterminate(history: Sequence[Transaction]) -> list[Transaction]:
                 writers[item].append(index)
     unique = _unique_items(history)
     ends = {index: each.end for index, each in enumerate(history) if each.end != NEVER}
-    # Earliest first, so that a bound is rarely lowered a second time.
+    # Process the earliest observers first, so that a bound is rarely lowered twice.
     observers = sorted(ends, key=ends.__getitem__, reverse=True)
     while observers:
         observer = observers.pop()
@@ -118,7 +118,9 @@ def _resolve_indeterminate(history: Sequence[Transaction]) -> list[Transaction]:
 
 
 def _unique_items(history: Sequence[Transaction]) -> set[Item]:
-    """The items that exactly one operation writes. A missing key is never one: it is also initial."""
+    """Return the items that exactly one operation writes, except None values, which are also the initial
+    state.
+    """
     once: set[Item] = set()
     repeated: set[Item] = set()
     for each in history:
@@ -152,7 +154,7 @@ class _Search:
                     self._readers[item].append(rank)
 
     def successors(self, state: _State) -> Iterator[_State]:
-        """The states after one more operation, the most promising one last."""
+        """Yield the states reachable by linearizing one more operation, the most promising one last."""
         frontier, ahead, values = state
         enabled = [
             rank
@@ -167,7 +169,7 @@ class _Search:
                 yield self._apply(state, rank)
 
     def _concurrent_with(self, frontier: int) -> list[int]:
-        """The ranks from ``frontier`` on that began before the operation at ``frontier`` ended."""
+        """Return the ranks from ``frontier`` upward that began before the operation at ``frontier`` ended."""
         while (rank := len(self._concurrent)) <= frontier:
             ranks = self._concurrent[-1][1:] if rank else []
             end = self._operations[rank].end
@@ -178,7 +180,9 @@ class _Search:
         return self._concurrent[frontier]
 
     def _overwrites_unread_value(self, state: _State, rank: int) -> bool:
-        """Whether the operation destroys a unique value that a remaining operation must still read."""
+        """Return whether the operation overwrites a unique value that a remaining operation must still
+        read.
+        """
         frontier, ahead, values = state
         for key, _ in self._operations[rank].writes:
             for reader in self._readers.get((key, values[self._columns[key]]), ()):

@@ -1,7 +1,7 @@
-"""Separate machines on this one, which share only a network: network namespaces, joined by a bridge.
+"""Simulated machines: network namespaces connected by a bridge.
 
-The namespaces have no names, so they disappear when this process and those that it has started in them have
-ended, in whatever way.
+The namespaces are anonymous, so they disappear once this process and the processes started in them have
+exited, even after a crash.
 """
 
 import ctypes
@@ -29,24 +29,26 @@ SUBNET = "10.77.0"
 CLONE_NEWNET = 0x40000000
 END_TIMEOUT_MS = 10_000
 NOBODY = "02:00:00:00:00:00"
-"""A hardware address that no machine has."""
+"""A MAC address that no machine has, used to drop packets."""
 
 
 @attrs.frozen
 class Machine:
-    """One machine; ``namespace`` is a descriptor of its namespace, and belongs to this process."""
+    """A simulated machine. ``namespace`` is this process's file descriptor for its network namespace."""
 
     address: str
     namespace: int
 
     @property
     def enter(self) -> list[str]:
-        """The words before a command that make it run on this machine."""
+        """The command prefix that runs a command on this machine."""
         return ["nsenter", f"--net=/proc/{os.getpid()}/fd/{self.namespace}"]
 
     @contextmanager
     def entered(self) -> Iterator[None]:
-        """Move this thread to the machine: sockets, threads and processes that it makes stay there."""
+        """Move this thread into the namespace for the block. Sockets, threads and processes created there
+        stay in it.
+        """
         before = os.open(_OWN_NAMESPACE, os.O_RDONLY)
         try:
             enter_network(self.namespace)
@@ -58,12 +60,12 @@ class Machine:
             os.close(before)
 
     def run(self, work: Callable[[], T]) -> T:
-        """Call a function on the machine."""
+        """Call a function inside this machine's namespace."""
         with self.entered():
             return work()
 
     def processes(self) -> list[ProcessIdentity]:
-        """The processes that were started there, and their children, but for this one."""
+        """Return all processes in this machine's namespace, except the current process."""
         found = []
         for pid in psutil.pids():
             process = ProcessIdentity.of(pid)
@@ -73,8 +75,8 @@ class Machine:
         return found
 
     def kill_all(self) -> None:
-        """Kill all processes there at once, like a power cut."""
-        # A process may start another one meanwhile.
+        """Kill all processes on this machine at once, simulating a power failure."""
+        # Repeat, because a process may fork before it is killed.
         while processes := self.processes():
             for process in processes:
                 process.send_signal(signal.SIGKILL)
@@ -85,10 +87,10 @@ class Machine:
 
 
 class Lan:
-    """Machines with the addresses 10.77.0.1, .2, ...; nothing else can be reached from there.
+    """An isolated network of machines with the addresses 10.77.0.1, 10.77.0.2, and so on.
 
     Raises:
-        OSError: with the system's text, if that is not permitted.
+        OSError: The namespaces could not be created, for example for lack of permission.
     """
 
     def __init__(self, count: int) -> None:
@@ -115,7 +117,7 @@ class Lan:
             is_linked.set()
 
     def close(self) -> None:
-        """Release the machines: they disappear when their last process has ended."""
+        """Close the namespace descriptors. Each namespace disappears when its last process exits."""
         for machine in (*self.machines, *([self._hub] if hasattr(self, "_hub") else ())):
             os.close(machine.namespace)
         self.machines = ()
@@ -130,10 +132,10 @@ class Lan:
 
     @contextmanager
     def cut(self, sources: Iterable[Machine], targets: Iterable[Machine]) -> Iterator[None]:
-        """Nothing that one of ``sources`` sends reaches any of ``targets``; the other direction works."""
+        """Drop all packets from ``sources`` to ``targets``. The opposite direction keeps working."""
         ways = [(source, [each for each in targets if each != source]) for source in sources]
         for source, others in ways:
-            # It still sends, to an address that nobody has.
+            # The source keeps sending, but to a MAC address that no machine has.
             to_nobody = f"lladdr {NOBODY} nud permanent dev eth0"
             self._ip(source, *(f"neighbour replace {each.address} {to_nobody}" for each in others))
         try:
@@ -162,25 +164,25 @@ class Lan:
 
     @contextmanager
     def cut_off(self, machine: Machine) -> Iterator[None]:
-        """Nothing from this machine reaches the others, nor the reverse."""
+        """Drop all packets to and from ``machine``."""
         with self.muted(machine), self.deafened(machine):
             yield
 
     @contextmanager
     def muted(self, machine: Machine) -> Iterator[None]:
-        """Nothing from this machine reaches the others; it hears them."""
+        """Drop all packets from ``machine``. It can still receive."""
         with self.cut([machine], self.machines):
             yield
 
     @contextmanager
     def deafened(self, machine: Machine) -> Iterator[None]:
-        """Nothing from the others reaches this machine; they hear it."""
+        """Drop all packets to ``machine``. It can still send."""
         with self.cut([each for each in self.machines if each != machine], [machine]):
             yield
 
     @contextmanager
     def delayed(self, machine: Machine, delay_ms: int) -> Iterator[None]:
-        """Everything that this machine sends, and that is sent to it, takes longer by this much."""
+        """Delay all packets to and from ``machine`` by ``delay_ms``."""
         port = f"to{machine.address.rpartition('.')[2]}"
         self._ip(
             self._hub,
@@ -198,7 +200,7 @@ class Lan:
             self._ip(self._hub, f"link set {port} master lan", "link del near")
 
     def _ip(self, machine: Machine, *commands: str) -> None:
-        """Run commands of ``ip`` on a machine."""
+        """Run a batch of ``ip`` commands on a machine."""
         words, lines = ["ip", "-batch", "-"], "\n".join(commands)
         with machine.entered():
             done = subprocess.run(words, input=lines, capture_output=True, text=True, check=False)
@@ -207,7 +209,7 @@ class Lan:
 
 
 def enter_network(namespace: int) -> None:
-    """Move this thread to the network namespace of a descriptor; raises OSError."""
+    """Move this thread into the network namespace with the given descriptor. Raises `OSError` on failure."""
     _check(_libc.setns(namespace, CLONE_NEWNET))
 
 
@@ -216,8 +218,10 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def _new_machine(address: str, is_linked: threading.Event) -> tuple[Machine, int]:
-    """Make a machine without a network; returns it with the id of a thread that is there until it
-    ``is_linked``."""
+    """Create a machine without network links.
+
+    Also return the id of a thread that stays in its namespace until ``is_linked`` is set.
+    """
     results: queue.SimpleQueue[tuple[int, int] | OSError] = queue.SimpleQueue()
 
     def there() -> None:

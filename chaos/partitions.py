@@ -1,4 +1,6 @@
-"""Partitions between hosts that leave clients connected, combined with probes and planned steps."""
+"""Network partitions between hosts that leave clients connected, combined with probes and planned
+operations.
+"""
 
 import itertools
 import time
@@ -22,7 +24,7 @@ from pycluster.cluster.slots import key_slot
 PARTITIONS = ("outbound", "inbound", "both", "one-link", "node-ports")
 STEPS = ("failover", "slot-move", "restart")
 PARTITION_S_MAX = 8.0
-"""Long enough for a failover after replication links alone were cut."""
+"""Long enough for a failover when only the replication links are cut."""
 STEP_DELAY_S_MAX = 1.5
 LONG_ACK_TIMEOUT_MS = 60_000
 OVERTAKING_WRITES = 200
@@ -31,18 +33,18 @@ POLL_S = 0.005
 
 @attrs.frozen(kw_only=True)
 class PartitionStage(ProbeStage):
-    """The context of a probe on several hosts."""
+    """The context of a probe on a multi-host cluster."""
 
     cluster: HostCluster
 
     def host_of(self, node_id: str) -> Host:
-        """The host of a node."""
+        """Return the host that runs a node."""
         host_id = self.topology.host_id(node_id)
         return next(host for host in self.cluster.hosts if host.host_id == host_id)
 
     @contextmanager
     def partition(self, kind: str, host: Host) -> Iterator[None]:
-        """Separate a host from other hosts in one of the ways of ``PARTITIONS``."""
+        """Partition ``host`` from the other hosts. ``kind`` is one of ``PARTITIONS``."""
         lan, alone = self.cluster.lan, [host.machine]
         others = [each.machine for each in self.cluster.hosts if each is not host]
         peer = self.rng.choice(others)
@@ -65,7 +67,7 @@ class PartitionStage(ProbeStage):
         self.timeline.note("the partition ends", is_fault=False)
 
     def wait_replaced(self, shard: ShardRecord) -> str:
-        """Wait until a shard has another primary, and return its id; raises UnexpectedError."""
+        """Wait until a shard has a new primary and return its id. Raises `UnexpectedError` on timeout."""
         for _ in looks(GIVE_UP_S):
             current = self.topology.charter.shards_by_id[shard.shard_id]
             if current.owner != shard.owner and current.owner_run is not None:
@@ -74,13 +76,15 @@ class PartitionStage(ProbeStage):
 
 
 def timed_partition(stage: PartitionStage, kinds: Sequence[str]) -> None:
-    """Partition the host of a primary for a random time. It may or may not be replaced."""
+    """Partition a primary's host for a random time, which may or may not cause a failover."""
     with stage.partition(stage.rng.choice(kinds), stage.host_of(stage.choose_shard().owner)):
         time.sleep(stage.rng.uniform(FAULT_S_MIN, PARTITION_S_MAX))
 
 
 def step_in_partition(stage: PartitionStage, kind: str = "", step: str = "") -> None:
-    """Start a planned step during a partition that involves its source or its target; by default any."""
+    """Start a planned operation while its source or target is partitioned. ``kind`` and ``step`` default to
+    random.
+    """
     topology, rng = stage.topology, stage.rng
     kind, step = kind or rng.choice(PARTITIONS), step or rng.choice(STEPS)
     shard = stage.choose_shard(plain=None if step == "restart" else False)
@@ -103,7 +107,7 @@ def step_in_partition(stage: PartitionStage, kind: str = "", step: str = "") -> 
 
 
 def planned_steps_during_partitions(stage: PartitionStage) -> None:
-    """Combine every kind of partition with every planned step."""
+    """Combine every kind of partition with every planned operation."""
     for kind, step in itertools.product(PARTITIONS, STEPS):
         stage.timeline.wait_healed()
         step_in_partition(stage, kind, step)

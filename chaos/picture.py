@@ -1,4 +1,4 @@
-"""Draws a run: confirmed writes and errors over time, with what was done to the cluster."""
+"""Render a run as an HTML timeline of acknowledged writes, errors and injected faults."""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
@@ -33,7 +33,7 @@ cluster. Green: it was whole again.</p>
 
 
 def to_html(outcome: Outcome, title: str, summary: str) -> str:
-    """Make the page."""
+    """Return the HTML page for a run."""
     rows = "".join(
         f"<tr><td>{number}</td><td>{event.at - outcome.begin:.2f} s</td><td>{escape(event.text)}</td></tr>"
         for number, event in _numbered(outcome)
@@ -80,7 +80,7 @@ def _draw(outcome: Outcome) -> str:
 
 
 def _numbered(outcome: Outcome) -> Iterator[tuple[str, Event]]:
-    """The events, and the numbers that faults have in the drawing."""
+    """Yield each event with its label in the chart: a sequence number for a fault, otherwise empty."""
     count = 0
     for event in outcome.events:
         count += event.is_fault

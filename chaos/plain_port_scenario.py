@@ -1,4 +1,4 @@
-"""The loss of the host with the data behind a plain port, as programs see it that know one server."""
+"""Helpers for losing the host of a plain port's primary, as seen by clients that know only one address."""
 
 import time
 
@@ -14,7 +14,7 @@ WRITES = 200
 
 
 def add_plain_port(hosts: list[Host]) -> None:
-    """Have each host serve the port, and have a copy of the data behind it; raises UnexpectedError."""
+    """Make every host serve the plain port and hold its data. Raises `UnexpectedError` on failure."""
     for host in hosts:
         command = host.command("up", "--plain-port", str(PLAIN_PORT))
         problem = command.communicate()[1].strip()
@@ -23,10 +23,10 @@ def add_plain_port(hosts: list[Host]) -> None:
 
 
 def count_on(host: Host, before: int) -> int:
-    """Increment a counter through a host, with as many attempts as that takes; returns the counter.
+    """Increment a counter through ``host``, retrying until it succeeds, and return the new value.
 
     Raises:
-        UnexpectedError: a confirmed increment is lost, or none is confirmed for long.
+        UnexpectedError: An acknowledged increment was lost, or none succeeded within ``GIVE_UP_S``.
     """
     begin = time.monotonic()
     while time.monotonic() - begin < GIVE_UP_S:

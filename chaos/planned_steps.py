@@ -1,6 +1,6 @@
-"""Planned steps that move a shard's data to another primary.
+"""Planned operations that move a shard's data to another primary: switchover, restart and slot migration.
 
-A step may be refused or time out, especially during a partition; that is a result and not an error.
+An operation may be rejected or time out, especially during a partition. That is a result, not an error.
 """
 
 import attrs
@@ -18,14 +18,14 @@ STEP_TIMEOUT_S = 15.0
 
 @attrs.frozen
 class StepResult:
-    """A step, and the reply or error that it got."""
+    """A planned operation and its reply or error."""
 
     step: str
     reply: object
 
     @property
     def is_ok(self) -> bool:
-        """Whether the step was accepted."""
+        """Whether the operation was accepted."""
         return self.reply == "OK"
 
     def __str__(self) -> str:
@@ -56,7 +56,9 @@ def move_slot(topology: Topology, slot: int, target: ShardRecord) -> StepResult:
 
 
 def return_slot(topology: Topology, slot: int, shard: ShardRecord) -> None:
-    """Wait for running migrations, and move a slot back to ``shard``; raises UnexpectedError."""
+    """Wait for running migrations, then move a slot back to ``shard``. Raises `UnexpectedError` on
+    timeout.
+    """
     result = "a migration does not end"
     for _ in looks(GIVE_UP_S):
         charter = topology.charter
@@ -68,12 +70,12 @@ def return_slot(topology: Topology, slot: int, shard: ShardRecord) -> None:
 
 
 def shard_of_slot(topology: Topology, slot: int) -> ShardRecord:
-    """The shard that currently owns a slot."""
+    """Return the shard that currently owns a slot."""
     return next(shard for shard in topology.charter.shards if any(slot in each for each in shard.slots))
 
 
 def send(topology: Topology, node_id: str, *args: str) -> object:
-    """Send one command to a node; returns its reply, or the error."""
+    """Send one command to a node and return its reply, or the exception if it failed."""
     try:
         return execute(topology.node(node_id).target, [args], timeout_s=STEP_TIMEOUT_S)[0]
     except OSError as exc:

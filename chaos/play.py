@@ -1,4 +1,4 @@
-"""Plays a plan on a running cluster, or on one of several hosts that is made for it."""
+"""Execute a chaos plan on a running cluster, or on a temporary multi-host cluster."""
 
 import random
 import signal
@@ -43,12 +43,12 @@ HOST_PROBE_SCENARIOS: Mapping[str, Callable[[PartitionStage], None]] = {
 
 
 def play_on_one_host(path: Path, plan: Plan, scenario: str | None, tell: Callable[[Event], None]) -> Outcome:
-    """Cause faults in the cluster of a directory, at random or by a scenario.
+    """Inject random faults, or run a scenario, in the cluster at ``path``.
 
     Raises:
-        InputError: there is none, or no node in it could take over.
-        SkippedError: the scenario is not possible there.
-        HealError, UnexpectedError: the cluster did not behave as expected.
+        InputError: There is no cluster at ``path``, or it has no replicas.
+        SkippedError: The scenario cannot run on this cluster.
+        HealError, UnexpectedError: The cluster did not behave as expected.
     """
     directory, config = open_cluster(path)
     if not config.replicas:
@@ -73,11 +73,11 @@ def play_on_one_host(path: Path, plan: Plan, scenario: str | None, tell: Callabl
 
 
 def play_on_hosts(count: int, plan: Plan, scenario: str | None, tell: Callable[[Event], None]) -> Outcome:
-    """Make a cluster of several hosts, cause faults of them and their links, and remove it.
+    """Create a multi-host cluster, inject host and network faults, and remove the cluster.
 
     Raises:
-        SupervisorError: hosts can't be made here, or the cluster did not come up.
-        HealError, UnexpectedError: the cluster did not behave as expected.
+        SupervisorError: Hosts cannot be created on this machine, or the cluster failed to start.
+        HealError, UnexpectedError: The cluster did not behave as expected.
     """
     plan = _for_consistency(plan, scenario)
     options = ["--consistency", "acknowledged" if plan.acknowledged else "eventual"]
@@ -104,7 +104,7 @@ def play_on_hosts(count: int, plan: Plan, scenario: str | None, tell: Callable[[
 
 
 def _for_consistency(plan: Plan, scenario: str | None) -> Plan:
-    """Remove the probes from a plan for eventual mode, which does not promise linearizability."""
+    """Remove the probes from a plan for eventual mode, which does not guarantee linearizability."""
     if plan.acknowledged:
         return plan
     if scenario in HOST_PROBE_SCENARIOS:
@@ -147,7 +147,7 @@ def _play(
 
 @contextmanager
 def _ended_by_signals() -> Iterator[None]:
-    """Have SIGTERM and SIGHUP end the block as Ctrl-C does, so that what was made in it is removed."""
+    """Treat SIGTERM and SIGHUP like Ctrl-C during the block, so that its resources are cleaned up."""
     before = {
         each: signal.signal(each, signal.default_int_handler) for each in (signal.SIGTERM, signal.SIGHUP)
     }

@@ -1,4 +1,4 @@
-"""One run: a workload, random or named faults, healing after each, and the verdict."""
+"""One chaos run: a workload, random or named faults with recovery after each, and the verdict."""
 
 import random
 import time
@@ -16,13 +16,13 @@ from pycluster.chaos.workload import Place, Record, Workload
 from pycluster.client import Cluster
 
 SETTLE_S = 1.0
-"""Clients write undisturbed for this long before the first fault, and after the last."""
+"""Clients run undisturbed for this long before the first fault and after the last."""
 CALM_MAX_S = 3.0
 
 
 @attrs.frozen(kw_only=True)
 class Outcome:
-    """Everything that is known of a run."""
+    """The recorded events, client histories and verdict of a run."""
 
     begin: float
     end: float
@@ -33,7 +33,7 @@ class Outcome:
     """The operations of the direct clients."""
 
     def history(self) -> list[Transaction]:
-        """The operations of all clients."""
+        """Return the operations of all clients."""
         registers = (each for record in self.records for each in as_transactions(record.by_key))
         return [*registers, *self.transactions]
 
@@ -43,13 +43,13 @@ class Plan:
     """The options of a run.
 
     Attributes:
-        kinds: Names of faults to choose from.
-        seconds: How long faults happen.
-        seed: Decides which ones, when, and to which node.
-        clients: How many clients write and read.
-        keys: How many keys they use in acknowledged mode.
-        acknowledged: Whether the cluster promises that no confirmed write is lost.
-        places: For each client in turn, a context in which it runs; by default where this process is.
+        kinds: Names of the faults to choose from.
+        seconds: How long faults are injected.
+        seed: Determines which faults occur, when, and on which node.
+        clients: Number of clients that read and write.
+        keys: Number of keys that the clients use in acknowledged mode.
+        acknowledged: Whether the cluster guarantees that no acknowledged write is lost.
+        places: Network namespaces, assigned to the clients round-robin. Defaults to the current one.
     """
 
     kinds: Sequence[str]
@@ -68,16 +68,17 @@ def run(
     direct: DirectWorkload | None = None,
     probes: Mapping[str, Callable[[], None]] | None = None,
 ) -> Outcome:
-    """Cause random faults.
+    """Inject random faults while the workload runs.
 
     Args:
-        plan: The options.
-        faults: Causes them.
-        connect: Makes a client.
+        plan: The options of the run.
+        faults: The fault injector.
+        connect: Creates a client.
         direct: The additional workload of acknowledged mode.
-        probes: Further faults by name, which use that workload.
+        probes: Additional faults by name, which use the ``direct`` workload.
+
     Raises:
-        HealError: the cluster did not become whole again.
+        HealError: The cluster did not recover.
     """
     rng = random.Random(plan.seed)
 
@@ -104,19 +105,19 @@ def watch(
     harm: Callable[[float], None],
     direct: DirectWorkload | None = None,
 ) -> Outcome:
-    """Cause faults while clients write and read, and judge what they saw.
+    """Run ``harm`` while clients read and write, then check their history.
 
     Args:
-        plan: Its clients and keys.
-        faults: Has the timeline.
-        connect: Makes a client.
-        harm: Called with the time of the beginning; returns when the cluster is whole again.
+        plan: Provides the number of clients and keys.
+        faults: Holds the timeline of events.
+        connect: Creates a client.
+        harm: Injects the faults. Receives the start time and returns once the cluster is healthy again.
         direct: The additional workload of acknowledged mode.
     """
     workload = Workload(
         connect,
         clients=plan.clients,
-        # If writes may be lost, each has to be visible, so none may overwrite another.
+        # If writes can be lost, give each its own key, so that an overwrite cannot hide a loss.
         keys=plan.keys if plan.acknowledged else 0,
         pause_s=0.002,
         seed=plan.seed,

@@ -1,7 +1,7 @@
-"""Named faults, each with an expected outcome that is checked.
+"""Named fault scenarios, each of which checks an expected outcome.
 
-A scenario causes its fault while clients write and read. One more client measures how long nobody could write
-to the slots of the victim.
+A scenario injects its fault while clients read and write. An additional client measures how long the victim's
+slots are unavailable for writes.
 """
 
 import os
@@ -29,30 +29,30 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.report.report import NodeReport
 
 OUTAGE_MS_MAX = 500
-"""How long slots may be without an owner after a death; a busy machine takes longer."""
+"""Maximum time that slots may be unavailable after a crash, with some allowance for a busy machine."""
 RESTART_MS_MAX = 5_000
-"""The additional time if each write needs all replicas, as the victim has to be back as one."""
+"""Extra allowance if writes need every replica, because the victim must first rejoin as a replica."""
 GIVE_UP_S = 60.0
 LARGE_BYTES = 4 * 1024**3
 VALUE_BYTES = 16 * 1024
 BATCH = 256
 DISK_BYTES_MAX = 1024**3
-"""A larger file system is also used by others, and is not filled up."""
+"""A larger file system is assumed to be shared with other programs, and is never filled."""
 SLOW_WRITERS = 4
 SLOW_CHUNK_BYTES = 16 * 1024 * 1024
 
 
 class SkippedError(Exception):
-    """The scenario is not possible here; the text says why."""
+    """The scenario cannot run in this environment. The message gives the reason."""
 
 
 class UnexpectedError(Exception):
-    """The cluster did not behave as expected; the text says how."""
+    """The cluster did not behave as expected. The message gives the details."""
 
 
 @attrs.frozen(kw_only=True)
 class Stage:
-    """The stage for a scenario: a running cluster, whole at first."""
+    """The context of a scenario: a running cluster that starts out healthy."""
 
     directory: ClusterDirectory
     config: ClusterConfig
@@ -61,24 +61,24 @@ class Stage:
 
     @property
     def needs_all_replicas(self) -> bool:
-        """Whether writes wait while one replica is away."""
+        """Whether writes block while a single replica is down."""
         return self.config.replicas <= int(rules_of(self.config.settings)["ack_replicas"])
 
     def play(self, name: str) -> None:
-        """Play a scenario to its end; the cluster is whole again then."""
+        """Run the named scenario and wait until the cluster is healthy again."""
         SCENARIOS[name](self)
         self.faults.wait_healed()
 
     def say(self, text: str, *, is_fault: bool = False) -> None:
-        """Record something in the timeline."""
+        """Record an event in the timeline."""
         self.faults.note(text, is_fault=is_fault)
 
     def primaries(self) -> list[NodeReport]:
-        """The nodes that own slots."""
+        """Return the nodes that own slots."""
         return [node for node in self.faults.look().nodes if node.slots]
 
     def strike(self, victim: NodeReport, number: signal.Signals, *, within_ms: int = OUTAGE_MS_MAX) -> None:
-        """Send a signal to a primary, and check that another node takes its writes in time."""
+        """Send a signal to a primary, and check that writes to its slots resume within ``within_ms``."""
         key = next(keys_in(victim.slots))
         with self.connect() as cluster:
             cluster.execute("SET", key, "before")
@@ -97,8 +97,9 @@ class Stage:
 
 
 def large_node_killed(stage: Stage) -> None:
-    """A process with 4 GB dies: the kernel takes a second to free that, and the slots must not wait for
-    it."""
+    """Kill a primary that holds 4 GB. Failover must not wait the second the kernel needs to free that
+    memory.
+    """
     victim = stage.primaries()[0]
     copies = 1 + stage.config.replicas
     if psutil.virtual_memory().available < (copies + 1) * LARGE_BYTES:
@@ -115,7 +116,7 @@ def large_node_killed(stage: Stage) -> None:
 
 
 def stopped_past_its_timeout(stage: Stage) -> None:
-    """A process is stopped, replaced and continued: the old run never answers again."""
+    """Pause a primary until it fails over. The old incarnation must never serve again."""
     victim = stage.primaries()[0]
     process = process_of(victim)
     timeout_ms = int(rules_of(stage.config.settings)["node_timeout_ms"])
@@ -126,7 +127,7 @@ def stopped_past_its_timeout(stage: Stage) -> None:
 
 
 def disk_full(stage: Stage) -> None:
-    """The charter changes although the disk is full."""
+    """A failover must commit a new cluster map even though the disk is full."""
     path = stage.directory.path
     place = os.statvfs(path)
     if place.f_frsize * place.f_blocks > DISK_BYTES_MAX:
@@ -142,14 +143,14 @@ def disk_full(stage: Stage) -> None:
 
 
 def disk_slow(stage: Stage) -> None:
-    """Others keep the disk busy: a new owner has to wait for one small write, and for no more."""
+    """Fail over while the disk is saturated. The new primary may wait for only one small write."""
     with _busy_disk(stage.directory.path):
         stage.say("the disk is slow", is_fault=True)
         stage.strike(stage.primaries()[0], signal.SIGKILL, within_ms=4 * OUTAGE_MS_MAX)
 
 
 def everything_at_once(stage: Stage) -> None:
-    """The bus, a primary and a replica die at the same moment, and another primary stops."""
+    """Kill the bus, a primary and a replica simultaneously, and pause another primary."""
     first, second, *_others = stage.primaries()
     replica = next(
         (n for n in stage.faults.look().nodes if n.role == "replica" and n.primary != first.name), None
@@ -165,7 +166,9 @@ def everything_at_once(stage: Stage) -> None:
 
 
 def supervisor_killed(stage: Stage) -> None:
-    """Replicas take over without a supervisor, and the next one brings back what has died meanwhile."""
+    """Failover works without a supervisor, and a new supervisor restarts the nodes that died in the
+    meantime.
+    """
     if stage.needs_all_replicas:
         raise SkippedError("each write needs all replicas, and without a supervisor none comes back")
     supervisor = adoption.living_supervisor(stage.directory)
@@ -201,7 +204,7 @@ SCENARIOS: Mapping[str, Callable[[Stage], None]] = {
 
 
 def process_of(node: NodeReport) -> ProcessIdentity:
-    """A node's living process."""
+    """Return a node's running process, or raise `UnexpectedError`."""
     process = None if node.pid is None else ProcessIdentity.of(node.pid)
     if process is None:
         raise UnexpectedError(f"{node.name} has no process")
@@ -209,13 +212,13 @@ def process_of(node: NodeReport) -> ProcessIdentity:
 
 
 def keys_in(ranges: Iterable[tuple[int, int]], name: str = "chaos-probe") -> Iterator[str]:
-    """Keys with this name in slots of the ranges, which the workload does not use."""
+    """Yield keys prefixed with ``name`` that hash into the slot ranges. The workload does not use them."""
     slots = {slot for first, last in ranges for slot in range(first, last + 1)}
     return (key for number in count() if key_slot((key := f"{name}-{number}").encode()) in slots)
 
 
 def write(cluster: Cluster[str], key: str, begin: float) -> None:
-    """Return once a write is confirmed; raises UnexpectedError if that takes too long from ``begin``."""
+    """Retry a write until it is acknowledged. Raises `UnexpectedError` ``GIVE_UP_S`` after ``begin``."""
     while True:
         try:
             cluster.execute("SET", key, "after")
@@ -234,13 +237,13 @@ def _fill(filler: Path) -> None:
                 while file.write(bytes(size)) == size:
                     pass
             except OSError:
-                # Smaller pieces may still fit.
+                # Smaller writes may still fit.
                 continue
 
 
 @contextmanager
 def _busy_disk(directory: Path) -> Iterator[None]:
-    """Meanwhile, a few threads write to this file system and sync each time."""
+    """Saturate the file system with several threads that write and fsync for the duration of the block."""
     is_over = threading.Event()
 
     def write(path: Path) -> None:

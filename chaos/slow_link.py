@@ -1,6 +1,6 @@
-"""A slow link: frames from one interface leave by the other one later, and the reverse.
+"""A user-space network link that forwards frames between two interfaces with a delay.
 
-The kernel's own means for that (netem) is missing from many kernels.
+It replaces netem, which many kernels lack.
 """
 
 import select
@@ -11,12 +11,12 @@ import time
 from collections import deque
 
 FRAME_BYTES_MAX = 80 * 1024
-"""The kernel passes several segments of a TCP connection as one frame."""
+"""With segmentation offload, the kernel delivers several TCP segments as one frame."""
 BUFFER_BYTES = 16 * 1024 * 1024
 FRAMES_MAX = 10_000
-"""How many frames may be on their way; as with any full queue, further ones are lost."""
+"""Maximum number of frames in flight. Further frames are dropped, as by any full queue."""
 BATCH_MAX = 100
-"""How many frames are taken from one side before it is the other one's turn."""
+"""Maximum number of frames read from one interface before switching to the other."""
 
 # From linux/if_packet.h and linux/if_ether.h.
 SOL_PACKET = 263
@@ -27,12 +27,12 @@ SO_SNDBUFFORCE, SO_RCVBUFFORCE = 32, 33
 
 
 class SlowLink:
-    """Joins two interfaces of this thread's network namespace until it is closed.
+    """Connects two interfaces in this thread's network namespace until it is closed.
 
     Args:
-        first: Name of one.
-        second: Name of the other.
-        delay_ms: How long each frame takes, in both directions.
+        first: Name of the first interface.
+        second: Name of the second interface.
+        delay_ms: The delay of each frame, in both directions.
     """
 
     def __init__(self, first: str, second: str, delay_ms: int) -> None:
@@ -44,7 +44,7 @@ class SlowLink:
         self._thread.start()
 
     def close(self) -> None:
-        """Drop what is on its way, and release the interfaces."""
+        """Drop the frames in flight and release the interfaces."""
         self._close.close()
         self._thread.join()
         for each in (*self._ends, self._closing):
@@ -68,7 +68,7 @@ class SlowLink:
                 frame, sender = source.recvfrom(FRAME_BYTES_MAX)
             except BlockingIOError:
                 return
-            # Frames that this link has sent here are shown as well.
+            # A packet socket also sees outgoing frames, including those that this link sent.
             if sender[2] != socket.PACKET_OUTGOING and len(self._frames) < FRAMES_MAX:
                 self._frames.append((time.monotonic() + self._delay_s, target, frame))
 
@@ -78,13 +78,15 @@ class SlowLink:
             try:
                 target.send(frame)
             except BlockingIOError:
-                # Lost, as with any full queue.
+                # Drop the frame, as any full queue would.
                 continue
 
 
 def _open(interface: str) -> socket.socket:
-    """Open a socket for all frames of an interface, each after a header that says which checksums are
-    missing."""
+    """Open a promiscuous packet socket on an interface.
+
+    Each frame is preceded by a virtio-net header that marks checksums still to be computed.
+    """
     end = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
     end.setblocking(False)
     for buffer in (SO_SNDBUFFORCE, SO_RCVBUFFORCE):

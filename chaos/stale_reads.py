@@ -1,4 +1,6 @@
-"""Probes for stale reads: a slow primary is read right after its successor has acknowledged a write."""
+"""Probes for stale reads: read from a slow old primary right after the new primary has acknowledged a
+write.
+"""
 
 import random
 import signal
@@ -26,19 +28,21 @@ FAILOVER_ROUNDS, SLOT_MOVE_ROUNDS = 16, 5
 """The old primary may process the new cluster map before the read, so a scenario repeats its probe."""
 STOPPED_S, RUNNING_S = 0.05, 0.0005
 RUNNING_GROWTH = 1.15
-"""Each burst is longer than the last, so that the step also completes on a busy machine."""
+"""Each burst is longer than the last, so that the operation also completes on a busy machine."""
 SLOW_S_MAX = 5.0
 SEND_S = 0.01
-"""The time for a thread to send its request."""
+"""Time allowed for a reader thread to send its request."""
 SUCCESSOR_TIMEOUT_S = 0.25
-"""Below any node timeout: the successor's write may need the stopped node as its replica."""
+"""Shorter than any node timeout, because the new primary's write may wait for the paused node as its
+replica.
+"""
 
 
 @attrs.frozen(kw_only=True)
 class ProbeStage:
-    """The context of a probe: a fault with requests at the moments at which an anomaly would be visible.
+    """The context of a probe, which is a fault plus requests timed to expose an anomaly.
 
-    A probe judges nothing. Its requests become part of the history, which is checked after the run.
+    A probe asserts nothing itself. Its requests become part of the history, which is checked after the run.
     """
 
     topology: Topology
@@ -47,18 +51,20 @@ class ProbeStage:
     rng: random.Random
 
     def shards(self, *, plain: bool | None = None) -> list[ShardRecord]:
-        """The local shards with a replica in sync: all, or only those with or without a plain port."""
+        """Return the local shards that have an in-sync replica, optionally only those with or without a plain
+        port.
+        """
         shards = self.topology.local_shards()
         return [each for each in shards if each.sync_set and plain in (None, bool(each.plain_port))]
 
     def choose_shard(self, *, plain: bool | None = None) -> ShardRecord:
-        """Any of :meth:`shards`; raises SkippedError if there is none."""
+        """Pick one of :meth:`shards` at random. Raises `SkippedError` if there is none."""
         if shards := self.shards(plain=plain):
             return self.rng.choice(shards)
         raise SkippedError("no suitable primary with an in-sync replica runs on this machine")
 
     def choose_other_shard(self, shard: ShardRecord) -> ShardRecord:
-        """A target for a slot of ``shard``; raises SkippedError if there is none."""
+        """Pick a migration target for a slot of ``shard``. Raises `SkippedError` if there is none."""
         shards = self.topology.charter.shards
         if others := [each for each in shards if each.slots and each.shard_id != shard.shard_id]:
             return self.rng.choice(others)
@@ -66,7 +72,7 @@ class ProbeStage:
 
 
 def initialise(client: DirectClient, keys: Keys) -> None:
-    """Write a first value, which also opens the connection; raises UnexpectedError."""
+    """Write an initial value, which also opens the connection. Raises `UnexpectedError` on timeout."""
     if not any(client.set(keys) for _ in looks(GIVE_UP_S)):
         raise UnexpectedError(f"no write at {client.endpoint} in {GIVE_UP_S:.0f} s: {client.last_error}")
 
@@ -126,10 +132,12 @@ def _read_after_step(
     successors: Sequence[str],
     step: Callable[[], StepResult],
 ) -> None:
-    """Run the primary in short bursts until a successor acknowledges a write; then read at the primary."""
+    """Run the primary in short bursts until a new primary acknowledges a write, then read from the old
+    one.
+    """
     topology, workload = stage.topology, stage.workload
     process = topology.process(shard.owner)
-    # Successors are reached at their own ports, where clients use database 0.
+    # New primaries are reached on their own ports, where clients use database 0.
     endpoints = [each for each in topology.primary_endpoints(shard) if each in workload.endpoints]
     endpoints = [each for each in endpoints if not each.database]
     if process is None or not endpoints:

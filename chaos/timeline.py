@@ -1,4 +1,4 @@
-"""The events of a run: what was done to the cluster, and when it was whole again."""
+"""The timeline of a run: injected faults and recoveries."""
 
 import time
 from abc import ABC, abstractmethod
@@ -12,7 +12,7 @@ LOOK_S = 0.05
 
 @attrs.frozen
 class Event:
-    """One event, and its time."""
+    """A timestamped event."""
 
     at: float
     text: str
@@ -20,11 +20,11 @@ class Event:
 
 
 class HealError(Exception):
-    """The cluster did not become whole in time; the text says what is missing."""
+    """The cluster did not recover in time. The message lists the remaining problems."""
 
 
 class Timeline(ABC):
-    """Causes one kind of faults, and records the events of a run.
+    """Base class of fault injectors, which also records the events of a run.
 
     Args:
         tell: Called with each event.
@@ -36,23 +36,23 @@ class Timeline(ABC):
 
     @abstractmethod
     def happen(self, name: str) -> None:
-        """Cause a fault, and record it."""
+        """Inject the named fault and record it."""
 
     @abstractmethod
     def missing(self) -> str:
-        """What the cluster lacks to be whole; empty if nothing."""
+        """Describe why the cluster is not healthy, or return an empty string if it is."""
 
     def note(self, text: str, *, at: float | None = None, is_fault: bool = True) -> None:
-        """Record an event, at this moment unless a time is given."""
+        """Record an event at time ``at``, which defaults to now."""
         event = Event(time.monotonic() if at is None else at, text, is_fault=is_fault)
         self.events.append(event)
         self._tell(event)
 
     def wait_healed(self) -> float:
-        """Return when every node serves and every copy is whole, with the seconds that took.
+        """Wait until every node serves and every replica is in sync, and return the seconds that took.
 
         Raises:
-            HealError: it takes longer than two minutes.
+            HealError: Recovery took longer than two minutes.
         """
         begin = time.monotonic()
         missing = ""
@@ -65,7 +65,7 @@ class Timeline(ABC):
 
 
 def looks(timeout_s: float) -> Iterator[float]:
-    """Yields the time again and again, until so much has passed."""
+    """Yield the current time at every poll interval until ``timeout_s`` has elapsed."""
     end = time.monotonic() + timeout_s
     while (now := time.monotonic()) < end:
         yield now

@@ -36,7 +36,7 @@ class Endpoint:
 
 
 class Topology:
-    """A view of a running cluster through the directories of those hosts that are on this machine."""
+    """A view of a running cluster, read from the directories of the hosts on this machine."""
 
     def __init__(self, directories: Sequence[ClusterDirectory]) -> None:
         self._directories = {memory_in(each.path).host_id: each for each in directories}
@@ -49,7 +49,7 @@ class Topology:
         return max(charters, key=lambda each: each.version)
 
     def local_shards(self) -> list[ShardRecord]:
-        """The shards that hold data and whose primary is on this machine."""
+        """Return the shards that hold data and whose primary is on this machine."""
         charter = self.charter
         return [
             shard
@@ -59,7 +59,7 @@ class Topology:
         ]
 
     def endpoints(self) -> list[Endpoint]:
-        """The ports of all sharded nodes, and the plain and memcached ports of each local host."""
+        """Return the ports of all sharded nodes, and the plain and memcached ports of each local host."""
         charter = self.charter
         found = []
         for shard in charter.shards:
@@ -70,14 +70,14 @@ class Topology:
         return found
 
     def primary_endpoints(self, shard: ShardRecord) -> list[Endpoint]:
-        """The ports at which clients reach the primary of a local shard without a relay."""
+        """Return the ports on which clients reach the primary of a local shard without a relay."""
         if not shard.plain_port:
             return [self.node(shard.owner)]
         ports = self._shared_ports(self.host_id(shard.owner))
         return [each for each in ports if each.plain_port == shard.plain_port]
 
     def node(self, node_id: str) -> Endpoint:
-        """A node's own port."""
+        """Return the endpoint of a node's own port."""
         charter = self.charter
         member = charter.members_by_id[node_id]
         if config := self._configs.get(member.host_id):
@@ -88,19 +88,19 @@ class Topology:
         return Endpoint(PortKind.PLAIN if plain_port else PortKind.CLUSTER, target, plain_port)
 
     def host_id(self, node_id: str) -> str:
-        """The id of a node's host."""
+        """Return the id of a node's host."""
         return self.charter.members_by_id[node_id].host_id
 
     def name(self, node_id: str) -> str:
-        """A node's name in reports."""
+        """Return a node's name for reports."""
         return self.charter.names[node_id]
 
     def directory(self, node_id: str) -> ClusterDirectory:
-        """The directory of a local node's host."""
+        """Return the directory of a local node's host."""
         return self._directories[self.host_id(node_id)]
 
     def process(self, node_id: str) -> ProcessIdentity | None:
-        """A local node's process; None if it is not running."""
+        """Return a local node's process, or None if it is not running."""
         nodes = control.request_report(self.directory(node_id).control_socket).nodes
         pid = next((each.pid for each in nodes if each.node_id == node_id), None)
         return None if pid is None else ProcessIdentity.of(pid)

@@ -1,4 +1,4 @@
-"""The result of a run: lost writes, values that nobody wrote, and how long nobody could write."""
+"""The verdict of a run: lost writes, values that were never written, and write downtime."""
 
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -12,9 +12,9 @@ from pycluster.chaos.linearizability import Operation, Result, check
 from pycluster.chaos.workload import Record
 
 UNCOPIED_S = 2.0
-"""A replica that has lacked something for longer, the node timeout, does not count any more."""
+"""The node timeout. A replica that lags for longer than this is no longer eligible for promotion."""
 LEASE_S = 1.0
-"""How long a primary accepts writes at most after its host was cut off."""
+"""Maximum time for which a primary accepts writes after its host is cut off."""
 CHECK_TIMEOUT_S = 600.0
 """The time limit for checking all key groups."""
 GROUP_TIMEOUT_S = 60.0
@@ -23,16 +23,16 @@ COUNTEREXAMPLES_MAX = 5
 
 @attrs.frozen(kw_only=True)
 class Verdict:
-    """The outcome.
+    """The result of checking a run.
 
     Attributes:
-        writes: Confirmed ones.
-        lost: Keys whose last value is older than a confirmed write.
-        invented: Keys that held a value which nobody wrote.
-        untimely: Those of the lost that no fault explains: it was not about to happen, nor had it just begun.
-        not_linearizable: Key groups whose history is not linearizable; None if that was not promised.
-        longest_gap_ms: Between two confirmed writes of all clients.
-        failures: Errors that clients got.
+        writes: Number of acknowledged writes.
+        lost: Keys whose final value is older than an acknowledged write.
+        invented: Keys that held a value that no client wrote.
+        untimely: The ``lost`` keys whose writes were not close in time to any fault.
+        not_linearizable: Key groups whose history is not linearizable; None if that is not guaranteed.
+        longest_gap_ms: Longest interval between two acknowledged writes, over all clients.
+        failures: Number of errors that clients received.
         unknown: Key groups whose check reached its time or memory limit.
         counterexamples: Minimal non-linearizable histories of the first few key groups.
     """
@@ -49,12 +49,12 @@ class Verdict:
 
     @property
     def is_good(self) -> bool:
-        """Whether the cluster is known to have kept its promises."""
+        """Whether the check completed and found no violation."""
         return not self.has_violation and not self.unknown
 
     @property
     def has_violation(self) -> bool:
-        """Whether the cluster is known to have broken a promise."""
+        """Whether the check found a violation of the cluster's guarantees."""
         if self.not_linearizable is None:
             return bool(self.invented or self.untimely)
         return bool(self.invented or self.lost or self.not_linearizable)
@@ -69,15 +69,15 @@ def judge(
     acknowledged: bool,
     transactions: Iterable[Transaction] = (),
 ) -> Verdict:
-    """Judge everything that clients have seen.
+    """Check the client histories and return the verdict.
 
     Args:
         histories: All operations by key.
-        last: The last value of each key.
-        records: Those of each client.
-        faults: When something was done to the cluster.
-        acknowledged: Whether the cluster promises that no confirmed write is lost.
-        transactions: Further operations, on other keys than those of ``histories``.
+        last: The final value of each key.
+        records: The record of each client.
+        faults: The times at which faults were injected.
+        acknowledged: Whether the cluster guarantees that no acknowledged write is lost.
+        transactions: Additional operations, on keys that are not in ``histories``.
     """
     groups = partition([*as_transactions(histories), *transactions]) if acknowledged else {}
     results = _check_all(groups)
@@ -100,7 +100,7 @@ def judge(
 
 
 def as_transactions(histories: Mapping[str, Sequence[Operation]]) -> Iterator[Transaction]:
-    """The operations on registers, as transactions."""
+    """Convert register operations to transactions."""
     return (each.on(key) for key, operations in histories.items() for each in operations)
 
 
@@ -113,14 +113,16 @@ def _check_all(groups: Mapping[str, Sequence[Transaction]]) -> dict[str, Result]
 
 
 def _lost_writes(operations: Sequence[Operation], last: str | None) -> list[Operation]:
-    """Confirmed writes that began after the end of the one whose value remained."""
+    """Return the acknowledged writes that began after the write of the final value had ended."""
     writes = [each for each in operations if each.is_write]
     kept = next((each for each in writes if each.value == last), None)
     return [each for each in writes if each.end != NEVER and (kept is None or each.begin > kept.end)]
 
 
 def _is_explained(operations: Sequence[Operation], last: str | None, faults: Sequence[float]) -> bool:
-    """Whether each lost write was confirmed shortly before a fault, or sent shortly after it had begun."""
+    """Return whether each lost write was acknowledged shortly before a fault, or sent shortly after it
+    began.
+    """
     return all(
         any(at - UNCOPIED_S <= each.end and each.begin <= at + LEASE_S for at in faults)
         for each in _lost_writes(operations, last)

@@ -1,4 +1,4 @@
-"""Clients that write and read a few keys all the time, and record what they sent and received."""
+"""Clients that continuously read and write a few keys and record their requests and replies."""
 
 import itertools
 import random
@@ -17,17 +17,17 @@ from pycluster.client import Cluster, ClusterError
 
 T = TypeVar("T")
 Place = Callable[[], AbstractContextManager[None]]
-"""Makes a context in which a thread runs where its client should be."""
+"""Returns a context manager that moves the current thread into a client's network namespace."""
 OPERATION_TIMEOUT_S = 2.0
 READ_AT_ONCE = 500
 INSIST_S = 30.0
 OPERATIONS_MAX = 2_000_000
-"""How many operations are recorded at most; then the workload stops."""
+"""The workload stops after recording this many operations."""
 
 
 @attrs.frozen
 class Failure:
-    """An error that a client got, and its time."""
+    """An error that a client received, with its time."""
 
     at: float
     text: str
@@ -35,16 +35,16 @@ class Failure:
 
 @attrs.define
 class Record:
-    """What one client has seen."""
+    """The operations and errors recorded by one client."""
 
     by_key: dict[str, list[Operation]] = attrs.field(factory=dict)
     ends: list[float] = attrs.field(factory=list)
-    """When each write was confirmed."""
+    """The time at which each write was acknowledged."""
     failures: list[Failure] = attrs.field(factory=list)
 
 
 def connector(addresses: Sequence[tuple[str, int]], **settings: Any) -> Callable[[], Cluster[str]]:
-    """Make a function that connects clients to the nodes at these addresses, with these settings."""
+    """Return a factory for clients of the nodes at ``addresses``, configured with ``settings``."""
     host, port = addresses[0]
     return lambda: Cluster(
         host,
@@ -57,17 +57,16 @@ def connector(addresses: Sequence[tuple[str, int]], **settings: Any) -> Callable
 
 
 class Workload:
-    """Clients, each in a thread of its own.
+    """A set of clients, each running in its own thread.
 
     Args:
-        connect: Makes a client of the cluster.
-        clients: How many there are.
-        keys: How many keys each writes and reads; they are spread over all slots. 0: each write has a key of
-            its own, so that none hides the loss of another.
-        pause_s: Between two operations of a client; without a pause, histories would be too long to be
-            checked.
-        seed: Decides what is written and read, but not when.
-        places: For each client in turn, a context in which it runs.
+        connect: Creates a cluster client.
+        clients: Number of clients.
+        keys: Number of keys to read and write, spread over all slots. With 0, each write uses a new key, so
+            that an overwrite cannot hide a lost write.
+        pause_s: Pause between a client's operations, which keeps histories short enough to check.
+        seed: Determines the operations, but not their timing.
+        places: Network namespaces, assigned to the clients round-robin.
         gate: If given, clients send requests only while it is set.
     """
 
@@ -106,16 +105,16 @@ class Workload:
             thread.start()
 
     def stop(self) -> None:
-        """Stop the clients, when each has its last reply or gives up."""
+        """Stop the clients and wait for their current operations to complete or time out."""
         self._over.set()
         for thread in self._threads:
             thread.join()
 
     def read_all(self) -> dict[str, str | None]:
-        """Read all keys; each read becomes a part of the history.
+        """Read the final value of every key, and add those reads to the history.
 
         Raises:
-            ClusterError: the cluster does not answer.
+            ClusterError: The cluster is unavailable.
         """
         by_key = self.records[0].by_key
         keys, last = list(self.histories()), {}
@@ -130,7 +129,7 @@ class Workload:
         return last
 
     def histories(self) -> dict[str, list[Operation]]:
-        """All operations by key."""
+        """Return all operations, grouped by key."""
         merged: dict[str, list[Operation]] = {}
         for record in self.records:
             for key, operations in record.by_key.items():
@@ -151,13 +150,14 @@ class Workload:
                 self._operate(cluster, record, f"{self._prefix}:{name}", value)
 
     def _operate(self, cluster: Cluster[str], record: Record, key: str, value: str | None) -> None:
-        """Write a value, or read if it is None."""
+        """Write ``value`` to ``key``, or read the key if ``value`` is None."""
         begin, end, seen = time.monotonic(), NEVER, value
         try:
             if value is None:
                 seen = cluster.execute("GET", key)
             else:
-                # Never sent again after a lost reply: it might happen twice, with another write in between.
+                # Never retry after a lost reply: the write could be applied twice, with another write in
+                # between.
                 cluster.execute("SET", key, value, repeatable=False)
             end = time.monotonic()
         except ClusterError as exc:
@@ -169,10 +169,10 @@ class Workload:
 
 
 def insist(attempt: Callable[[], T]) -> T:
-    """Try until it succeeds: a cluster after a fault may need a few attempts.
+    """Retry ``attempt`` until it succeeds, since a recovering cluster may fail a few times.
 
     Raises:
-        ClusterError: no attempt has succeeded for half a minute.
+        ClusterError: No attempt succeeded within 30 seconds.
     """
     begin = time.monotonic()
     while True:

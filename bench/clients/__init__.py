@@ -1,1 +1,1 @@
-"""``scripts/bench client``: the rows about the Python client, and their loads."""
+"""``scripts/bench client``: benchmarks of the Python client and their workloads."""

@@ -1,4 +1,4 @@
-"""``python -m pycluster.bench.clients``."""
+"""Entry point for ``python -m pycluster.bench.clients``."""
 
 from pycluster.bench.clients.command import main
 

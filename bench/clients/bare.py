@@ -1,4 +1,4 @@
-"""What is left of a GET without any of our code: the least that the kernel and asyncio take for it."""
+"""Baselines for a GET without any pycluster code: the minimum cost of the kernel and asyncio."""
 
 import asyncio
 import multiprocessing
@@ -16,11 +16,11 @@ from pycluster.client import AsyncCluster, Cluster
 REQUEST = f"*2\r\n$3\r\nGET\r\n${len(KEYS[0])}\r\n{KEYS[0]}\r\n".encode()
 REPLY = f"${len(VALUE)}\r\n{VALUE}\r\n".encode()
 CLIENTS_WORK_S = 10e-6
-"""About what our client does between a reply and its next request. The server falls asleep meanwhile."""
+"""Approximate time our client spends between a reply and its next request, during which the server sleeps."""
 
 
 class _Unparsed(asyncio.BufferedProtocol):
-    """Takes whatever comes for the reply."""
+    """A protocol that treats any received data as the complete reply, without parsing it."""
 
     reply: asyncio.Future[int]
 
@@ -35,7 +35,7 @@ class _Unparsed(asyncio.BufferedProtocol):
 
 
 async def _by_a_bare_protocol(node: Node, count: int) -> float:
-    """The processor time of our async GET by that of a write and a future, both over TCP."""
+    """Return the CPU time of our async GET divided by that of a bare write and future, both over TCP."""
     with Cluster(*node) as finder:
         primary, _replica = owner_of(finder, KEYS[0])
     loop = asyncio.get_running_loop()
@@ -69,7 +69,7 @@ def _answer(connection: socket.socket, cores: set[int]) -> None:
 
 
 def _echo_ns(client: socket.socket, served: socket.socket, count: int) -> int:
-    """The processor time of a process that answers so many requests without reading them."""
+    """Return the CPU time a child process needs to answer ``count`` requests without parsing them."""
     cores = os.sched_getaffinity(os.getppid())
     others = cores - os.sched_getaffinity(0) or cores
     server = multiprocessing.get_context("fork").Process(target=_answer, args=(served, others))

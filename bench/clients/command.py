@@ -1,4 +1,4 @@
-"""``scripts/bench client``: our client side by side with others, against the same six nodes."""
+"""``scripts/bench client``: compare our client with other clients against the same six-node cluster."""
 
 import importlib.metadata
 
@@ -23,7 +23,7 @@ OUTPUT_WIDTH = 160
 
 @attrs.frozen(kw_only=True)
 class ClientWork(Work):
-    """One row; ``operations`` are done in a round."""
+    """A client benchmark. ``operations`` is the number of operations per round."""
 
     operations: int
 
@@ -117,7 +117,15 @@ WORKS = (
 @click.option("--servers", "kind", default="pycluster", show_default=True, help="pycluster or valkey.")
 @click.option("--only", multiple=True, metavar="NAME", help="Rows by how they begin; may be repeated.")
 def main(rounds: int, quick: bool, kind: str, only: tuple[str, ...]) -> None:
-    """Compare our client with redis-py, coredis, valkey-glide and cashews, those that are installed."""
+    """Compare our Python client with other Redis clients.
+
+    Uses whichever of redis-py, coredis, valkey-glide and cashews are installed.
+
+    \b
+    Examples:
+      scripts/bench client
+      scripts/bench client --only client-get --quick
+    """
     console = Console(highlight=False)
     if not console.is_terminal:
         console = Console(highlight=False, width=OUTPUT_WIDTH)
@@ -150,7 +158,7 @@ def main(rounds: int, quick: bool, kind: str, only: tuple[str, ...]) -> None:
 def _measure(
     work: ClientWork, node: tuple[str, int], *, rounds: int, quick: bool, console: Console
 ) -> results.RowResult:
-    """All clients by turns; the others' best in each round is the peer."""
+    """Run the clients alternately. In each round, the best of the other clients serves as the peer."""
     ours, others = (LOADS | PATTERN_LOADS | UNIX_SOCKET_LOADS | BARE_LOADS)[work.name]
     others = {name: load for name, load in others.items() if _is_installed(name)}
     figure = work.figures[0]

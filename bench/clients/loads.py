@@ -1,4 +1,4 @@
-"""What the client benchmarks do, with our client and with others: one function per client and row."""
+"""Workloads of the client benchmarks: one function per client library and benchmark."""
 
 import asyncio
 import time
@@ -11,14 +11,14 @@ from pycluster.client import AsyncCluster, Cluster
 
 VALUE = "v" * 100
 KEYS = [f"key:{number}" for number in range(1_000)]
-"""In nearly as many slots."""
+"""These keys map to almost as many distinct slots."""
 TASKS = 100
 PIPELINE_DEPTH = 100
-"""Of the async client's; the blocking one's has all keys."""
+"""Applies to the async client. The blocking client pipelines all keys at once."""
 
 Node: TypeAlias = tuple[str, int]
 Load: TypeAlias = Callable[[Node, int], float]
-"""Do so many operations at a cluster; returns the row's figure."""
+"""Runs the given number of operations against a cluster and returns the benchmark's metric."""
 
 
 def _blocking(
@@ -28,7 +28,7 @@ def _blocking(
     *,
     unit: float,
 ) -> Load:
-    """What one operation takes, by the clock given."""
+    """Build a workload that returns the time per operation, measured with ``read_clock``."""
 
     def load(node: Node, count: int) -> float:
         client = connect(node)
@@ -65,7 +65,7 @@ def _pipeline(client: Any) -> None:
 
 
 async def _hammer(get: Callable[[str], Awaitable[Any]], count: int) -> float:
-    """Operations per second of many tasks together."""
+    """Return the combined operations per second of ``TASKS`` concurrent tasks."""
 
     async def work(first: int) -> None:
         for number in range(first, first + count // TASKS):
@@ -94,7 +94,7 @@ async def _pipeline_async(client: Any) -> None:
 
 
 async def _one_by_one(client: Any, operation: Operation, count: int, commands: int) -> float:
-    """The processor time of a command in microseconds, for a single task."""
+    """Return the CPU time per command in microseconds, using a single task."""
     await operation(client)  # connects to the nodes
     start = time.process_time()
     for _ in range(count):
@@ -194,4 +194,4 @@ LOADS: dict[str, tuple[Load, dict[str, Load]]] = {
     ),
     "client-trio": (_ours_async("trio"), {"coredis": _coredis("trio")}),
 }
-"""By row: our load, and those of others."""
+"""Maps a benchmark name to our client's workload and the workloads of the other clients."""

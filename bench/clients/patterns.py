@@ -1,4 +1,4 @@
-"""What the benchmarks of cache patterns do; a row's function returns its figure, as in ``client_loads``."""
+"""Workloads of the cache pattern benchmarks. As in ``loads``, each function returns its metric."""
 
 import asyncio
 import multiprocessing
@@ -24,7 +24,7 @@ async def _profile(user: int) -> dict[str, Any]:
 
 
 async def _hits(function: Callable[[int], Awaitable[Any]], count: int) -> float:
-    """Microseconds that a call takes whose value is there."""
+    """Return the time per call on a cache hit, in microseconds."""
     await function(7)
     start = time.perf_counter()
     for _ in range(count):
@@ -62,14 +62,14 @@ def _near(node: Node, count: int) -> float:
             return "Ada"
 
         name(7)
-        start = time.process_time()  # nothing is waited for
+        start = time.process_time()  # a near-cache hit never blocks
         for _ in range(count):
             name(7)
         return (time.process_time() - start) / count * 1e6
 
 
 def _misses(node: Node, count: int) -> float:
-    """The most calls of a loader in ``count`` rounds."""
+    """Return the highest number of loader calls in any of ``count`` rounds."""
     spawn = multiprocessing.get_context("spawn")
     start, calls = spawn.Barrier(PROCESSES), spawn.SimpleQueue()
     key = f"bench-misses:{time.monotonic_ns()}"
@@ -108,7 +108,7 @@ def _miss(node: Node, count: int, key: str, start: Any, calls: Any) -> None:
 
 
 def _ring(node: Node, count: int) -> float:
-    """How far the fullest of ten servers is above its share, in percent."""
+    """Return the percentage by which the fullest of ten servers exceeds an even share of the keys."""
     ring = Ring([f"10.0.0.{number}:6379" for number in range(RING_NODES)])
     shares = Counter(ring.node(f"key:{number}") for number in range(count))
     return (max(shares.values()) * RING_NODES / count - 1) * 100

@@ -1,4 +1,4 @@
-"""GET by our client over a node's Unix socket, by the same over TCP: who saves how much."""
+"""Cost of a GET over a node's Unix socket relative to TCP, for both the client and the server."""
 
 import time
 from collections.abc import Callable
@@ -10,13 +10,13 @@ from pycluster.bench.servers import info
 from pycluster.client import Cluster
 
 LAPS = 10
-"""TCP and Unix socket take turns, as other work on the machine comes and goes."""
+"""TCP and the Unix socket alternate this many times, to even out background load on the machine."""
 
 
 def _by_tcp(clock_of: Callable[[int], Callable[[], int]]) -> Load:
-    """What a GET takes over the Unix socket, by what it takes over TCP.
+    """Build a workload that returns the cost of a GET over the Unix socket divided by its cost over TCP.
 
-    ``clock_of`` makes the clock for a server's pid.
+    ``clock_of`` takes the server's pid and returns the clock to measure with.
     """
 
     def load(node: Node, count: int) -> float:

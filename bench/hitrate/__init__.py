@@ -1,1 +1,1 @@
-"""``scripts/bench hitrate``: how much of what is asked for caches of a size have, by policy."""
+"""``scripts/bench hitrate``: hit rates by eviction policy and cache size."""

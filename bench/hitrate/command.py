@@ -1,4 +1,4 @@
-"""``scripts/bench hitrate``: the table of hit rates."""
+"""``scripts/bench hitrate``: print a table of hit rates."""
 
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
@@ -18,7 +18,7 @@ from pycluster.bench.servers import BenchError
 
 _OUTPUT_WIDTH = 200
 _QUICK_SCALE = 0.1
-# Replays that wait most of the time, as they are spread over time.
+# Number of concurrent replays. Paced replays sleep most of the time.
 _AT_ONCE = 16
 
 Cache: TypeAlias = Served | Simulated | Caffeine
@@ -51,9 +51,16 @@ def main(
     picture: Path | None,
     names: tuple[str, ...] = (),
 ) -> None:
-    """Replay requests through pycluster, Valkey, libcachesim and Caffeine: how many find their key?
+    """Compare the hit rates of eviction policies.
 
-    FILES have a key a line, or what MONITOR printed; without any, traces are generated, the same each time.
+    Replays traces through pycluster, Valkey, libcachesim and Caffeine. FILES contain one key per line, or
+    MONITOR output. Without FILES, deterministic synthetic traces are used.
+
+    \b
+    Examples:
+      scripts/bench hitrate --quick
+      scripts/bench hitrate monitor.log --entries 10000
+      scripts/bench hitrate --only s3fifo --picture hitrate.svg
     """
     if picture is not None and picture.suffix not in (".svg", ".png"):
         raise click.UsageError("--picture is an .svg or a .png file")
@@ -77,12 +84,12 @@ def main(
 
 
 def _is_meant(name: str, part: str) -> bool:
-    """Whether a name has this part, whatever their cases and dashes: ``s3fifo`` means ``S3-FIFO`` too."""
+    """Return whether ``name`` contains ``part``, ignoring case and dashes: ``s3fifo`` matches ``S3-FIFO``."""
     return part.lower().replace("-", "") in name.lower().replace("-", "")
 
 
 def _installed(caches: list[Cache], console: Console) -> list[Cache]:
-    """Those that can run; the others are named with what they need."""
+    """Return the caches that can run, and print the missing dependency of each one that cannot."""
     for cache in caches:
         if missing := cache.missing():
             console.print(f"left out: {cache.name}, which needs {missing}")

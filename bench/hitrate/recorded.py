@@ -1,4 +1,4 @@
-"""A user's own requests: a key a line, or what MONITOR prints."""
+"""Read a user-supplied trace: one key per line, or MONITOR output."""
 
 import re
 from array import array
@@ -15,31 +15,31 @@ from pycluster.client.protocol.resp import encode
 # 1766570400.123456 [0 127.0.0.1:50000] "GET" "key"
 _MONITORED = re.compile(rb'\d+\.\d+ \[\d+ \S+\]((?: "(?:[^"\\]|\\.)*")+)')
 _WORD = re.compile(rb'"((?:[^"\\]|\\.)*)"')
-# All their words are keys; of other commands the first one counts.
+# Every argument of these commands is a key. For other commands, only the first key is used.
 _MANY_KEYS = frozenset({"MGET", "EXISTS", "TOUCH"})
 BROKEN_SHARE_MAX = 0.5
-# A smaller cache says nothing about a policy.
+# Smaller caches give no meaningful result for a policy.
 ENTRIES_MIN = 100
 
 
 @attrs.frozen
 class Recording:
-    """What a file holds, and how much of it could not be read."""
+    """A trace read from a file, with a count of the malformed lines."""
 
     trace: Trace
     broken_lines: int
-    # Counted from 1; 0: there is none.
+    # 1-based; 0 if no line is malformed.
     first_broken_line: int
 
 
 def read_recording(path: Path) -> Recording:
-    """Read a file in either form; its first line decides which.
+    """Read a trace file, detecting the format from its first line.
 
-    Of what MONITOR prints, reading commands count: what a program stores when a key is missing, a replay
-    stores by itself. Lines that are neither form are left out.
+    Only read commands are taken from MONITOR output, because the replay itself stores a key after a miss.
+    Malformed lines are skipped.
 
     Raises:
-        BenchError: There is no such file, or nothing in it to replay; one line says why.
+        BenchError: The file cannot be read or has nothing to replay. The message is a single line.
     """
     try:
         with path.open("rb") as lines:
@@ -55,7 +55,7 @@ def _read(name: str, lines: Iterable[bytes]) -> Recording:
     monitored, count = None, 0
     for count, line in enumerate(lines, 1):
         text = line.strip()
-        # MONITOR begins with an OK.
+        # MONITOR output starts with OK.
         if not text or (count == 1 and text == b"OK"):
             continue
         command = _MONITORED.fullmatch(text)
@@ -78,7 +78,7 @@ def _read(name: str, lines: Iterable[bytes]) -> Recording:
 
 
 def _keys_read(words: bytes) -> list[bytes]:
-    """The keys that a command reads, as MONITOR quotes them."""
+    """Return the keys that a command reads, given its quoted arguments from MONITOR."""
     args = _WORD.findall(words)
     name = command_name(args)
     spec = BUILT_IN.get(name)

@@ -1,4 +1,4 @@
-"""Servers at a memory limit that traces are replayed through."""
+"""Replay traces against real servers with a memory limit."""
 
 import contextlib
 import hashlib
@@ -14,14 +14,16 @@ from pycluster.bench.wire import Connection, encode
 
 _STARTS = threading.Lock()
 _OPTIONS = ("--bind", "127.0.0.1")
-# Requests that a script carries out. Room is made before each script, not within.
+# Requests per script call. Eviction runs before each script, not during it.
 _BATCH = 10
-# Scripts sent at once: what is in a server's buffers counts against its limit.
+# Script calls per pipeline. Kept small because client buffers count against `maxmemory`.
 _PIPELINE = 5
-# The clocks of LRU and LFU count seconds. A trace that is over sooner is one moment to them.
+# The LRU and LFU clocks have one-second resolution, so a faster replay would make all accesses look
+# simultaneous.
 _PACED_S = 45.0
 _PACED_POLICIES = ("lru", "lfu", "lrm")
-# What is above the limit after room was made is a matter of bytes, and no reason to refuse a script.
+# `allow-oom`: after eviction the server is at most a few bytes over the limit, which must not reject the
+# script.
 _GET_OR_SET = """#!lua flags=allow-oom
 local hits = 0
 for index, key in ipairs(KEYS) do
@@ -38,25 +40,27 @@ _SHA = hashlib.sha1(_GET_OR_SET.encode()).hexdigest()
 
 @attrs.frozen
 class Served:
-    """A server with a policy, and memory for a number of entries as pycluster stores them."""
+    """A real server with an eviction policy, limited to the memory pycluster needs for a number of
+    entries.
+    """
 
     server: str
     policy: str
 
     @property
     def name(self) -> str:
-        """How tables call it."""
+        """The name shown in tables."""
         return f"{self.server} {self.policy}"
 
     def missing(self) -> str:
-        """What has to be installed: nothing, both servers come with the tests' needs."""
+        """Return an empty string: both servers are installed with the test dependencies."""
         return ""
 
     def hits(self, trace: Trace, entries: int) -> int | None:
-        """How many requests find their key.
+        """Replay ``trace`` and return the number of hits.
 
         Raises:
-            BenchError: The server did not start, or refused a request.
+            BenchError: The server failed to start or rejected a request.
         """
         with _started("pycluster") as server:
             room_bytes = measure_room(connect(server.port), server.port, trace, entries)
@@ -69,16 +73,16 @@ class Served:
 
 @contextlib.contextmanager
 def _started(name: str) -> Iterator[Server]:
-    """A server for the block, of which several may begin at once."""
+    """Run a server for the duration of the block. Safe to call from several threads at once."""
     with contextlib.ExitStack() as stack:
-        # Two that look for a free port at the same time find the same one.
+        # Concurrent searches for a free port would pick the same one.
         with _STARTS:
             server = stack.enter_context(running(server_kind(name), core=None, options=_OPTIONS))
         yield server
 
 
 def connect(port: int) -> Connection:
-    """A connection for :func:`replay`; the server has allocated what it needs beside the keys."""
+    """Return a connection for :func:`replay`, after the server has made its one-time allocations."""
     connection = Connection(port)
     connection.run([("SCRIPT", "LOAD", _GET_OR_SET)])
     empty(connection)
@@ -86,14 +90,16 @@ def connect(port: int) -> Connection:
 
 
 def empty(connection: Connection) -> None:
-    """Remove all keys and the limit; what a server allocates with its first key, it has again afterwards."""
+    """Remove all keys and the memory limit, then trigger the allocations that the first key causes."""
     settings = ("maxmemory", "0", "maxmemory-policy", "noeviction", "slowlog-log-slower-than", "10000")
     used_once = ("EVALSHA", _SHA, "1", "key", "1000", "0")
     connection.run([("CONFIG", "SET", *settings), ("FLUSHALL", "SYNC"), *[used_once] * 100, ("DEL", "key")])
 
 
 def measure_room(connection: Connection, port: int, trace: Trace, entries: int) -> int:
-    """Bytes that the first so many keys of a trace take; they are stored, and stay."""
+    """Store the first ``entries`` distinct keys of ``trace`` and return their bytes. The keys remain
+    stored.
+    """
     before = _used_bytes(port)
     keys = list(dict.fromkeys(trace.keys))[:entries]
     connection.run(("SET", _key(key), "v" * trace.value_bytes(key), "EX", "86400") for key in keys)
@@ -101,20 +107,22 @@ def measure_room(connection: Connection, port: int, trace: Trace, entries: int) 
 
 
 def limit(connection: Connection, port: int, room_bytes: int, policy: str) -> None:
-    """Let an empty server take so much more memory than it does, and evict by a policy."""
+    """Set the eviction policy of an empty server, and ``maxmemory`` to its current usage plus
+    ``room_bytes``.
+    """
     limit_bytes = str(_used_bytes(port) + room_bytes)
-    # On a busy machine the slow log fills with scripts, and would take a fifth of a small cache.
+    # Disable the slow log: on a busy machine it fills with scripts and would use a fifth of a small cache.
     settings = ("maxmemory", limit_bytes, "maxmemory-policy", policy, "slowlog-log-slower-than", "-1")
     connection.run([("CONFIG", "SET", *settings)])
 
 
 def replay(connection: Connection, trace: Trace, *, duration_s: float = 0.0) -> int:
-    """Ask for all keys, and store those that are missing; how many were there.
+    """Request every key of the trace, store the keys that miss, and return the number of hits.
 
     Args:
         connection: See :func:`connect`.
-        trace: What is asked for.
-        duration_s: Spread over so much time; 0: as fast as it goes.
+        trace: The requests to replay.
+        duration_s: Pace the replay to take this long. 0 replays at full speed.
     """
     hits, requests = 0, len(trace.keys)
     start_s = time.monotonic()

@@ -1,4 +1,4 @@
-"""Hit rates as a table, and as a picture."""
+"""Render hit rates as a table or a chart."""
 
 from collections.abc import Sequence
 from importlib import import_module
@@ -8,7 +8,7 @@ from statistics import mean
 import attrs
 from rich.table import Table
 
-# The others would hide these, and stand in the table.
+# Only these caches are plotted, to keep the chart readable. The table has all of them.
 _DRAWN = {
     "pycluster allkeys-s3fifo": ("#0072b2", "o"),
     "pycluster allkeys-wtinylfu": ("#56b4e9", "D"),
@@ -21,8 +21,10 @@ _LINE_INCHES = 0.24
 
 @attrs.frozen
 class Replayed:
-    """One trace through caches of one size: per cent of the requests that found their key, by the cache's
-    name. A cache that cannot replay the trace is missing."""
+    """Hit rates in percent by cache name, for one trace and cache size.
+
+    Caches that cannot replay the trace are omitted.
+    """
 
     trace: str
     entries: int
@@ -30,7 +32,9 @@ class Replayed:
 
 
 def table(rows: Sequence[Replayed], caches: Sequence[str]) -> Table:
-    """A row for each trace and size, and the means of those that all caches can replay."""
+    """Build a table with a row per trace and size, plus the mean of the rows that every cache could
+    replay.
+    """
     shown = Table("trace", "entries", *caches, box=None, header_style="bold")
     for column in shown.columns[1:]:
         column.justify = "right"
@@ -43,10 +47,10 @@ def table(rows: Sequence[Replayed], caches: Sequence[str]) -> Table:
 
 
 def draw(rows: Sequence[Replayed], path: Path) -> None:
-    """Save a line of dots for each trace and size, in the format that the file's name says.
+    """Save a dot plot with a line per trace and size. The file extension selects the format.
 
     Raises:
-        ImportError: matplotlib is missing.
+        ImportError: matplotlib is not installed.
         OSError: The file cannot be written.
     """
     rows = sorted(rows, key=lambda row: row.entries)

@@ -1,4 +1,4 @@
-"""Simulators of caches with room for a number of entries: libcachesim, and Caffeine if there is Java."""
+"""Cache simulators with a capacity in entries: libcachesim, and Caffeine if Java is installed."""
 
 import shutil
 import subprocess
@@ -29,16 +29,16 @@ _TIMEOUT_S = 300.0
 
 @attrs.frozen
 class Simulated:
-    """A policy of libcachesim."""
+    """An eviction policy simulated by libcachesim."""
 
     name: str
 
     def missing(self) -> str:
-        """What has to be installed; empty: nothing."""
+        """Return the dependency to install, or an empty string if none is missing."""
         return "" if find_spec("libcachesim") else "pip install libcachesim"
 
     def hits(self, trace: Trace, entries: int) -> int | None:
-        """How many requests find their key; None: it would have to know the size of values."""
+        """Return the number of hits, or None if the trace has variable value sizes."""
         if trace.has_mixed_values:
             return None
         simulator = import_module("libcachesim")
@@ -53,26 +53,26 @@ class Simulated:
 
 @attrs.frozen
 class Caffeine:
-    """W-TinyLFU as its authors' library has it."""
+    """Caffeine, the reference implementation of W-TinyLFU."""
 
     name: str = "Caffeine"
 
     def missing(self) -> str:
-        """What has to be installed; empty: nothing."""
+        """Return the dependency to install, or an empty string if none is missing."""
         if shutil.which("java") is None:
             return "Java 11 (Debian: default-jdk-headless)"
         return "" if _JAR.exists() else f"{_CAFFEINE} as {_JAR.relative_to(REPOSITORY)}"
 
     def hits(self, trace: Trace, entries: int) -> int | None:
-        """How many requests find their key; None: it would have to know the size of values.
+        """Return the number of hits, or None if the trace has variable value sizes.
 
         Raises:
-            BenchError: Java failed; with what it said.
+            BenchError: Java failed. The message includes its stderr.
         """
         if trace.has_mixed_values:
             return None
         keys = array("I", trace.keys)
-        # Java reads the most significant byte first.
+        # Java reads big-endian integers.
         keys.byteswap()
         argv = ["java", "-cp", str(_JAR), str(_REPLAY), str(entries)]
         result = subprocess.run(

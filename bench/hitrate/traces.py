@@ -1,4 +1,4 @@
-"""Request sequences with which caches are compared: generated from a seed, or read from a user's file."""
+"""Request traces for comparing caches, generated from a seed or read from a user's file."""
 
 from __future__ import annotations
 
@@ -14,34 +14,34 @@ import attrs
 
 KEYS = 100_000
 REQUESTS = 1_000_000
-# Much beside what a server uses for itself now and then, which counts against the same limit.
+# Large compared with the server's transient allocations, which count against the same limit.
 VALUE_BYTES = 1_000
 _SEED = 1
 _SMALL_BYTES = 100
 _LARGE_BYTES = 10_000
-# In traces of two sizes, keys from this number on have large values.
+# In traces with two value sizes, keys from this number upward have large values.
 _FIRST_LARGE_KEY = 50_000_000
 
 
 @attrs.frozen(eq=False)
 class Trace:
-    """Keys in the order in which they are asked for. A cache that lacks one stores it."""
+    """A sequence of key requests. On a miss, the cache stores the key."""
 
     name: str
     title: str
     keys: array[int]
-    # Caches that it is replayed through have room for so many.
+    # Cache capacities, in entries, at which the trace is replayed.
     entries: tuple[int, ...]
-    # Sizes come from `size_of`, by default 50 B to 4 KiB; otherwise all are `value_size`.
+    # If true, sizes come from `size_of` (default: 50 B to 4 KiB). Otherwise every value has `value_size`.
     has_mixed_values: bool = False
     value_size: int = VALUE_BYTES
-    # Positions of requests that write the key, with an expiry, whether it is there or not.
+    # Indexes of the requests that write their key with a TTL, whether they hit or miss.
     writes: frozenset[int] = frozenset()
     size_of: Callable[[int], int] | None = None
 
     @cached_property
     def oracle_general(self) -> bytes:
-        """All requests in libcachesim's binary form: time, key, size, and when the key is asked for next."""
+        """The trace in libcachesim's binary format: time, key, size and next access time of each request."""
         never = -1
         following, seen = array("q", bytes(8 * len(self.keys))), dict[int, int]()
         for position in range(len(self.keys) - 1, -1, -1):
@@ -50,12 +50,12 @@ class Trace:
         return b"".join(map(Struct("<IQIq").pack, count(), self.keys, repeat(1), following))
 
     def value_bytes(self, key: int) -> int:
-        """Bytes of a key's value, the same each time."""
+        """Return the size of a key's value in bytes, which is deterministic."""
         return (self.size_of or mixed_bytes)(key) if self.has_mixed_values else self.value_size
 
 
 def fixed_traces(scale: float = 1.0) -> Iterator[Trace]:
-    """Traces of equal values, the same every time; ``scale`` shortens them, with fewer keys in proportion."""
+    """Yield deterministic traces with uniform value sizes. ``scale`` scales both requests and keys."""
     requests, keys = round(REQUESTS * scale), round(KEYS * scale)
     sizes = keys // 100, keys // 10
     for exponent in (0.7, 0.9, 1.0, 1.2):
@@ -73,7 +73,7 @@ def fixed_traces(scale: float = 1.0) -> Iterator[Trace]:
 
 
 def mixed_traces(scale: float = 1.0) -> Iterator[Trace]:
-    """Traces with values of different sizes, and with writes beside the reads."""
+    """Yield traces with variable value sizes, or with a mix of reads and writes."""
     requests, keys = round(REQUESTS * scale), round(KEYS * scale)
     sizes = keys // 100, keys // 10
     zipf = zipf_keys(1.0, keys, requests)
@@ -93,13 +93,13 @@ def mixed_traces(scale: float = 1.0) -> Iterator[Trace]:
 
 
 def zipf_keys(exponent: float, keys: int, requests: int, seed: int = _SEED) -> array[int]:
-    """Key ``n`` is asked for in proportion to ``1 / (n + 1) ** exponent``."""
+    """Return requests in which key ``n`` has a probability proportional to ``1 / (n + 1) ** exponent``."""
     weights = list(accumulate((rank + 1) ** -exponent for rank in range(keys)))
     return array("I", Random(seed).choices(range(keys), cum_weights=weights, k=requests))
 
 
 def scanned_zipf(exponent: float, *, keys: int, requests: int) -> array[int]:
-    """Zipf with ten scans of new keys, each as long as two fifths of the ``keys``."""
+    """Return Zipf requests interrupted by ten scans, each over ``0.4 * keys`` new keys."""
     scans, scan = 10, keys * 4 // 10
     between = requests // scans - scan
     zipf = zipf_keys(exponent, keys, between * scans)
@@ -128,7 +128,7 @@ def _with_one_hits(keys: int, requests: int) -> array[int]:
 
 
 def _in_bursts(requests: int) -> array[int]:
-    """Five requests for a key are some hundredths to half a hundredth of the trace apart."""
+    """Request each key five times, at intervals of 0.1 % to 0.5 % of the trace length."""
     rng = Random(_SEED)
     times: list[tuple[float, int]] = []
     for key in range(requests // 5):
@@ -169,6 +169,6 @@ def _small_or_large_bytes(key: int) -> int:
 
 
 def mixed_bytes(key: int) -> int:
-    """50 to 4096, each magnitude as often as the next."""
+    """Return a size between 50 and 4096 bytes, distributed log-uniformly over the keys."""
     share = key * 2_654_435_761 % 2**32 / 2**32
     return round(50 * math.pow(4096 / 50, share))

@@ -1,1 +1,3 @@
-"""What is measured, as data: the kinds of work, and tables of rows with their floors and targets."""
+"""Declarative benchmark definitions: the benchmark types, and tables of benchmarks with floors and
+targets.
+"""

@@ -1,4 +1,4 @@
-"""The rows about saving, loading, replicas and the append-only file."""
+"""Benchmarks of snapshots, loading, replication and the append-only file."""
 
 from pycluster.bench.rows.kinds import (
     KEY_RANGE,
@@ -20,7 +20,7 @@ _ALWAYS = ("--appendonly", "yes", "--appendfsync", "always")
 def _set(
     name: str, title: str, target: float, *, pipeline: int, options: tuple[str, ...] = (), replicas: int = 0
 ) -> ClosedLoop:
-    """SET of 100 B by 50 clients under some way of keeping it."""
+    """Define a benchmark of 100 B SETs from 50 clients with the given persistence or replication setup."""
     requests = 1_000_000 if pipeline > 1 else 200_000
     return ClosedLoop(
         name=name,

@@ -1,4 +1,4 @@
-"""The kinds of work that the benchmarks do, and the figures that a row of each has."""
+"""The benchmark types and the metrics they report."""
 
 from typing import Literal, TypeAlias
 
@@ -9,17 +9,17 @@ Limits: TypeAlias = Literal["ratio", "value"]
 Command: TypeAlias = tuple[str, ...]
 Structure: TypeAlias = Literal["hash", "set", "sorted-set", "list"]
 
-# Random keys of the closed-loop rows: enough that the keyspace doesn't fit the inner caches, quick to fill.
+# Key count of closed-loop benchmarks: too large for the inner CPU caches, but quick to fill.
 KEY_RANGE = 100_000
 
 
 @attrs.frozen(kw_only=True)
 class Figure:
-    """One number of a row.
+    """One metric of a benchmark.
 
-    ``floor`` and ``target`` bound the subject's median itself (``limits="value"``) or its ratio to the peer's
-    median (``limits="ratio"``); None: the number is only shown, and in the Markdown table of a row that
-    has limits only if it ``is_documented``.
+    ``floor`` and ``target`` apply to the subject's median (``limits="value"``) or to its ratio to the peer's
+    median (``limits="ratio"``). If they are None, the metric is informational: when other metrics of the
+    benchmark have limits, it appears in the Markdown table only if ``is_documented`` is set.
     """
 
     name: str
@@ -33,10 +33,10 @@ class Figure:
 
 @attrs.frozen(kw_only=True)
 class Work:
-    """What all rows have. ``extra`` rows run only when they are named, or with ``--all``.
+    """Base class of all benchmarks. ``extra`` benchmarks run only when named, or with ``--all``.
 
-    A row with fresh servers for every round has no more than ``fresh_rounds_max``: they repeat each other
-    closely and take long to fill.
+    A benchmark that needs fresh servers for every round runs at most ``fresh_rounds_max`` rounds, because
+    such rounds vary little and filling the servers is slow.
     """
 
     name: str
@@ -48,14 +48,18 @@ class Work:
 
 @attrs.frozen(kw_only=True)
 class ClosedLoop(Work):
-    """redis-benchmark against a server that runs alone.
+    """redis-benchmark against a standalone server.
 
-    ``command`` is what follows redis-benchmark's options: ``("-t", "get")``, or a command in words, with
-    ``__rand_int__`` where a random number goes. ``key_range`` is its ``-r``; None: it is left out, and all
-    operations hit one key. ``fill`` stores every string key first, so that reads find something. The server
-    is started with ``options``, and has so many ``replicas`` of its kind. With ``rules``, the clients are an
-    ACL user that has them. Meanwhile another client writes to ``writes_per_s`` of the keys a second.
-    ``tls``: the clients of the load speak it.
+    Attributes:
+        command: The arguments after redis-benchmark's options: ``("-t", "get")``, or a literal command with
+            ``__rand_int__`` as the placeholder for a random number.
+        key_range: The value of ``-r``. If None, ``-r`` is omitted and all operations use one key.
+        fill: Store every string key first, so that reads hit.
+        options: Command-line options of the server.
+        replicas: Number of replicas, which run the same server software.
+        rules: If set, the clients authenticate as an ACL user with these rules.
+        writes_per_s: Rate at which a background client writes to the keys.
+        tls: Whether the benchmark clients use TLS.
     """
 
     command: tuple[str, ...]
@@ -75,7 +79,9 @@ class ClosedLoop(Work):
 
 @attrs.frozen(kw_only=True)
 class OpenLoop(Work):
-    """Our own generator at a fixed rate against a server alone; ``reads`` and ``writes`` are proportions."""
+    """Our load generator at a fixed rate against a standalone server. ``reads`` and ``writes`` are
+    weights.
+    """
 
     rate: float
     key_size: int
@@ -90,7 +96,7 @@ class OpenLoop(Work):
 
 @attrs.frozen(kw_only=True)
 class MemoryPerKey(Work):
-    """Fill a freshly started server with distinct keys; its resident growth by key, less key and value."""
+    """RSS growth per key, excluding key and value, when a fresh server is filled with distinct keys."""
 
     keys: int
     key_size: int
@@ -101,7 +107,7 @@ class MemoryPerKey(Work):
 
 @attrs.frozen(kw_only=True)
 class ClusterStart(Work):
-    """``pycluster up`` in a new directory until every node serves; then its nodes' idle cost. No peer."""
+    """Time for ``pycluster up`` in a new directory until all nodes serve, then their idle cost. No peer."""
 
     nodes: int
     replicas: int
@@ -111,7 +117,7 @@ class ClusterStart(Work):
 
 @attrs.frozen(kw_only=True)
 class ServerStart(Work):
-    """From start to first PONG, `pycluster-server` being our program: the median of ``starts``."""
+    """Time from process start to the first PONG, as the median of ``starts``. We run `pycluster-server`."""
 
     starts: int = 11
     starts_quick: int = 3
@@ -119,7 +125,7 @@ class ServerStart(Work):
 
 @attrs.frozen(kw_only=True)
 class IdleNode(Work):
-    """A freshly started, idle server."""
+    """Memory and CPU usage of a freshly started, idle server."""
 
     idle_s: float = 5.0
     idle_quick_s: float = 1.0
@@ -127,9 +133,10 @@ class IdleNode(Work):
 
 @attrs.frozen(kw_only=True)
 class RequestLoad(Work):
-    """One operation of one or more commands, ``pipeline`` operations at a time on one connection.
+    """An operation of one or more commands, sent on one connection in pipelines of ``pipeline`` operations.
 
-    ``prepare`` runs once before; ``subscribe`` on each of ``subscribers`` connections, which read on.
+    ``prepare`` runs once beforehand. ``subscribe`` runs on each of ``subscribers`` connections, which then
+    keep reading.
     """
 
     operation: tuple[Command, ...]
@@ -143,11 +150,11 @@ class RequestLoad(Work):
 
 @attrs.frozen(kw_only=True)
 class CollectionMemory(Work):
-    """Fill a freshly started server with collections; its resident growth by member, less the payload.
+    """RSS growth per member, excluding the payload, when a fresh server is filled with collections.
 
-    ``keys`` collections of ``members`` members; payload are key and members (of a hash: fields of 7 bytes and
-    values of 16; otherwise members of 16 bytes, in a sorted set with 8 bytes of score). ``per_key``: by key
-    instead.
+    There are ``keys`` collections of ``members`` members each. The payload is the key plus its members:
+    7-byte fields with 16-byte values in a hash, otherwise 16-byte members, plus an 8-byte score in a sorted
+    set. With ``per_key``, the growth is reported per key instead.
     """
 
     structure: Structure
@@ -159,9 +166,10 @@ class CollectionMemory(Work):
 
 @attrs.frozen(kw_only=True)
 class Stall(Work):
-    """The longest wait of another client while one grows, shrinks and deletes a collection of ``members``.
+    """Maximum latency of a second client while a large collection grows, shrinks and is deleted.
 
-    ``is_control``: it writes as many, but the same few again and again. What is left is the machine's share.
+    With ``is_control``, the same number of writes goes to a few members only, which shows how much of the
+    latency is caused by the machine.
     """
 
     structure: Structure
@@ -173,7 +181,9 @@ class Stall(Work):
 
 @attrs.frozen(kw_only=True)
 class ExpiryLag(Work):
-    """Keys with deadlines spread over some seconds; a client hears of those that expire in the first ones."""
+    """Delay of expiry notifications for keys with TTLs spread over ``spread_s``, during the first
+    ``heard_s``.
+    """
 
     keys: int = 1_000_000
     keys_quick: int = 100_000
@@ -184,7 +194,7 @@ class ExpiryLag(Work):
 
 @attrs.frozen(kw_only=True)
 class ExpiryStorm(Work):
-    """Keys that expire in the same second, while another client asks for a string all the time."""
+    """Many keys expire in the same second while another client sends GETs continuously."""
 
     keys: int = 1_000_000
     keys_quick: int = 100_000
@@ -192,10 +202,10 @@ class ExpiryStorm(Work):
 
 @attrs.frozen(kw_only=True)
 class Dataset:
-    """What a server holds before a row about persistence or replication; every value is different.
+    """The data loaded before a persistence or replication benchmark. All values are distinct.
 
-    Strings have keys of 16 and 24 bytes; hashes ten fields of 7 bytes with values of 16; sorted sets a
-    hundred members of 16 bytes.
+    String keys have 16 or 24 bytes. Hashes have ten 7-byte fields with 16-byte values. Sorted sets have a
+    hundred 16-byte members.
     """
 
     strings_100: int = 1_000_000
@@ -207,14 +217,14 @@ class Dataset:
 
 @attrs.frozen(kw_only=True)
 class SaveAndLoad(Work):
-    """BGSAVE of a filled server while one client asks for a string; then a start on the file it left."""
+    """BGSAVE of a filled server while one client sends GETs, then a restart from that snapshot."""
 
     dataset: Dataset = Dataset()
 
 
 @attrs.frozen(kw_only=True)
 class SaveUnderWrites(Work):
-    """BGSAVE while redis-benchmark overwrites random keys: how much more memory that takes at its peak."""
+    """Peak extra memory during a BGSAVE while redis-benchmark overwrites random keys."""
 
     keys: int = 2_000_000
     keys_quick: int = 100_000
@@ -223,14 +233,14 @@ class SaveUnderWrites(Work):
 
 @attrs.frozen(kw_only=True)
 class FullSync(Work):
-    """A new replica of the same kind, on the load's core, until its link is up."""
+    """Time until the link of a new replica is up. The replica runs the same software, on the load core."""
 
     dataset: Dataset = Dataset()
 
 
 @attrs.frozen(kw_only=True)
 class Acknowledged(Work):
-    """SET with 50 clients and one replica: throughput when replies wait for the replica, by that when not."""
+    """SET throughput with 50 clients and one replica: synchronous relative to asynchronous replication."""
 
     requests: int = 250_000
     requests_quick: int = 25_000
@@ -238,7 +248,7 @@ class Acknowledged(Work):
 
 @attrs.frozen(kw_only=True)
 class PublishAcross(Work):
-    """PUBLISH on one node of a cluster of two, ``pipeline`` at a time, with a subscriber on the other."""
+    """Pipelined PUBLISH on one node of a two-node cluster, with a subscriber on the other node."""
 
     size_bytes: int = 32
     pipeline: int = 100
@@ -248,9 +258,9 @@ class PublishAcross(Work):
 
 @attrs.frozen(kw_only=True)
 class Failover(Work):
-    """A client that writes all the time, while primaries are killed, stopped or asked to hand over.
+    """One client writes continuously while primaries are killed, paused or asked to switch over.
 
-    Each has ``fill_bytes`` of other data, a third of them in each shard.
+    The cluster holds ``fill_bytes`` of other data, a third in each shard.
     """
 
     fault: Literal["kill", "stop", "handover"]
@@ -262,9 +272,10 @@ class Failover(Work):
 
 @attrs.frozen(kw_only=True)
 class SlotMove(Work):
-    """Slots that move from one primary to another and back with a third of ``keys``, while clients write.
+    """Migration of slots holding a third of ``keys`` back and forth between two primaries, under load.
 
-    One writes to a key in these slots all the time; others SET ``rate`` keys a second in all slots.
+    One client writes continuously to a key in those slots. Other clients send ``rate`` SETs per second across
+    all slots.
     """
 
     times: int = 20
@@ -275,7 +286,7 @@ class SlotMove(Work):
 
 @attrs.frozen(kw_only=True)
 class PlainPort(Work):
-    """redis-benchmark at the plain port of a cluster, and at a node alone."""
+    """redis-benchmark against a cluster's plain port, compared with a standalone node."""
 
     command: Literal["get", "set"]
     requests: int = 250_000
@@ -284,7 +295,7 @@ class PlainPort(Work):
 
 @attrs.frozen(kw_only=True)
 class MemcachedLoad(Work):
-    """Values of 100 bytes by 50 clients of memcached's protocol, ``pipeline`` operations at once."""
+    """50 memcached-protocol clients with 100-byte values and a pipeline depth of ``pipeline``."""
 
     command: Literal["get", "set", "mg", "ms"]
     pipeline: int
@@ -294,9 +305,9 @@ class MemcachedLoad(Work):
 
 @attrs.frozen(kw_only=True)
 class MemcachedItems(Work):
-    """Memcached's clients store three times as many bytes as a cache has room for: how many items stay?
+    """Number of items retained after memcached clients store three times the cache's capacity.
 
-    Keys have 30 bytes, and values 50 B to 4 KiB, each magnitude as often as the next.
+    Keys have 30 bytes. Value sizes are log-uniform between 50 B and 4 KiB.
     """
 
     memory_mb: int = 256
@@ -305,7 +316,7 @@ class MemcachedItems(Work):
 
 @attrs.frozen(kw_only=True)
 class MemcachedHits(Work):
-    """Memcached's clients ask for keys by Zipf 1.0, between scans, and store missing values, of 1000 B."""
+    """Hit rate of memcached clients on Zipf 1.0 with scans. Each miss stores a 1000 B value."""
 
     memory_mb: int = 32
     memory_mb_quick: int = 8
@@ -313,7 +324,7 @@ class MemcachedHits(Work):
 
 @attrs.frozen(kw_only=True)
 class MemcachedFailover(Work):
-    """Clients of pymemcache at a cluster's port, whose primaries are killed."""
+    """Downtime for pymemcache clients on a cluster's memcached port when the primary is killed."""
 
     times: int = 50
     times_quick: int = 3
@@ -321,7 +332,9 @@ class MemcachedFailover(Work):
 
 @attrs.frozen(kw_only=True)
 class PlainRelay(Work):
-    """redis-benchmark at a plain port, through the relay of a host without its owner, and directly."""
+    """redis-benchmark against a plain port, through another host's relay compared with a direct
+    connection.
+    """
 
     requests: int = 240_000
     requests_quick: int = 48_000
@@ -329,7 +342,7 @@ class PlainRelay(Work):
 
 @attrs.frozen(kw_only=True)
 class PlainFailover(Work):
-    """Clients of redis-py at a plain port whose owners are killed."""
+    """Downtime for redis-py clients on a plain port when its primary is killed."""
 
     times: int = 50
     times_quick: int = 3
@@ -337,7 +350,7 @@ class PlainFailover(Work):
 
 @attrs.frozen(kw_only=True)
 class LargeValue(Work):
-    """One SET in a cluster of three primaries with a replica each, until the replica has the value."""
+    """Time to replicate one large SET in a cluster of three primaries with one replica each."""
 
     size_bytes: int
     size_bytes_quick: int = 10_000_000
@@ -345,7 +358,9 @@ class LargeValue(Work):
 
 @attrs.frozen(kw_only=True)
 class RollingRestart(Work):
-    """``pycluster restart --rolling`` of ``nodes`` with ``fill_bytes``, half of them replicas. No peer."""
+    """``pycluster restart --rolling`` of ``nodes`` nodes, half of them replicas, holding ``fill_bytes``. No
+    peer.
+    """
 
     nodes: int = 6
     fill_bytes: int = 1_000_000_000
@@ -354,7 +369,9 @@ class RollingRestart(Work):
 
 @attrs.frozen(kw_only=True)
 class MemoryChurn(Work):
-    """As many bytes in all, in values of changing sizes; then resident by used memory."""
+    """Fragmentation (RSS divided by used memory) after value sizes change while the total size stays
+    constant.
+    """
 
     bytes: int = 100_000_000
     bytes_quick: int = 20_000_000
@@ -363,7 +380,7 @@ class MemoryChurn(Work):
 
 @attrs.frozen(kw_only=True)
 class FullCache(Work):
-    """SET of new keys in a cache that evicts one for each; peers do so by ``allkeys-lru``."""
+    """SET of new keys in a full cache, so that each write evicts a key. Peers use ``allkeys-lru``."""
 
     policy: str
     value_size: int = 100
@@ -373,7 +390,7 @@ class FullCache(Work):
 
 @attrs.frozen(kw_only=True)
 class Advice(Work):
-    """What INFO advice says another policy would find, and what that finds in the later half of a trace."""
+    """Error of the hit rate that INFO advice predicts for another policy, over the second half of a trace."""
 
     keys: int = 640_000
     value_size: int = 4_000
@@ -384,7 +401,7 @@ class Advice(Work):
 
 @attrs.frozen(kw_only=True)
 class WriteStorm(Work):
-    """Each of many clients writes some large values to a cache that is full of small ones."""
+    """Many clients each write several large values to a cache that is full of small values."""
 
     maxmemory_bytes: int = 256 << 20
     clients: int = 100
@@ -395,14 +412,14 @@ class WriteStorm(Work):
 
 @attrs.frozen(kw_only=True)
 class Backup(Work):
-    """``pycluster backup`` of a filled server while one client asks for a string; of a peer, BGSAVE."""
+    """``pycluster backup`` of a filled server while one client sends GETs. The peer runs BGSAVE instead."""
 
     dataset: Dataset = Dataset()
 
 
 @attrs.frozen(kw_only=True)
 class LargeGet(Work):
-    """The longest wait of another client while one GETs a large value, and reads it as fast as it can."""
+    """Maximum latency of a second client while one client GETs a large value and reads it at full speed."""
 
     size_bytes: int = 500_000_000
     size_bytes_quick: int = 50_000_000
@@ -410,7 +427,9 @@ class LargeGet(Work):
 
 @attrs.frozen(kw_only=True)
 class ReplicaCost(Work):
-    """SET of 100 B by 50 clients, pipeline 16, at a primary with a replica and at one without, by turns."""
+    """SET of 100 B from 50 clients at pipeline 16, alternating between primaries with and without a
+    replica.
+    """
 
     requests: int = 300_000
     requests_quick: int = 50_000
@@ -418,9 +437,9 @@ class ReplicaCost(Work):
 
 @attrs.frozen(kw_only=True)
 class MetricsCost(Work):
-    """A node that has had the load of ``get-100-p16``, scraped each second and shown in a console. No peer.
+    """CPU cost of a scrape every second plus an open console, after the load of ``get-100-p16``. No peer.
 
-    In ``watched_s`` the console asks for its lists once, as it does every six seconds.
+    The console requests its lists every six seconds, which is once per ``watched_s``.
     """
 
     requests: int = 500_000
@@ -432,7 +451,7 @@ class MetricsCost(Work):
 
 @attrs.frozen(kw_only=True)
 class ConsolePage(Work):
-    """The console of a cluster, opened in so many new tabs of a headless chromium. No peer."""
+    """Load a cluster's console in ``loads`` new tabs of headless Chromium. No peer."""
 
     nodes: int = 6
     loads: int = 5
@@ -474,6 +493,6 @@ FreshWork: TypeAlias = (
     | MetricsCost
     | ConsolePage
 )
-"""What needs a fresh server for every round."""
+"""Benchmarks that need a fresh server for every round."""
 
 AnyWork: TypeAlias = ClosedLoop | OpenLoop | RequestLoad | FreshWork

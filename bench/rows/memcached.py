@@ -1,4 +1,4 @@
-"""The rows about memcached's protocol, whose peer is memcached itself."""
+"""Benchmarks of the memcached protocol, with memcached itself as the peer."""
 
 from typing import Literal
 

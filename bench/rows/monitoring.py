@@ -1,4 +1,4 @@
-"""The rows about ``/metrics`` and the console."""
+"""Benchmarks of ``/metrics`` and the console."""
 
 from pycluster.bench.rows.kinds import AnyWork, ConsolePage, Figure, MetricsCost
 

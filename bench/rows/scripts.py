@@ -1,19 +1,19 @@
-"""The rows about scripts."""
+"""Benchmarks of Lua scripts."""
 
 import hashlib
 
 from pycluster.bench.rows.kinds import AnyWork, Command, Figure, RequestLoad
 
 _SET_AND_GET = "redis.call('SET', KEYS[1], ARGV[1]) return redis.call('GET', KEYS[1])"
-# What locks of redis-py do: nobody gives back a lock that has become another's.
+# As in redis-py's locks: release the lock only if the token still matches.
 _RELEASE = "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end redis.call('DEL', KEYS[1]) return 1"
 
 
 def _scripted(
     name: str, title: str, script: str, *operation: Command, target: float, pipeline: int
 ) -> RequestLoad:
-    """A row whose operation uses a script that was loaded before; ``SHA`` stands for its name."""
-    # It is a name here, and keeps no secret.
+    """Define a benchmark that calls a preloaded script. The argument ``SHA`` is replaced by its digest."""
+    # SHA-1 only identifies the script and has no security role.
     digest = hashlib.sha1(script.encode(), usedforsecurity=False).hexdigest()
     return RequestLoad(
         name=name,
@@ -53,4 +53,4 @@ SCRIPT_WORKS: tuple[AnyWork, ...] = (
         pipeline=1,
     ),
 )
-"""EVALSHA and what is made of it."""
+"""Benchmarks of EVALSHA and of patterns built on it."""

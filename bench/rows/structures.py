@@ -1,4 +1,4 @@
-"""The rows about hashes, lists, sets, sorted sets, streams, transactions and pub/sub."""
+"""Benchmarks of hashes, lists, sets, sorted sets, streams, transactions and pub/sub."""
 
 import attrs
 
@@ -20,7 +20,7 @@ _READ_LIMITS = (1.1, 0.8)
 
 
 def _write(test: str, title: str) -> ClosedLoop:
-    """A row of redis-benchmark's own tests: one more member, pipeline 16."""
+    """Define a benchmark from one of redis-benchmark's built-in write tests, at pipeline 16."""
     return ClosedLoop(
         name=f"{test}-p16",
         title=f"{title}, pipeline 16, 50 clients",
@@ -75,7 +75,7 @@ def _memory(
     *,
     per_key: bool = False,
 ) -> CollectionMemory:
-    """A row of memory; ``sizes`` are keys and members, ``limits`` floor and target in bytes."""
+    """Define a memory benchmark. ``sizes`` is (keys, members), and ``limits`` is (floor, target) in bytes."""
     return CollectionMemory(
         name=f"memory-{structure}",
         title=f"resident bytes beyond payload, {title}",

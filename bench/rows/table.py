@@ -1,7 +1,7 @@
-"""The work that the benchmarks do: a table of rows, and what each row's figures should reach.
+"""The table of all benchmarks, with the floor and target of each metric.
 
-A later row is one more entry in :data:`WORKS`, or in the table of its noun; a new kind of work is a class in
-``kinds.py`` and a runner in ``runners/``.
+To add a benchmark, add an entry to :data:`WORKS` or to the table for its topic. A new benchmark type needs a
+class in ``kinds.py`` and a runner in ``runners/``.
 """
 
 from typing import Literal
@@ -49,7 +49,7 @@ def _closed(
     throughput: tuple[float, float] | None = None,
     one_key: bool = False,
 ) -> ClosedLoop:
-    """A row of GET or SET; ``cpu`` and ``throughput`` are (floor, target) of the ratio."""
+    """Define a GET or SET benchmark. ``cpu`` and ``throughput`` are (floor, target) ratios to the peer."""
     value_size, size_name = value
     requests = 2_000_000 if pipeline > 1 else 250_000
     return ClosedLoop(
@@ -129,7 +129,7 @@ def _failover(
     median: tuple[float | None, float | None] = (None, None),
     gigabytes: int = 0,
 ) -> Failover:
-    """How long a writer waits; extra, as each time takes some seconds."""
+    """Define a benchmark of write downtime. It is an extra because each failover takes several seconds."""
     return Failover(
         name=f"failover-{name}",
         title=title,
@@ -185,16 +185,16 @@ def _plain(command: Literal["get", "set"]) -> PlainPort:
 
 
 def _tls(verb: Literal["get", "set"], value: tuple[int, str], pipeline: int) -> ClosedLoop:
-    """A row by TLS, whose peer is a server that speaks it: Valkey's wheel does not.
+    """Define a TLS benchmark. It needs a peer with TLS support, which Valkey's wheel lacks.
 
-    Without pipelining the client is the limit, so throughput says nothing of the servers.
+    Without pipelining the client is the bottleneck, so throughput has no limits in that case.
     """
     row = _closed(verb, value, pipeline, cpu=(1.0, 0.75), throughput=(1.0, 1.3) if pipeline > 1 else None)
     return attrs.evolve(row, name=f"tls-{row.name}", title=f"{row.title}, by TLS", extra=True, tls=True)
 
 
 _SMALL, _LARGE = (100, "100"), (1024, "1k")
-# Idle cost of one node: 40 MB and 1 % of a core at most, half and a third of it better.
+# Idle cost of one node: the floor is 40 MB and 1 % of a core, the target 20 MB and 0.3 %.
 _MEMORY_MB_LIMITS = (40.0, 20.0)
 _CPU_PERCENT_LIMITS = (1.0, 0.3)
 
@@ -399,10 +399,10 @@ WORKS: tuple[AnyWork, ...] = (
 
 
 def choose(names: tuple[str, ...], *, extra: bool = False) -> tuple[AnyWork, ...]:
-    """The rows with these names, or whose names begin with one; all but the extra rows when none is given.
+    """Return the benchmarks that match these names or name prefixes, or all but the extras if none is given.
 
     Raises:
-        ValueError: A name fits no row.
+        ValueError: A name matches no benchmark.
     """
     for name in names:
         if not any(work.name.startswith(name) for work in WORKS):
@@ -413,7 +413,7 @@ def choose(names: tuple[str, ...], *, extra: bool = False) -> tuple[AnyWork, ...
     for name in names:
         found = [work.name for work in WORKS if work.name.startswith(name)]
         usual = [work.name for work in WORKS if work.name in found and not work.extra]
-        # Extra rows are meant by their whole names, or by a beginning that fits no others.
+        # An extra benchmark is selected by its full name, or by a prefix that matches no regular benchmark.
         chosen.update(found if extra else usual or ({name} & set(found)) or found)
         chosen.update({name} & set(found))
     return tuple(work for work in WORKS if work.name in chosen)

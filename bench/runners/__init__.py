@@ -1,1 +1,1 @@
-"""Carrying out the rows: ``measure`` has the rounds, and chooses the runner for a kind of work."""
+"""Benchmark runners. ``measure`` runs the rounds and selects the runner for each benchmark type."""

@@ -1,4 +1,4 @@
-"""Carrying out the row about what a server says of eviction policies that it does not have."""
+"""Runner for the accuracy of the hit rates that a server predicts for other eviction policies."""
 
 import attrs
 
@@ -8,13 +8,13 @@ from pycluster.bench.hitrate.traces import Trace, scanned_zipf, zipf_keys
 from pycluster.bench.rows.kinds import Advice
 from pycluster.bench.servers import BenchError, ServerKind, info, running
 
-# Neither goes by a clock, so it does not matter how fast requests come.
+# Neither policy depends on a clock, so the replay speed does not matter.
 POLICIES = ("allkeys-s3fifo", "allkeys-wtinylfu")
 
 
 @attrs.frozen(kw_only=True)
 class Run:
-    """What a server with one of the policies has found, and what it says of the other, in percent."""
+    """The actual hit rate under one policy and the hit rate predicted for the other, in percent."""
 
     hit_rate: float
     estimate: float
@@ -22,7 +22,9 @@ class Run:
 
 
 def advice(work: Advice, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
-    """Replay traces by both policies: what each says of the other, and what that has found."""
+    """Replay traces under both policies, and compare each prediction with the other policy's actual hit
+    rate.
+    """
     requests = work.requests_quick if quick else work.requests
     zipf = zipf_keys(1.0, work.keys, requests)
     scans = scanned_zipf(0.9, keys=requests // 8, requests=requests)

@@ -1,4 +1,4 @@
-"""Carrying out the row about ``pycluster backup``, whose peer is a server's own BGSAVE."""
+"""Runner for ``pycluster backup``, compared with the peer's BGSAVE."""
 
 import subprocess
 import tempfile
@@ -22,7 +22,7 @@ from pycluster.bench.servers import (
 
 
 def backup(work: Backup, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
-    """One round on a fresh server. All that copies has the server's core: our command, or the peer's child.
+    """Run one round on a fresh server. Our backup command, like the peer's fork, shares the server's core.
 
     Raises:
         BenchError: The server or the command failed, or took longer than ``SAVE_TIMEOUT_S``.
@@ -45,11 +45,11 @@ def backup(work: Backup, kind: ServerKind, *, quick: bool, core: int | None) -> 
 
 
 def _by_command(server: Server, folder: Path, core: int | None) -> tuple[float, float]:
-    """Seconds from the command's start to its end, and the longest wait of another client in milliseconds."""
+    """Run ``pycluster backup``. Return its duration in seconds and another client's maximum latency in ms."""
     argv = [*pycluster_command(), "backup", str(folder), "--from", f"redis://127.0.0.1:{server.port}"]
     ended: list[tuple[float, bytes]] = []
     start_s = time.monotonic()
-    # Not started by the probe's thread: it would inherit that one's priority, and never be in the node's way.
+    # Start it here: from the probe's thread it would inherit idle priority and never compete with the node.
     with pinned(core):
         process = subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 
@@ -71,7 +71,7 @@ def _by_command(server: Server, folder: Path, core: int | None) -> tuple[float, 
 
 
 def _by_bgsave(server: Server) -> tuple[float, float]:
-    """The same two figures."""
+    """Run BGSAVE. Return its duration in seconds and another client's maximum latency in ms."""
     taken_s: list[float] = []
     wait_ms = longest_wait_ms(server.port, lambda: taken_s.append(save(server)))
     return taken_s[0], wait_ms

@@ -1,4 +1,4 @@
-"""Carrying out the row about memory that keys of changing sizes leave behind."""
+"""Runner for memory fragmentation under changing value sizes."""
 
 import contextlib
 import random
@@ -14,9 +14,9 @@ SEED = 1
 
 
 def memory_churn(work: MemoryChurn, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
-    """Replace half of the data in each round by values of other sizes; then resident by used memory.
+    """Replace half of the data with values of a new size in each round, then report RSS over used memory.
 
-    What the empty server has of both does not count.
+    The empty server's baseline is subtracted from both.
     """
     limit_bytes = work.bytes_quick if quick else work.bytes
     rng = random.Random(SEED)

@@ -1,4 +1,4 @@
-"""Carrying out the rows about saving, loading, replicas and the append-only file."""
+"""Runners for snapshots, loading, replication and the append-only file."""
 
 import contextlib
 import tempfile
@@ -33,13 +33,13 @@ from pycluster.runtime import clock
 POLL_INTERVAL_S = 0.01
 SAVE_TIMEOUT_S = 300.0
 MEGABYTE = 1_000_000
-# A replica is asked for at once, not after a pause in which others may come.
+# Start a full sync immediately instead of waiting for more replicas to connect.
 AT_ONCE = ("--repl-diskless-sync-delay", "0")
 ROOMY = ("--client-output-buffer-limit", "replica 0 0 0")
 
 
 def save_and_load(work: SaveAndLoad, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
-    """One round on a fresh server, and a second one started on its file.
+    """Run one round: save on a fresh server, then start a second server from its snapshot.
 
     Raises:
         BenchError: A server failed, or did not finish within ``SAVE_TIMEOUT_S``.
@@ -69,7 +69,7 @@ def save_and_load(work: SaveAndLoad, kind: ServerKind, *, quick: bool, core: int
 def save_under_writes(
     work: SaveUnderWrites, kind: ServerKind, *, quick: bool, core: int | None
 ) -> dict[str, float]:
-    """Memory of the server and its children, sampled while it saves and its keys are overwritten.
+    """Sample the memory of the server and its children during a BGSAVE while its keys are overwritten.
 
     Raises:
         BenchError: A server or the load failed.
@@ -78,7 +78,8 @@ def save_under_writes(
     with running(kind, core=core) as server:
         fill(server.port, keys=keys, key_size=16, value_size=work.value_size)
         with _overwriting(server.port, keys, work.value_size):
-            # What the load itself takes, in buffers and larger blocks, is there before.
+            # Let the load allocate its buffers and larger blocks first, so that they are part of the
+            # baseline.
             time.sleep(1.0)
             before_bytes = _family_bytes(server.pid)
             with _peak(server.pid) as peak_bytes:
@@ -89,7 +90,7 @@ def save_under_writes(
 def full_sync(
     work: FullSync, kind: ServerKind, *, quick: bool, core: int | None, replica_core: int | None
 ) -> dict[str, float]:
-    """From REPLICAOF to a link that is up.
+    """Measure the time from REPLICAOF until the replication link is up.
 
     Raises:
         BenchError: A server failed, or the link did not come up within ``SAVE_TIMEOUT_S``.
@@ -110,7 +111,7 @@ def full_sync(
 def acknowledged(
     work: Acknowledged, kind: ServerKind, *, quick: bool, core: int | None, load_core: int | None
 ) -> dict[str, float]:
-    """Plain and acknowledged on the same two servers, one after the other.
+    """Measure throughput in eventual mode and then in acknowledged mode, on the same two servers.
 
     Raises:
         BenchError: A server or the load failed.
@@ -140,10 +141,10 @@ def acknowledged(
 
 
 def follow(port: int, primary_port: int) -> None:
-    """Make a server a replica, and wait until it has everything.
+    """Make the server at ``port`` a replica and wait for its initial sync.
 
     Raises:
-        BenchError: It refused, or the link did not come up within ``SAVE_TIMEOUT_S``.
+        BenchError: REPLICAOF failed, or the link did not come up within ``SAVE_TIMEOUT_S``.
     """
     with contextlib.closing(Connection(port)) as connection:
         connection.run((("REPLICAOF", "127.0.0.1", str(primary_port)),))
@@ -154,10 +155,10 @@ def follow(port: int, primary_port: int) -> None:
 
 
 def wait_for(ready: Callable[[], bool], *, what: str) -> None:
-    """Poll until ``ready``.
+    """Poll until ``ready`` returns true.
 
     Raises:
-        BenchError: ``SAVE_TIMEOUT_S`` passed.
+        BenchError: ``SAVE_TIMEOUT_S`` elapsed.
     """
     deadline_ms = clock.monotonic_ms() + int(SAVE_TIMEOUT_S * 1_000)
     while not ready():
@@ -167,7 +168,7 @@ def wait_for(ready: Callable[[], bool], *, what: str) -> None:
 
 
 def save(server: Server) -> float:
-    """Seconds that a BGSAVE takes."""
+    """Run BGSAVE and return its duration in seconds."""
     start_ms = clock.monotonic_ms()
     with contextlib.closing(Connection(server.port)) as connection:
         connection.run((("BGSAVE",),))
@@ -181,7 +182,7 @@ def save(server: Server) -> float:
 
 @contextlib.contextmanager
 def _overwriting(port: int, keys: int, value_size: int) -> Iterator[None]:
-    """Overwrite random keys until the end."""
+    """Overwrite random keys in the background for the duration of the block."""
     done = threading.Event()
     failures: list[Exception] = []
 
@@ -217,7 +218,7 @@ def _overwriting(port: int, keys: int, value_size: int) -> Iterator[None]:
 
 
 def _family_bytes(pid: int) -> int:
-    """Proportional memory of a process and its children: what a fork shares counts once."""
+    """Return the total PSS of a process and its children, so that copy-on-write pages count once."""
     total = 0
     for process in [pid, *(child.pid for child in psutil.Process(pid).children(recursive=True))]:
         with contextlib.suppress(ProcessLookupError):
@@ -227,7 +228,7 @@ def _family_bytes(pid: int) -> int:
 
 @contextlib.contextmanager
 def _peak(pid: int) -> Iterator[list[int]]:
-    """The most memory that a process and its children take meanwhile."""
+    """Track the peak memory of a process and its children during the block, in a one-element list."""
     done, peak_bytes = threading.Event(), [0]
 
     def sample() -> None:

@@ -1,4 +1,4 @@
-"""Carrying out the rows about new keys for a cache that is full."""
+"""Runner for writes of new keys to a full cache."""
 
 from statistics import fmean
 
@@ -6,22 +6,22 @@ from pycluster.bench import _loadgen, processes
 from pycluster.bench.rows.kinds import FullCache
 from pycluster.bench.servers import BenchError, Server, ServerKind, running
 
-# Of so many, hardly one is drawn twice: keys are new.
+# Large enough that a random key almost never repeats, so every key is new.
 KEY_RANGE = 1_000_000_000
 KEY_BYTES = 16
 CONNECTIONS = 50
 PIPELINE = 16
 TURNS = 10
-"""A machine's speed changes from second to second: the two caches take turns."""
+"""The two caches alternate this many times, because the machine's speed varies from second to second."""
 PEER_POLICY = "allkeys-lru"
-"""What other servers have of all that is measured."""
+"""Peers run this policy as the baseline for each of the policies measured."""
 
 
 def full_cache(work: FullCache, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
-    """Store new keys in an empty cache, and in one that has been filled twice over."""
+    """Compare writes of new keys to an empty cache and to one that has been filled twice over."""
     policy = work.policy if kind.name == "pycluster" else PEER_POLICY
     limit_bytes = work.maxmemory_bytes_quick if quick else work.maxmemory_bytes
-    # As many as fit with what any server needs for a key.
+    # Few enough keys to fit without eviction, whatever the server's per-key overhead.
     ops = limit_bytes // (2 * (KEY_BYTES + work.value_size))
     options = ("--maxmemory", str(limit_bytes), "--maxmemory-policy", policy)
     with (
@@ -38,7 +38,7 @@ def full_cache(work: FullCache, kind: ServerKind, *, quick: bool, core: int | No
 
 
 def _store(server: Server, work: FullCache, *, ops: int, seed: int) -> float:
-    """Store so many keys; microseconds of the server's processor time for each."""
+    """Write ``ops`` keys and return the server's CPU time per write, in microseconds."""
     before_ns = processes.cpu_ns(server.pid)
     report = _loadgen.run(
         "127.0.0.1",

@@ -1,4 +1,4 @@
-"""Carrying out the rows about keys that expire."""
+"""Runners for key expiry."""
 
 import contextlib
 import random
@@ -13,17 +13,17 @@ from pycluster.runtime import clock
 
 KEYS_PER_BATCH = 1_000
 FILL_PER_S = 40_000
-"""How fast a server is filled at least: deadlines begin when it is."""
+"""Minimum assumed fill rate. The first keys expire once a fill at this rate would be complete."""
 GONE_WITHIN_S = 60.0
 POLL_INTERVAL_S = 0.05
 EVENT = "__keyevent@0__:expired"
 
 
 def expiry_lag(work: ExpiryLag, server: Server, *, quick: bool) -> dict[str, float]:
-    """Keys whose deadlines are spread evenly, and how late a subscriber hears of each.
+    """Spread expiry times evenly and measure how late a subscriber receives each notification.
 
     Raises:
-        BenchError: The server was filled too slowly, or nothing expired.
+        BenchError: The fill was too slow, or no key expired.
     """
     keys = work.keys_quick if quick else work.keys
     with contextlib.closing(Connection(server.port)) as listener:
@@ -39,10 +39,10 @@ def expiry_lag(work: ExpiryLag, server: Server, *, quick: bool) -> dict[str, flo
 
 
 def expiry_storm(work: ExpiryStorm, server: Server, *, quick: bool) -> dict[str, float]:
-    """Keys that expire in one second, while another client asks for a string.
+    """Expire all keys within one second while another client sends GETs.
 
     Raises:
-        BenchError: The server was filled too slowly, or keys are still there long after their time.
+        BenchError: The fill was too slow, or keys remain long after their expiry time.
     """
     with contextlib.closing(Connection(server.port)) as connection:
         start_ms = _fill(connection, work.keys_quick if quick else work.keys, spread_s=1.0)
@@ -63,7 +63,7 @@ def expiry_storm(work: ExpiryStorm, server: Server, *, quick: bool) -> dict[str,
 
 
 def _fill(connection: Connection, keys: int, *, spread_s: float) -> int:
-    """Write keys named for their deadlines; the Unix time in milliseconds at which the first ones expire."""
+    """Write keys whose names contain their expiry time. Return the Unix time in ms at which expiry starts."""
     start_ms = clock.unix_ms() + 1_000 + 1_000 * keys // FILL_PER_S
     rng = random.Random(keys)
     for first in range(0, keys, KEYS_PER_BATCH):
@@ -81,7 +81,7 @@ def _fill(connection: Connection, keys: int, *, spread_s: float) -> int:
 
 
 def _hear(listener: Connection, end_ms: float) -> list[int]:
-    """How late each message about an expired key came, in milliseconds, up to a Unix time."""
+    """Return the delay in ms of each expiry notification received until the Unix time ``end_ms``."""
     lags_ms: list[int] = []
     while (now_ms := clock.unix_ms()) < end_ms:
         select.select([listener], [], [], (end_ms - now_ms) / 1_000)

@@ -1,4 +1,4 @@
-"""Carrying out the rows about starting, and about what an idle node costs."""
+"""Runners for startup time and the cost of an idle node."""
 
 import contextlib
 import functools
@@ -25,7 +25,7 @@ from pycluster.bench.servers import (
 )
 from pycluster.runtime import clock
 
-# A fresh server is left alone this long before it counts as idle.
+# How long a fresh server settles before it is considered idle.
 IDLE_SETTLE_S = 1.0
 MEGABYTE = 1_000_000
 
@@ -36,7 +36,7 @@ def idle_node(work: IdleNode, kind: ServerKind, *, quick: bool, core: int | None
 
 
 def _idle_cost(pids: list[int], *, idle_s: float) -> dict[str, float]:
-    """Mean memory and CPU of idle processes, over ``idle_s``."""
+    """Return the mean memory and CPU usage of idle processes over ``idle_s`` seconds."""
     time.sleep(IDLE_SETTLE_S)
     before_ns, start_ns = sum(map(processes.cpu_ns, pids)), time.monotonic_ns()
     time.sleep(idle_s)
@@ -107,7 +107,7 @@ def _serves(port: int) -> bool:
 
 
 def _node_pid(directory: Path, port: int) -> int:
-    """The process of a node, from the file it writes (see docs/architecture.md)."""
+    """Return a node's pid from its ``node.json`` (see docs/architecture.md)."""
     path = directory / "nodes" / str(port) / "node.json"
     try:
         pid = int(json.loads(path.read_text(encoding="utf-8"))["pid"])

@@ -1,4 +1,4 @@
-"""Carrying out the row about how long others wait while one client reads a very large value."""
+"""Runner for the latency of other clients while one client reads a very large value."""
 
 import contextlib
 import time
@@ -10,11 +10,11 @@ from pycluster.bench.wire import Connection, encode
 
 PIECE_BYTES = 1_000_000
 SETTLE_S = 0.5
-"""For the server to give back what it took to receive the value: that is not the GET's doing."""
+"""Time for the server to free its receive buffer, so that this cost is not attributed to the GET."""
 
 
 def large_get(work: LargeGet, server: Server, *, quick: bool) -> dict[str, float]:
-    """Store the value, then read it once while another client asks for a small one all the time.
+    """Store the large value, then read it once while another client keeps reading a small one.
 
     Raises:
         BenchError: A command failed.

@@ -1,4 +1,4 @@
-"""Carrying out one round of a load, closed or open, against a server that runs."""
+"""Run one round of closed-loop or open-loop load against a running server."""
 
 import contextlib
 import threading
@@ -19,14 +19,14 @@ from pycluster.bench.servers import (
 from pycluster.bench.wire import Connection
 
 WRITES_DURATION_S = 0.5
-"""How long the writer beside a load goes on before it looks whether that is over."""
+"""Duration of each burst of the background writer, between checks of its stop event."""
 
 LOGIN = ("loader", "secret")
-"""User and password of clients that are not the default user."""
+"""User name and password for benchmarks that run as an ACL user."""
 
 
 def fill_for(work: ClosedLoop | OpenLoop | RequestLoad, server: Server) -> None:
-    """Give reads something to find, and the clients a user to be."""
+    """Populate the keys that the benchmark reads, and create its ACL user if it needs one."""
     if isinstance(work, ClosedLoop) and work.rules:
         with contextlib.closing(Connection(server.port)) as connection:
             connection.run([("ACL", "SETUSER", LOGIN[0], "reset", "on", f">{LOGIN[1]}", *work.rules)])
@@ -44,14 +44,14 @@ def fill_for(work: ClosedLoop | OpenLoop | RequestLoad, server: Server) -> None:
                 key_range=None,
             )
         case ClosedLoop(key_range=int(keys)):
-            # Keys of 16 bytes are those of redis-benchmark -r.
+            # 16-byte keys match the names that `redis-benchmark -r` generates.
             fill(server.port, keys=keys, key_size=16, value_size=work.value_size)
         case OpenLoop():
             fill(server.port, keys=work.keys, key_size=work.key_size, value_size=work.value_size)
 
 
 def load(work: ClosedLoop | OpenLoop | RequestLoad, server: Server, *, quick: bool) -> dict[str, float]:
-    """One round against a running server, with the CPU it took there."""
+    """Run one round against a running server and return its metrics, including the server's CPU time."""
     if isinstance(work, RequestLoad):
         return request_load(work, server, quick=quick)
     before_ns = processes.cpu_ns(server.pid)
@@ -107,7 +107,7 @@ def load(work: ClosedLoop | OpenLoop | RequestLoad, server: Server, *, quick: bo
 
 @contextlib.contextmanager
 def _written_to(work: ClosedLoop, server: Server) -> Iterator[None]:
-    """Write to some of the keys at the rate that the row wants, if any."""
+    """Write to the keys in the background at ``writes_per_s``, if the benchmark sets it."""
     keys = work.key_range
     if not work.writes_per_s or keys is None:
         yield

@@ -1,4 +1,4 @@
-"""Carrying out the rows of ``rows/``: the rounds, and which runner does a kind of work."""
+"""Run the rounds of a benchmark, dispatching to the runner for its type."""
 
 import contextlib
 import os
@@ -89,12 +89,12 @@ from pycluster.bench.servers import (
 from pycluster.bench.tls_port import TlsPort
 
 Numbers: TypeAlias = dict[str, float]
-"""Figure name to value."""
+"""Maps a metric name to its value."""
 
 
 @attrs.frozen(kw_only=True)
 class Cores:
-    """Which core the servers get and which the load; None: not pinned."""
+    """The CPU cores of the servers and of the load generator. None means not pinned."""
 
     server: int | None
     load: int | None
@@ -103,10 +103,10 @@ class Cores:
 def measure(
     work: AnyWork, kinds: tuple[ServerKind, ...], *, rounds: int, quick: bool, cores: Cores
 ) -> list[list[Numbers]]:
-    """Carry out a row ``rounds`` times for each server, by turns (A B A B ...); one list of rounds a server.
+    """Run ``rounds`` rounds per server, interleaved (A B A B ...). Return one list of rounds per server.
 
     Raises:
-        BenchError: A server or a tool failed, or the load met errors.
+        BenchError: A server or tool failed, or the load got errors.
     """
     if isinstance(work, ClosedLoop | OpenLoop | RequestLoad):
         with contextlib.ExitStack() as stack:
@@ -127,12 +127,12 @@ def measure_running(
     quick: bool,
     cores: Cores,
 ) -> list[list[Numbers]]:
-    """The same with servers that :func:`start` has started for this row, or for one that wants the same."""
+    """Like :func:`measure`, but on servers that :func:`start` started with this benchmark's configuration."""
     results: list[list[Numbers]] = [[] for _ in servers]
     with pinned(cores.load):
         for server in servers:
             fill_for(work, server)
-            load(work, server, quick=True)  # warms caches, tables and connections; not counted
+            load(work, server, quick=True)  # warms up caches, tables and connections; discarded
         for _ in range(rounds):
             for result, server in zip(results, servers, strict=True):
                 result.append(load(work, server, quick=quick))
@@ -142,7 +142,7 @@ def measure_running(
 def start(
     stack: contextlib.ExitStack, work: ClosedLoop | OpenLoop | RequestLoad, kind: ServerKind, cores: Cores
 ) -> Server:
-    """Start a server as the row wants it, with its replicas: they run beside the load."""
+    """Start a server configured for the benchmark. Its replicas share the load generator's core."""
     if not isinstance(work, ClosedLoop):
         return stack.enter_context(running(kind, core=cores.server))
     tls, options = None, (*AT_ONCE, *work.options)
@@ -252,7 +252,7 @@ def _measure_fresh(
 
 
 def choose_cores(server: int | None, load: int | None) -> Cores:
-    """The cores asked for, by default the first two that this process may use; unpinned if there is but one.
+    """Return the requested cores, defaulting to the first two available, or to no pinning on a single core.
 
     Raises:
         BenchError: A core is not available to this process.

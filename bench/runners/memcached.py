@@ -1,4 +1,4 @@
-"""Carrying out the rows about memcached's protocol, on a node alone and on memcached with one thread."""
+"""Runners for the memcached protocol, on a standalone node and on single-threaded memcached."""
 
 import contextlib
 import subprocess
@@ -15,7 +15,7 @@ from pycluster.bench.rows.kinds import KEY_RANGE, MemcachedHits, MemcachedItems,
 from pycluster.bench.servers import BenchError, ServerKind, ask, free_ports, pinned, running, stop, wait_until
 
 MEMORY_MB = 1_024
-"""Enough for all values of a load."""
+"""Enough to hold all values of a load without eviction."""
 TIMES_STORED = 3
 BATCH = 50
 VALUE = b"v" * 1_000
@@ -23,7 +23,7 @@ VALUE = b"v" * 1_000
 
 @attrs.frozen
 class _Place:
-    """A server for memcached's clients."""
+    """The port and pid of a server that speaks the memcached protocol."""
 
     port: int
     pid: int
@@ -32,7 +32,7 @@ class _Place:
 def memcached_load(
     work: MemcachedLoad, kind: ServerKind, *, quick: bool, core: int | None
 ) -> dict[str, float]:
-    """One round on a fresh server that has all keys, with the CPU that it took there."""
+    """Run one round on a fresh, prefilled server and return its metrics, including the server's CPU time."""
     reads = work.command in ("get", "mg")
     is_meta = work.command in ("mg", "ms")
     with _running(kind, core=core, memory_mb=MEMORY_MB) as server:
@@ -66,7 +66,7 @@ def memcached_load(
 def memcached_items(
     work: MemcachedItems, kind: ServerKind, *, quick: bool, core: int | None
 ) -> dict[str, float]:
-    """Store more than there is room for, and count what is there."""
+    """Store more data than the cache can hold, and count the items that remain."""
     memory_mb = work.memory_mb_quick if quick else work.memory_mb
     with (
         _running(kind, core=core, memory_mb=memory_mb) as server,
@@ -84,9 +84,9 @@ def memcached_items(
 def memcached_hits(
     work: MemcachedHits, kind: ServerKind, *, quick: bool, core: int | None
 ) -> dict[str, float]:
-    """Ask for keys and store those that are missing."""
+    """Measure the hit rate of a cache-aside workload: get keys and store the ones that miss."""
     memory_mb = work.memory_mb_quick if quick else work.memory_mb
-    # About four times as many keys as there is room for.
+    # About four times as many keys as the cache can hold.
     keys = scanned_zipf(1.0, keys=memory_mb * 3_500, requests=memory_mb * 35_000)
     hits = 0
     with (
@@ -104,9 +104,9 @@ def memcached_hits(
 
 @contextlib.contextmanager
 def _running(kind: ServerKind, *, core: int | None, memory_mb: int) -> Iterator[_Place]:
-    """A server with so much memory for a cache; raises BenchError."""
+    """Run a cache server with ``memory_mb`` of memory. Raises `BenchError` on failure."""
     if kind.name == "pycluster":
-        # The node's own port is looked for in the same range.
+        # Use a range separate from the one in which the node's RESP port is chosen.
         port = free_ports(1, start=20_000, end=24_000)
         limits = ("--maxmemory", f"{memory_mb}mb", "--maxmemory-policy", "allkeys-s3fifo")
         with running(kind, core=core, options=("--memcached-port", str(port), *limits)) as node:

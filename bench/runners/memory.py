@@ -1,4 +1,4 @@
-"""Carrying out the rows about what a key or a member takes beyond its own bytes."""
+"""Runners for the memory overhead per key or collection member."""
 
 import time
 
@@ -42,7 +42,7 @@ def collection_memory(
 
 
 def settled_rss_bytes(pid: int) -> int:
-    """Resident bytes once they no longer change: tables may still be growing or buffers be given back."""
+    """Return the RSS once it is stable, since tables may still be resizing and buffers being freed."""
     last_bytes = -1
     for _ in range(SETTLE_CHECKS_MAX):
         rss_bytes = processes.memory_use(pid).rss_bytes

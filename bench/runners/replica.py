@@ -1,4 +1,4 @@
-"""Carrying out the row about what a replica costs its primary."""
+"""Runner for the CPU cost that a replica imposes on its primary."""
 
 import contextlib
 import statistics
@@ -10,14 +10,16 @@ from pycluster.bench.runners.durability import AT_ONCE, ROOMY, follow, wait_for
 from pycluster.bench.servers import BenchError, Server, ServerKind, info, running
 
 TURNS = 3
-"""How often the two primaries take turns in one round."""
+"""Alternations between the two primaries per round."""
 VALUE_BYTES = 100
 
 
 def replica_cost(
     work: ReplicaCost, kind: ServerKind, *, quick: bool, core: int | None, replica_core: int | None
 ) -> dict[str, float]:
-    """Two primaries, as one that has had a replica goes on writing its backlog.
+    """Compare a primary that has a replica with one that does not.
+
+    Two primaries are needed because a primary keeps writing its backlog after its replica disconnects.
 
     Raises:
         BenchError: A server or the load failed, or the replica lost its link.
@@ -44,7 +46,7 @@ def replica_cost(
 
 
 def _cpu_us(primary: Server, replica: Server | None, requests: int) -> float:
-    """The primary's processor time for a SET, with what it sends to the replica after the last reply."""
+    """Return the primary's CPU time per SET, including replication traffic sent after the last reply."""
     before_ns = processes.cpu_ns(primary.pid)
     redis_benchmark.run(
         primary.port,

@@ -1,4 +1,4 @@
-"""Carrying out the row about a full cache that many clients write large values to."""
+"""Runner for many clients writing large values to a full cache."""
 
 import contextlib
 from concurrent.futures import ThreadPoolExecutor
@@ -14,14 +14,14 @@ SMALL_BYTES = 200
 
 
 def write_storm(work: WriteStorm, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
-    """Fill the cache with small values, write large ones, and see how much memory that took at most."""
+    """Fill the cache with small values, write large ones, and report the peak memory usage."""
     options = ("--maxmemory", str(work.maxmemory_bytes), "--maxmemory-policy", "allkeys-lru")
     count = work.values_quick if quick else work.values
     with running(kind, core=core, options=options) as server:
         fill(server.port, keys=work.maxmemory_bytes // SMALL_BYTES, value_size=SMALL_BYTES)
 
         def write(client: int) -> int:
-            """Write some values one after the other; how many were refused."""
+            """Write values sequentially and return the number of rejected writes."""
             with contextlib.closing(Connection(server.port)) as connection:
                 value = "x" * work.size_bytes
                 keys = (f"large:{client}:{number}" for number in range(count))

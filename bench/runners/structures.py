@@ -1,4 +1,4 @@
-"""Carrying out the rows about collections, transactions and pub/sub."""
+"""Runners for collections, transactions and pub/sub."""
 
 import contextlib
 import time
@@ -18,7 +18,9 @@ COMMANDS_PER_BATCH = 20
 SCORE_BYTES = 8
 FREEING_S = 5.0
 STARTING_S = 0.5
-"""A node answers while it still loads its modules: that is not the collection's doing."""
+"""A node serves requests while it is still importing modules. Wait, so that this is not measured as a
+stall.
+"""
 CONTROL_MEMBERS = 1_000
 
 _WRITE_VERBS: dict[Structure, str] = {"hash": "HSET", "set": "SADD", "sorted-set": "ZADD", "list": "RPUSH"}
@@ -26,7 +28,7 @@ _REMOVE_VERBS: dict[Structure, str] = {"hash": "HDEL", "set": "SREM", "sorted-se
 
 
 def request_load(work: RequestLoad, server: Server, *, quick: bool) -> Numbers:
-    """One round of an operation against a running server.
+    """Run one round of the benchmark's operation against a running server.
 
     Raises:
         BenchError: A command failed.
@@ -43,8 +45,8 @@ def request_load(work: RequestLoad, server: Server, *, quick: bool) -> Numbers:
             audience.append(listener)
         replies = len(work.operation) * work.pipeline
         heard_bytes = _message_bytes(work) * work.pipeline
-        # Parsing replies here would be the bottleneck: the first batch tells their length. The ids of XADD
-        # differ in theirs, and are counted.
+        # Parsing replies would be the bottleneck, so measure their length on the first batch and skip that
+        # many bytes afterwards. XADD ids vary in length, so those replies are parsed and counted.
         fixed = connection.measure_reply(batch, replies) if work.operation[0][0] != "XADD" else None
         if fixed is None:
             connection.send(batch)
@@ -68,7 +70,7 @@ def request_load(work: RequestLoad, server: Server, *, quick: bool) -> Numbers:
 
 
 def _message_bytes(work: RequestLoad) -> int:
-    """Bytes that a subscriber gets for one operation, in RESP2."""
+    """Return the RESP2 bytes that a subscriber receives per operation."""
     if not work.subscribers:
         return 0
     _, channel, payload = work.operation[0]
@@ -76,7 +78,7 @@ def _message_bytes(work: RequestLoad) -> int:
 
 
 def fill_collections(work: CollectionMemory, server: Server, *, quick: bool) -> tuple[int, int]:
-    """Fill a server; the number that the overhead is divided by (keys or members), and the payload in bytes.
+    """Fill a server. Return the divisor for the overhead (keys or members) and the payload in bytes.
 
     Raises:
         BenchError: A command failed.
@@ -98,7 +100,7 @@ def fill_collections(work: CollectionMemory, server: Server, *, quick: bool) -> 
 
 
 def stall(work: Stall, server: Server, *, quick: bool) -> Numbers:
-    """Grow, shrink and delete one large collection while another client asks for a string all the time.
+    """Grow, shrink and delete one large collection while another client sends GETs continuously.
 
     Raises:
         BenchError: A command failed.
@@ -129,7 +131,7 @@ def _send_all(connection: Connection, commands: Iterator[Command]) -> None:
 
 
 def _batches(commands: Iterator[Command]) -> Iterator[tuple[bytes, int]]:
-    """Commands by the pipeline, encoded, with their number."""
+    """Yield encoded pipelines, each with its number of commands."""
     batch: list[bytes] = []
     for command in commands:
         batch.append(encode(command))
@@ -151,11 +153,12 @@ def _member_bytes(structure: Structure) -> int:
 
 
 def _writes(structure: Structure, key: str, members: int) -> Iterator[Command]:
-    """Commands that write so many distinct members under a key."""
+    """Yield commands that write ``members`` distinct members to ``key``."""
     for start in range(0, members, MEMBERS_PER_COMMAND):
         words: list[str] = []
         for index in range(start, min(start + MEMBERS_PER_COMMAND, members)):
-            # Scattered, so that a sorted set does not grow at one end only, and no number.
+            # Scatter the values, so that a sorted set does not only grow at one end. Prefixes keep them
+            # non-numeric.
             scattered = index * 2_654_435_761 % (1 << 32)
             match structure:
                 case "hash":
@@ -168,7 +171,7 @@ def _writes(structure: Structure, key: str, members: int) -> Iterator[Command]:
 
 
 def _removals(structure: Structure, key: str, members: int) -> Iterator[Command]:
-    """Commands that remove so many of the members that :func:`_writes` has written."""
+    """Yield commands that remove ``members`` of the members written by :func:`_writes`."""
     if structure == "list":
         for _ in range(0, members, MEMBERS_PER_COMMAND):
             yield ("LPOP", key, str(MEMBERS_PER_COMMAND))

@@ -1,4 +1,4 @@
-"""A Kubernetes without machines: API server, scheduler, and the controllers that make pods and jobs."""
+"""A Kubernetes control plane without kubelets: API server, scheduler, and the pod and job controllers."""
 
 import json
 import subprocess
@@ -17,35 +17,35 @@ ADDRESS = "127.0.0.1"
 
 @attrs.frozen
 class Kubernetes:
-    """Its command line."""
+    """Runs `kubectl` and `helm` against the control plane."""
 
     config: Path
 
     def run(self, *words: str, text: str = "") -> subprocess.CompletedProcess[str]:
-        """Run `kubectl` or `helm`, with this text as its input."""
+        """Run `kubectl` or `helm` with ``text`` as standard input."""
         words = (*words, f"--kubeconfig={self.config}")
         return subprocess.run(words, input=text, capture_output=True, text=True, check=False, timeout=60)
 
     def succeed(self, *words: str, text: str = "") -> str:
-        """What it prints; ends the program if it fails."""
+        """Run a command and return its output. Exits the program if the command fails."""
         done = self.run(*words, text=text)
         if done.returncode:
             raise SystemExit(f"{' '.join(words)}: {done.stderr}")
         return done.stdout
 
     def get(self, *words: str) -> Any:
-        """An object, or a list of them."""
+        """Return an object or a list of objects from `kubectl get`."""
         return json.loads(self.succeed("kubectl", "get", *words, "--output=json"))
 
     def apply(self, *objects: dict[str, Any]) -> None:
-        """Make objects."""
+        """Create or update objects with `kubectl apply`."""
         text = json.dumps({"apiVersion": "v1", "kind": "List", "items": objects})
         self.succeed("kubectl", "apply", "--filename=-", text=text)
 
 
 @contextmanager
 def running(place: Path, port: int) -> Iterator[Kubernetes]:
-    """Start it, with its files at ``place`` and five ports from ``port`` on."""
+    """Run the control plane, with its files in ``place`` and five consecutive ports starting at ``port``."""
     store, peers, api, controllers, scheduler = (f"{port + index}" for index in range(5))
     key, tokens, config = place / "key", place / "tokens", place / "config"
     subprocess.run(["openssl", "genrsa", "-out", key, "2048"], check=True, capture_output=True)
@@ -103,7 +103,7 @@ def running(place: Path, port: int) -> Iterator[Kubernetes]:
 
 
 def wait_until(condition: Callable[[], bool], what: str) -> None:
-    """Wait until it is true; ends the program if it takes too long."""
+    """Poll until ``condition`` returns true. Exits the program after ``WAIT_S``."""
     end_s = time.monotonic() + WAIT_S
     while not condition():
         if time.monotonic() > end_s:

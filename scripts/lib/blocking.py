@@ -1,6 +1,7 @@
-"""Makes the client's blocking modules from its async ones: the work of ``scripts/blocking``.
+"""Generate the client's blocking modules from its async modules. Implements ``scripts/blocking``.
 
-Layout and comments stay. A statement whose first line ends with ``# async only`` is left out, as a whole.
+Formatting and comments are preserved. A statement whose first line ends with ``# async only`` is omitted
+entirely.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ MODULES: Final = {
     "patterns/spreading/async_spread_keys.py": "patterns/spreading/spread_keys.py",
     "patterns/writing/async_write_through.py": "patterns/writing/write_through.py",
 }
-"""What is made from what, in ``client/``."""
+"""Maps each async module to the blocking module generated from it, relative to ``client/``."""
 
 NAMES: Final = {
     "__aenter__": "__enter__",
@@ -42,7 +43,7 @@ NAMES: Final = {
     "check_async": "check_blocking",
     "make_async_executor": "make_executor",
 }
-"""Names that differ by more than an "async" at their beginning."""
+"""Names whose blocking counterpart differs by more than the "async" prefix."""
 
 WORDS: Final = {
     r"\ban (?=``async with)": "a ",
@@ -64,13 +65,13 @@ WORDS: Final = {
     r"\bis awaited after a commit\b": "runs after a commit: ``transaction.on_commit(changes.apply)``",
     r", as is always so before the client has connected\b": "",
 }
-"""Patterns and what stands in their place."""
+"""Regular expressions and their replacements."""
 
 ASYNC_ONLY: Final = "  # async only"
 
 
 def blocking(source: str) -> str:
-    """The blocking counterpart of a module's source, with imports that are not needed."""
+    """Convert an async module's source to its blocking counterpart. Unused imports are not removed here."""
     made = re.sub(r"\w+", lambda word: blocking_name(word[0]), without_async_only(source))
     for pattern, replacement in WORDS.items():
         made = re.sub(pattern, replacement, made)
@@ -78,15 +79,15 @@ def blocking(source: str) -> str:
 
 
 def blocking_name(name: str) -> str:
-    """The blocking counterpart of a name; most have the same."""
+    """Return the blocking counterpart of an identifier. Most are unchanged."""
     return NAMES.get(name) or re.sub(r"^(_?)(Async|async_)(?=\w)", r"\1", name)
 
 
 def without_async_only(source: str) -> str:
-    """A source without the statements that are marked as such.
+    """Return ``source`` without the statements marked ``# async only``.
 
     Raises:
-        ValueError: the mark stands where no statement begins.
+        ValueError: A marker is on a line where no statement begins.
     """
     lines = source.splitlines(keepends=True)
     marked = {number for number, line in enumerate(lines, 1) if line.rstrip().endswith(ASYNC_ONLY)}
@@ -104,9 +105,9 @@ def without_async_only(source: str) -> str:
 
 
 def laid_out(source: str, name: str) -> str:
-    """A source as Ruff lays it out, without imports that are not needed.
+    """Format ``source`` with Ruff and remove unused imports.
 
-    An async generator has no ``yield from``: Ruff knows the loops that become one (UP028).
+    Async generators cannot use ``yield from``, so Ruff also converts the equivalent loops (UP028).
     """
     for command in (["check", "--fix-only", "--unsafe-fixes", "--select=F401,I,UP028"], ["format"]):
         arguments = [str(RUFF), *command, "--quiet", f"--stdin-filename={CLIENT / name}", "-"]
@@ -115,7 +116,7 @@ def laid_out(source: str, name: str) -> str:
 
 
 def main(*, check: bool) -> int:
-    """Write the modules that have changed, or name them; returns the exit status."""
+    """Regenerate outdated modules, or only list them if ``check`` is set. Return the exit status."""
     status = 0
     for origin, name in MODULES.items():
         header = f"# Made from {Path(origin).name} by scripts/blocking: change that file instead.\n"

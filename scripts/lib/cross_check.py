@@ -55,7 +55,7 @@ def main() -> int:
 
 
 def generated_cases(seeds: range) -> Iterator[Case]:
-    """A valid history and a mutation of it for each seed."""
+    """Yield a valid history and a mutation of it for each seed."""
     for seed in seeds:
         rng = random.Random(seed)
         length = rng.choice((5, 20, 100))
@@ -65,7 +65,9 @@ def generated_cases(seeds: range) -> Iterator[Case]:
 
 
 def saved_cases(path: Path) -> Iterator[Case]:
-    """Each key group of a saved history, with a mutation if it is valid or else its counterexample."""
+    """Yield each key group of a saved history, plus a mutation if it is valid or its counterexample if
+    not.
+    """
     for name, history in partition(read_history(path)).items():
         label = f"{path} {name}"
         yield "saved", label, history
@@ -76,7 +78,7 @@ def saved_cases(path: Path) -> Iterator[Case]:
 
 
 def read_history(path: Path) -> Iterator[Transaction]:
-    """The inverse of ``write_history``."""
+    """Read a history saved by ``write_history``."""
     with path.open(encoding="utf-8") as file:
         for fields in map(json.loads, file):
             yield Transaction(
@@ -88,7 +90,7 @@ def read_history(path: Path) -> Iterator[Transaction]:
 
 
 def check_with(porcupine: "subprocess.Popen[str]", history: Sequence[Transaction]) -> Result:
-    """Porcupine's result for one history."""
+    """Return Porcupine's result for one history."""
     assert porcupine.stdin is not None
     assert porcupine.stdout is not None
     lines = io.StringIO()

@@ -1,4 +1,4 @@
-"""Makes the table of docs/settings.md from the engine's: the work of ``scripts/settings``."""
+"""Generate the table in docs/settings.md from the engine's settings. Implements ``scripts/settings``."""
 
 import sys
 from pathlib import Path
@@ -15,7 +15,7 @@ LIVE, AT_START = "while serving", "at the start"
 
 
 def page_with_table(page: str) -> str:
-    """The page with its table as the engine has it now; the text before it stays."""
+    """Return ``page`` with its table regenerated from the engine. The text before the table is kept."""
     text = page.partition(HEAD)[0]
     rows = (
         _row(facts) for facts in sorted(settings(), key=lambda facts: facts["name"]) if facts["has_effect"]
@@ -25,7 +25,7 @@ def page_with_table(page: str) -> str:
 
 def _row(facts: "SettingFacts") -> str:
     name = ", ".join(f"`{each}`" for each in (facts["name"], *facts["aliases"]))
-    # Where the node runs, which is nowhere in particular here.
+    # Omit a default that is just the working directory of this script.
     default = "" if facts["default"] == str(Path.cwd()) else facts["default"]
     cells = (
         name,
@@ -38,7 +38,7 @@ def _row(facts: "SettingFacts") -> str:
 
 
 def main() -> int:
-    """Write the page, or with ``--check`` only look; returns the exit status."""
+    """Update the page, or with ``--check`` only verify it. Return the exit status."""
     before = PAGE.read_text()
     after = page_with_table(before)
     if after == before:

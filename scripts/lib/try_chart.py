@@ -1,4 +1,6 @@
-"""Installs the chart into a Kubernetes without machines, and looks at what becomes of it."""
+"""Install the Helm chart into a Kubernetes control plane without kubelets, and check the resulting
+objects.
+"""
 
 import base64
 import shlex
@@ -20,7 +22,7 @@ TEXT, TRUTH, TEXTS = {"type": "string"}, {"type": "boolean"}, {"type": "array", 
 
 
 def record(**properties: Any) -> dict[str, Any]:
-    """The schema of an object with these properties and no others."""
+    """Return the schema of an object with exactly these properties."""
     return {"type": "object", "properties": properties}
 
 
@@ -56,11 +58,11 @@ DEFINITIONS = {
     ),
     ("monitoring.coreos.com", "v1", "PrometheusRule"): record(groups={"type": "array", "items": ANYTHING}),
 }
-"""As much of what cert-manager and the Prometheus Operator define as the chart uses."""
+"""The parts of the cert-manager and Prometheus Operator CRDs that the chart uses."""
 
 
 def definition(group: str, version: str, kind: str, spec: dict[str, Any]) -> dict[str, Any]:
-    """A kind of objects that Kubernetes itself does not know."""
+    """Return a CustomResourceDefinition."""
     plural = f"{kind.lower()}s"
     schema = {"openAPIV3Schema": record(spec=spec)}
     return {
@@ -77,7 +79,7 @@ def definition(group: str, version: str, kind: str, spec: dict[str, Any]) -> dic
 
 
 def machines(count: int) -> Iterable[dict[str, Any]]:
-    """Machines that nobody runs anything on, and a volume for each pod of two releases."""
+    """Yield fake Kubernetes nodes, and enough persistent volumes for the pods of two releases."""
     room = {"cpu": "8", "memory": "32Gi", "pods": "100"}
     conditions = [{"type": "Ready", "status": "True"}]
     for number in range(count):
@@ -101,13 +103,13 @@ def machines(count: int) -> Iterable[dict[str, Any]]:
 
 
 class Trial:
-    """The steps, each of which begins where the one before has ended."""
+    """The test steps, in order. Each starts from the state that the previous one left."""
 
     def __init__(self, kubernetes: Kubernetes) -> None:
         self._it = kubernetes
 
     def prepare(self) -> None:
-        """Make machines, and a namespace that admits only what is restricted as far as Kubernetes knows."""
+        """Create nodes, and a namespace that enforces the restricted Pod Security Standard."""
         self._it.apply(*machines(3))
         self._it.succeed("kubectl", "taint", "nodes", "--all", "node.kubernetes.io/not-ready-")
         labels = {"pod-security.kubernetes.io/enforce": "restricted"}
@@ -119,18 +121,20 @@ class Trial:
         wait_until(lambda: not self._it.run("kubectl", "get", kinds).returncode, "the definitions")
 
     def install(self) -> None:
-        """Three pods are on three machines, and only one may be stopped at a time."""
+        """A default install schedules three pods on three nodes."""
         self._helm("install", "pycluster")
         wait_until(lambda: len(set(self._places(SHOP))) == 3, "three pods on three machines")
 
     def upgrade_nothing(self) -> None:
-        """An upgrade that changes nothing restarts no pod, and keeps the secrets."""
+        """A no-op upgrade restarts no pod and keeps the secrets."""
         before, secrets = self._generation(), self._secrets()
         self._helm("upgrade", "pycluster", "--reset-values")
         assert (self._generation(), self._secrets()) == (before, secrets)
 
     def upgrade(self) -> None:
-        """Another password, image and memory are one change of the pods; the others' secret stays."""
+        """A new password and image, and a new memory limit, each update the pods once and keep the hosts'
+        secret.
+        """
         before, secrets = self._generation(), self._secrets()
         self._helm("upgrade", "pycluster", "--set", "auth.aclUsers.default.password=new,image.tag=v2")
         self._helm("upgrade", "pycluster", "--reuse-values", "--set", "resources.limits.memory=2Gi")
@@ -140,13 +144,13 @@ class Trial:
         assert after["pycluster-hosts"] == secrets["pycluster-hosts"]
 
     def enlarge(self) -> None:
-        """Another size of the volumes is refused, and the commands that this names make it possible."""
+        """A volume size change is rejected, and the commands in the error message make it possible."""
         size = ("--reuse-values", "--set", "persistence.size=16Gi")
         refused = self._it.run("helm", "upgrade", "pycluster", CHART, SHOP, *size)
         assert refused.returncode, "another size is accepted"
         _, patch, delete, *_ = refused.stderr.splitlines()
         pods = self._it.get("pods", SHOP)["items"]
-        # The volumes here cannot grow, so only their words are tried.
+        # These volumes cannot be resized, so only check the text of the patch command.
         assert "patch pvc data-pycluster-$n" in patch, patch
         self._it.succeed(*shlex.split(delete))
         self._helm("upgrade", "pycluster", *size)
@@ -155,14 +159,14 @@ class Trial:
         }, "pods have been replaced"
 
     def install_again(self) -> None:
-        """After an uninstallation, the same volumes and passwords are there."""
+        """Reinstalling after an uninstall keeps the volumes and passwords."""
         secrets, claims = self._secrets(), self._claims()
         self._it.succeed("helm", "uninstall", "pycluster", SHOP)
         self._helm("install", "pycluster")
         assert (self._secrets(), self._claims()) == (secrets, claims)
 
     def begin_tls(self) -> None:
-        """Certificates for pods that run are refused unless they may still be without."""
+        """Enabling TLS on running pods is rejected unless plaintext remains allowed."""
         tls = ("--reuse-values", "--set", "tls.enabled=true,tls.existingSecret=mine")
         refused = self._it.run("helm", "upgrade", "pycluster", CHART, SHOP, *tls)
         assert "It takes three upgrades" in refused.stderr, refused.stderr
@@ -173,7 +177,7 @@ class Trial:
         assert "keeps them" in refused.stderr, refused.stderr
 
     def install_everything(self) -> None:
-        """All that can be chosen is accepted, beside the first release."""
+        """A second release with every option enabled installs alongside the first."""
         self._helm("install", "all", "--set", EVERYTHING)
         endpoint = self._it.get("podmonitor", "all-pycluster", SHOP)["spec"]["podMetricsEndpoints"][0]
         assert endpoint["tlsConfig"]["ca"]["secret"]["name"] == "all-pycluster-tls"
@@ -181,14 +185,14 @@ class Trial:
         wait_until(lambda: len(self._it.get("pods", SHOP)["items"]) == 7, "the job that restores has a pod")
 
     def install_on_one_machine(self) -> None:
-        """Where there is only one machine, all pods are there."""
+        """If only one node is eligible, all pods are scheduled on it."""
         self._helm("install", "one", "--set-string", r"nodeSelector.kubernetes\.io/hostname=machine-0")
         selector = ("--selector", "app.kubernetes.io/instance=one", SHOP)
         wait_until(lambda: len(self._places(*selector)) == 3, "three pods on one machine")
         assert set(self._places(*selector)) == {"machine-0"}
 
     def apply_without_helm(self) -> None:
-        """What `helm template` prints can be applied again and again if the secrets are the user's own."""
+        """With user-supplied secrets, the output of `helm template` is deterministic and can be reapplied."""
         words = ("helm", "template", "plain", CHART, SHOP)
         own = ("--set", "auth.usersExistingSecret=own,hosts.existingSecret=own")
         text = self._it.succeed(*words, *own)
@@ -199,7 +203,7 @@ class Trial:
         self._it.succeed("helm", what, release, CHART, SHOP, *options)
 
     def _places(self, *which: str) -> list[str]:
-        """The machines of pods that have one."""
+        """Return the node names of the pods that have been scheduled."""
         pods = self._it.get("pods", *which)["items"]
         return [each["spec"]["nodeName"] for each in pods if each["spec"].get("nodeName")]
 
@@ -220,7 +224,7 @@ class Trial:
 
 
 def main() -> None:
-    """Take all steps."""
+    """Run all steps."""
     with tempfile.TemporaryDirectory() as place, running(Path(place), int(sys.argv[1])) as kubernetes:
         trial = Trial(kubernetes)
         steps = [step for name, step in vars(Trial).items() if not name.startswith("_")]

@@ -1,6 +1,6 @@
-"""Adds to a wheel a list of the libraries that are compiled into it: CycloneDX, where PEP 770 wants it.
+"""Add a CycloneDX SBOM of the compiled-in libraries to a wheel, at the location that PEP 770 specifies.
 
-python wheel_parts.py WHEEL TARGET
+Usage: python wheel_parts.py WHEEL TARGET
 """
 
 import json
@@ -15,12 +15,12 @@ CRATES = {
     "node/relay": [],
     "bench/loadgen": ["--features", "python"],
 }
-"""The crates in the wheel, and how they are built."""
+"""The crates in the wheel, with their cargo feature flags."""
 
 
 def libraries(crate: str, features: list[str], target: str) -> set[tuple[str, str, str]]:
-    """Name, version and licence of all that a crate is linked with."""
-    # What only the build needs is left out, but not C libraries, which are packages named *-src.
+    """Return the name, version and licence of every library that a crate links."""
+    # Exclude build-only dependencies, except `*-src` packages, which vendor C libraries.
     edges = {"normal,no-proc-macro": "", "normal,build": "-src"}
     found = set()
     for edge, ending in edges.items():
@@ -38,7 +38,7 @@ def libraries(crate: str, features: list[str], target: str) -> set[tuple[str, st
 
 
 def bill_of_materials(target: str) -> dict[str, Any]:
-    """The document; raises CalledProcessError if cargo does not know the crates."""
+    """Return the SBOM document. Raises `CalledProcessError` if `cargo tree` fails."""
     found = set[tuple[str, str, str]]().union(
         *(libraries(crate, features, target) for crate, features in CRATES.items())
     )
@@ -60,7 +60,7 @@ def bill_of_materials(target: str) -> dict[str, Any]:
 
 
 def main(wheel: Path, target: str) -> None:
-    """Write the list into the wheel."""
+    """Add the SBOM to the wheel."""
     with tempfile.TemporaryDirectory() as folder:
         tool = [sys.executable, "-m", "wheel"]
         subprocess.run([*tool, "unpack", "--dest", folder, wheel], check=True)

@@ -1,1 +1,1 @@
-"""Runners that start a whole cluster."""
+"""Runners that start a cluster."""

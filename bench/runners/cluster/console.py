@@ -1,4 +1,4 @@
-"""Carrying out the row about the console's page: how large it is, and how soon a browser shows something."""
+"""Runner for the console's page size and time to first paint."""
 
 import statistics
 
@@ -8,17 +8,17 @@ from pycluster.bench.runners.cluster.watched import get, reader, watched_cluster
 
 
 def console_page(work: ConsolePage, *, quick: bool) -> dict[str, float]:
-    """One round with a fresh cluster and a fresh browser. The page has its style and script in it.
+    """Run one round with a fresh cluster and browser. The page size includes its inline CSS and JavaScript.
 
     Raises:
-        BenchError: There is no chromium, or it or the console failed.
+        BenchError: Chromium is not installed, or Chromium or the console failed.
     """
     program = find_chromium()
     with watched_cluster(nodes=work.nodes, replicas=1) as cluster, browsing(program) as browser:
         with reader(cluster.console_port) as connection:
             page, data = get(connection, "/"), get(connection, "/data")
         url = f"http://127.0.0.1:{cluster.console_port}/"
-        # The first load waits for the browser's own start.
+        # The first page load includes the browser's startup time.
         first_ms = browser.first_paint_ms(url)
         paints_ms = [browser.first_paint_ms(url) for _ in range(work.loads_quick if quick else work.loads)]
     return {

@@ -1,4 +1,4 @@
-"""Carrying out the rows about primaries that die, hang or hand over: how long a writer waits."""
+"""Runner for the write downtime when a primary crashes, hangs or switches over."""
 
 import contextlib
 import functools
@@ -17,25 +17,25 @@ from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 PRIMARIES, NODES = 3, 6
 KEYS = ("b", "c", "a")
-"""One in the slots of each primary."""
+"""One key for each primary."""
 SERVED_S = 3.3
-"""A shard's owner has served for longer than three seconds before it is harmed again."""
+"""Each primary serves for more than three seconds before the next fault is injected."""
 WATCH_S = 1.0
 GIVE_UP_S = 60.0
 CLIENT_TIMEOUT_S = 0.5
-"""A server that is stopped keeps its sockets open, and a client would wait for it."""
+"""A paused server keeps its sockets open, so a client without a timeout would hang."""
 FILL_BYTES = 1_000_000
 
 
 def failover(work: Failover, kind: ServerKind, *, quick: bool) -> dict[str, float]:
-    """One cluster, harmed again and again while one client writes.
+    """Inject faults repeatedly into one cluster while a client writes.
 
     Raises:
-        BenchError: the cluster did not come up, or nobody took over within a minute.
+        BenchError: The cluster failed to start, or no replica was promoted within a minute.
     """
     times = work.times_quick if quick else work.times
     if kind.name != "pycluster":
-        # Nobody starts a killed server again, so each shard has one replica to give.
+        # Killed peers are not restarted, so each shard can fail over only once.
         times = min(times, PRIMARIES)
     gaps_ms, losses = [], 0
     with cluster_of(kind, work.node_timeout_ms) as ports, client_of(ports) as client:
@@ -56,7 +56,9 @@ def failover(work: Failover, kind: ServerKind, *, quick: bool) -> dict[str, floa
 
 
 def _harm(work: Failover, client: Cluster[bytes], key: str) -> tuple[float, int]:
-    """Harm the primary of a key; the longest gap between confirmed writes in ms, and how many were lost."""
+    """Inject the fault into the primary of ``key``. Return the longest write gap in ms and the lost
+    writes.
+    """
     primary, replica = owner_of(client, key)
     confirmed = _write_for(client, key, 0.05)
     last = time.monotonic()
@@ -73,7 +75,7 @@ def _harm(work: Failover, client: Cluster[bytes], key: str) -> tuple[float, int]
 
 
 def _write_for(client: Cluster[bytes], key: str, seconds: float) -> int:
-    """Count upwards; the last number that was confirmed."""
+    """Increment ``key`` for ``seconds`` and return the last acknowledged value."""
     end, value = time.monotonic() + seconds, 0
     while time.monotonic() < end:
         value = client.incr(key)
@@ -81,7 +83,7 @@ def _write_for(client: Cluster[bytes], key: str, seconds: float) -> int:
 
 
 def _watch(client: Cluster[bytes], key: str, last: float) -> tuple[float, int]:
-    """Write on; the longest gap in ms, and the first number that was confirmed after the harm, less one."""
+    """Keep incrementing ``key``. Return the longest write gap in ms and the value that survived the fault."""
     longest, first, end = 0.0, None, time.monotonic() + WATCH_S
     while time.monotonic() < end or first is None:
         if time.monotonic() - last > GIVE_UP_S:
@@ -95,13 +97,13 @@ def _watch(client: Cluster[bytes], key: str, last: float) -> tuple[float, int]:
 
 
 def client_of(ports: list[int], timeout_s: float = CLIENT_TIMEOUT_S) -> Cluster[bytes]:
-    """A client that finds the cluster though some of these nodes are down."""
+    """Return a client seeded with all ports, so that it finds the cluster even if some nodes are down."""
     seeds = [("127.0.0.1", port) for port in ports]
     return Cluster("127.0.0.1", ports[0], seeds=seeds, timeout_s=timeout_s)
 
 
 def owner_of(client: Cluster[bytes], key: str) -> tuple[Address, Address]:
-    """The primary of a key and its replica."""
+    """Return the addresses of the primary of ``key`` and of its replica."""
     slot = client.execute("CLUSTER", "KEYSLOT", key)
     for start, end, primary, *replicas in client.execute("CLUSTER", "SLOTS"):
         if start <= slot <= end and replicas:
@@ -111,7 +113,7 @@ def owner_of(client: Cluster[bytes], key: str) -> tuple[Address, Address]:
 
 @contextlib.contextmanager
 def cluster_of(kind: ServerKind, node_timeout_ms: int) -> Iterator[list[int]]:
-    """Three primaries with a replica each; their ports."""
+    """Run a cluster of three primaries with one replica each, and yield their ports."""
     settings = {"cluster-node-timeout": str(node_timeout_ms)}
     if kind.name == "pycluster":
         with LocalCluster(nodes=NODES, replicas=1, settings=settings) as cluster:
@@ -133,7 +135,7 @@ def cluster_of(kind: ServerKind, node_timeout_ms: int) -> Iterator[list[int]]:
 
 
 def _introduce(ports: list[int], bus_ports: list[int]) -> None:
-    """Make a cluster of servers of Valkey or Redis."""
+    """Form a cluster from Valkey or Redis servers."""
 
     def tell(port: int, *commands: tuple[str, ...]) -> None:
         with contextlib.closing(Connection(port)) as connection:
@@ -159,7 +161,7 @@ def _knows(port: int, node_id: str) -> bool:
 
 
 def _is_whole(kind: ServerKind, ports: list[int]) -> bool:
-    """Whether all slots are served, and every replica that lives follows its primary."""
+    """Return whether all slots are served and every running replica is connected to its primary."""
     alive = [port for port in ports if ask(port, b"PING")]
     if kind.name == "pycluster" and len(alive) < len(ports):
         return False

@@ -1,4 +1,4 @@
-"""How long clients of memcached wait when the primary behind their port is killed."""
+"""Runner for the downtime of memcached clients when the primary behind their port is killed."""
 
 import statistics
 import threading
@@ -18,13 +18,13 @@ from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 @attrs.define
 class _Seen:
-    """The longest time that a client has gone without an answer since this was set to 0."""
+    """The longest interval between replies on any client since the last reset."""
 
     longest_s: float = 0.0
 
 
 def memcached_failover(work: MemcachedFailover, kind: ServerKind, *, quick: bool) -> dict[str, float]:
-    """One cluster whose primary is killed again and again while clients write; raises BenchError."""
+    """Kill the primary of one cluster repeatedly while clients write. Raises `BenchError` on failure."""
     if kind.name != "pycluster":
         raise BenchError(f"{kind.name} has no replica that takes over")
     gaps_ms, is_over, seen = [], threading.Event(), _Seen()
@@ -49,7 +49,7 @@ def memcached_failover(work: MemcachedFailover, kind: ServerKind, *, quick: bool
 
 
 def _write(address: tuple[str, int], seen: _Seen, is_over: threading.Event) -> None:
-    """Write with a client's defaults, which tells of a lost connection once and then makes another."""
+    """Write with pymemcache's defaults, which raise once on a lost connection and then reconnect."""
     try:
         import pymemcache
     except ImportError as exc:

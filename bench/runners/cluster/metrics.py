@@ -1,4 +1,4 @@
-"""Carrying out the row about what it costs a node to be watched by Prometheus and in the console."""
+"""Runner for the CPU cost that Prometheus scrapes and the console impose on a node."""
 
 import os
 import signal
@@ -11,20 +11,20 @@ from pycluster.bench.runners.cluster.watched import Watched, get, reader, watche
 from pycluster.bench.servers import info
 
 CONSOLE_EVERY_S = 2
-"""How often the console's page asks for its data."""
+"""Polling interval of the console page."""
 VALUE_BYTES = 100
 SETTLE_S = 5.0
-"""A node walks over new keys to find the big ones, asked or not, which takes more than the questions do."""
+"""Time for the node's background big-key scan of the new keys, which costs more than the scrapes do."""
 
 
 def metrics_cost(work: MetricsCost, *, quick: bool) -> dict[str, float]:
-    """The node's processor time while it does nothing but answer, less that of a node whom nobody asks.
+    """Measure the CPU time of a node that only serves monitoring requests, minus its idle CPU time.
 
-    Under load, that time is far less than what two runs differ by. So the load comes first, and leaves the
-    keys, counters and histograms that the answers are made of.
+    Under load, this cost is far below the noise between runs. The load therefore runs first, to populate the
+    keys, counters and histograms that the replies are built from.
 
     Raises:
-        BenchError: The load failed, or a page did not come.
+        BenchError: The load or an HTTP request failed.
     """
     with watched_cluster(nodes=1, replicas=0) as cluster:
         node_pid = int(info(cluster.node_port, "server")["process_id"])
@@ -41,16 +41,16 @@ def metrics_cost(work: MetricsCost, *, quick: bool) -> dict[str, float]:
         time.sleep(SETTLE_S)
         before = _unasked_percent(cluster, node_pid, work.rest_s)
         node, metrics = _watched_percent(cluster, node_pid, work.watched_quick_s if quick else work.watched_s)
-        # The lower one, so that other work of the node is never taken off the figure.
+        # Use the lower baseline, so that unrelated work on the node is never subtracted from the result.
         at_rest = min(before, _unasked_percent(cluster, node_pid, work.rest_s))
     return {"node's cpu": node - at_rest, "metrics process's cpu": metrics, "node's cpu at rest": at_rest}
 
 
 def _watched_percent(cluster: Watched, node_pid: int, seconds: int) -> tuple[float, float]:
-    """The shares of a core that the node and the metrics process take while both pages are read."""
+    """Return the CPU usage of the node and of the metrics process while both pages are polled, in percent."""
     pids = (node_pid, cluster.metrics_pid)
     with reader(cluster.metrics_port) as scraper, reader(cluster.console_port) as browser:
-        # The first time, connections are made and logins judged.
+        # Warm up: the first requests open connections and authenticate.
         get(scraper, "/metrics")
         get(browser, "/data")
         before_ns, start_s = [processes.cpu_ns(pid) for pid in pids], time.monotonic()
@@ -67,7 +67,9 @@ def _watched_percent(cluster: Watched, node_pid: int, seconds: int) -> tuple[flo
 
 
 def _unasked_percent(cluster: Watched, node_pid: int, seconds: float) -> float:
-    """The node's share with the metrics process stopped, which would go on looking for its charts."""
+    """Return the node's idle CPU usage. The metrics process is paused, as it would keep polling for its
+    charts.
+    """
     os.kill(cluster.metrics_pid, signal.SIGSTOP)
     try:
         before_ns, start_s = processes.cpu_ns(node_pid), time.monotonic()

@@ -1,4 +1,4 @@
-"""Carrying out the row about slots that move to another primary: how long writes to them pause."""
+"""Runner for the write pause during a slot migration."""
 
 import contextlib
 import functools
@@ -20,21 +20,21 @@ from pycluster.client import Cluster
 NODE_TIMEOUT_MS = 2_000
 SLOTS = (0, 4_999)
 KEY = "b"
-"""Its slot, 3300, is one of them."""
+"""Hashes to slot 3300, which is in ``SLOTS``."""
 VALUE_BYTES = 100
 TIMEOUT_S = 20.0
-"""Valkey may answer nobody for seconds while it sends slots."""
+"""Valkey can be unresponsive for seconds while it migrates slots."""
 LOAD_S = 0.2
-"""How long the load goes on before it looks whether it is over."""
+"""Duration of each burst of load, between checks of the stop event."""
 REST_S = 0.3
-"""The writer goes on for so long before and after a move."""
+"""How long the writer runs before and after each migration."""
 
 
 def slot_move(work: SlotMove, kind: ServerKind, *, quick: bool) -> dict[str, float]:
-    """Slots move there and back between two primaries, while load is on all of them.
+    """Migrate slots back and forth between two primaries, with load on all slots.
 
     Raises:
-        BenchError: the cluster did not come up, or the slots have not moved.
+        BenchError: The cluster failed to start, or a migration failed.
     """
     gaps_ms: list[float] = []
     with cluster_of(kind, NODE_TIMEOUT_MS) as ports, client_of(ports, TIMEOUT_S) as client:
@@ -54,7 +54,7 @@ def slot_move(work: SlotMove, kind: ServerKind, *, quick: bool) -> dict[str, flo
 
 @contextlib.contextmanager
 def _beside(*jobs: Callable[[threading.Event], None]) -> Iterator[None]:
-    """Run these until the event that they get is set; raises what they raise."""
+    """Run ``jobs`` in threads during the block, then set their stop event and re-raise their exceptions."""
     is_over = threading.Event()
     with ThreadPoolExecutor(len(jobs)) as pool:
         running = [pool.submit(job, is_over) for job in jobs]
@@ -67,10 +67,10 @@ def _beside(*jobs: Callable[[threading.Event], None]) -> Iterator[None]:
 
 
 class _Writer:
-    """A client that writes to one key all the time, and goes at once where it is sent.
+    """A client that writes to one key continuously and follows MOVED immediately.
 
     Attributes:
-        longest_s: The longest time from one confirmed write to the next, since somebody has set it to 0.
+        longest_s: The longest interval between acknowledged writes since this was last reset to 0.
     """
 
     def __init__(self, ports: list[int]) -> None:
@@ -78,7 +78,7 @@ class _Writer:
         self._ports = ports
 
     def run(self, is_over: threading.Event) -> None:
-        """Write until it is over; the first of the ports has the key now."""
+        """Write until ``is_over`` is set, starting at the first port, which currently owns the key."""
         with contextlib.ExitStack() as stack:
             nodes = {port: stack.enter_context(contextlib.closing(Connection(port))) for port in self._ports}
             port, request, last = self._ports[0], encode(("INCR", KEY)), time.perf_counter()
@@ -94,7 +94,7 @@ class _Writer:
 
 
 def _load(port: int, work: SlotMove, is_over: threading.Event) -> None:
-    """SETs at a fixed rate to keys of all slots."""
+    """Send SETs at a fixed rate to keys in all slots."""
     while not is_over.is_set():
         _loadgen.run(
             "127.0.0.1",
@@ -111,13 +111,13 @@ def _load(port: int, work: SlotMove, is_over: threading.Event) -> None:
 
 
 def _primaries(client: Cluster[bytes]) -> list[tuple[int, str]]:
-    """Port and id of the primaries; who has the lowest slots comes first."""
+    """Return the port and id of each primary, ordered by slot range."""
     shown = sorted(client.execute("CLUSTER", "SLOTS"), key=lambda slots: int(slots[0]))
     return [(primary[1], primary[2].decode()) for _, _, primary, *_ in shown]
 
 
 def _move(client: Cluster[bytes], source: tuple[int, str], target: tuple[int, str]) -> None:
-    """Have the slots move, and wait until they have."""
+    """Migrate the slots and wait for completion."""
     node = ("127.0.0.1", source[0])
     words = ("SLOTSRANGE", *map(str, SLOTS), "NODE", target[1])
     client.execute("CLUSTER", "MIGRATESLOTS", *words, node=node)

@@ -1,4 +1,4 @@
-"""Carrying out the rows about the plain port: what it costs, and how its clients fare when owners die."""
+"""Runners for the plain port: its overhead, and the downtime of its clients when the primary crashes."""
 
 import contextlib
 import os
@@ -22,17 +22,17 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 TURNS = 20
-"""How often the two take turns in one round. Turns are short: a machine's speed changes within seconds."""
+"""Alternations per round. Each is short, because the machine's speed varies within seconds."""
 SERVED_S = 3.3
-"""An owner has served for longer than three seconds before it is killed."""
+"""Each primary serves for more than three seconds before it is killed."""
 WATCH_S = 0.7
 CLIENTS = 4
 
 
 def plain_port(work: PlainPort, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
-    """The same load on a cluster's plain port and on a node alone, by turns; the first by the second.
+    """Alternate the same load between a plain port and a standalone node, and return the ratios.
 
-    Neither has a replica: what that costs is the same for both.
+    Neither has a replica, because replication costs the same for both.
     """
     _check(kind)
     requests = work.requests_quick if quick else work.requests
@@ -53,7 +53,7 @@ def plain_port(work: PlainPort, kind: ServerKind, *, quick: bool, core: int | No
 
 
 def _load(work: PlainPort, requests: int, port: int, pid: int) -> tuple[float, float]:
-    """Throughput, and CPU of the process."""
+    """Run the load and return the throughput and the CPU time of process ``pid``."""
     before_ns = processes.cpu_ns(pid)
     done = redis_benchmark.run(
         port,
@@ -69,10 +69,10 @@ def _load(work: PlainPort, requests: int, port: int, pid: int) -> tuple[float, f
 
 @attrs.define
 class _Seen:
-    """What clients saw.
+    """Statistics collected by the clients.
 
-    ``cut`` are connections that ended behind their first command; ``turned_away`` those that were refused, or
-    reset before they had sent one.
+    ``cut`` counts connections that closed after sending their first command. ``turned_away`` counts
+    connections that were refused, or reset before they sent a command.
     """
 
     longest_s: float = 0.0
@@ -83,10 +83,10 @@ class _Seen:
 
 
 def plain_failover(work: PlainFailover, kind: ServerKind, *, quick: bool) -> dict[str, float]:
-    """One cluster whose owner is killed again and again, while clients write and others come anew.
+    """Kill the primary repeatedly while some clients write and another keeps opening new connections.
 
     Raises:
-        BenchError: a client of redis-py gave up.
+        BenchError: A redis-py client exhausted its retries.
     """
     _check(kind)
     gaps_ms, is_over, seen = [], threading.Event(), _Seen()
@@ -117,7 +117,7 @@ def plain_failover(work: PlainFailover, kind: ServerKind, *, quick: bool) -> dic
 
 
 def _write(port: int, seen: _Seen, is_over: threading.Event) -> None:
-    """Write with the client that most programs use, and its defaults."""
+    """Write with redis-py, the most widely used client, at its default settings."""
     try:
         import redis
     except ImportError as exc:
@@ -133,7 +133,7 @@ def _write(port: int, seen: _Seen, is_over: threading.Event) -> None:
 
 
 def _connect(port: int, seen: _Seen, is_over: threading.Event) -> None:
-    """Come anew for each command."""
+    """Open a new connection for each command."""
     while not is_over.is_set():
         try:
             connection = socket.create_connection(("127.0.0.1", port))
@@ -159,7 +159,7 @@ def _has_replica(port: int) -> bool:
 
 @contextlib.contextmanager
 def _cluster(*, replicas: int) -> Iterator[int]:
-    """A small cluster with a plain port, which it gives."""
+    """Run a small cluster and yield its plain port."""
     with LocalCluster(nodes=1 + replicas, replicas=replicas, plain_port=0) as cluster:
         port = _port_of(cluster)
         if replicas:
@@ -169,7 +169,7 @@ def _cluster(*, replicas: int) -> Iterator[int]:
 
 @contextlib.contextmanager
 def only_plain_cluster() -> Iterator[tuple[int, ClusterDirectory]]:
-    """A plain port without replicas, and the directory of its cluster."""
+    """Run a cluster without replicas, and yield its plain port and directory."""
     with LocalCluster(nodes=1, replicas=0, plain_port=0) as cluster:
         yield _port_of(cluster), ClusterDirectory(cluster.directory)
 

@@ -1,4 +1,4 @@
-"""Carrying out the row about what is published on one node of a cluster and heard on another."""
+"""Runner for pub/sub between two nodes of a cluster."""
 
 import contextlib
 import functools
@@ -20,7 +20,7 @@ CHANNEL = "news"
 def publish_across(
     work: PublishAcross, kind: ServerKind, *, quick: bool, core: int | None, load_core: int | None
 ) -> dict[str, float]:
-    """One round with a fresh cluster: first one message at a time, then as many as it takes.
+    """Run one round on a fresh cluster: single messages for latency, then pipelined ones for throughput.
 
     Raises:
         BenchError: A server or the load failed.
@@ -45,7 +45,7 @@ def publish_across(
         batch, heard_bytes = publish * work.pipeline, message_bytes * work.pipeline
         before_ns, start_ns = _cpu_ns(nodes), time.monotonic_ns()
         rounds = messages // work.pipeline
-        # The subscriber is one batch behind, so that both nodes always have something to do.
+        # The subscriber stays one batch behind, so that both nodes are always busy.
         publisher.send(batch)
         more_bytes = 0
         for index in range(rounds):
@@ -70,7 +70,7 @@ def _cpu_ns(nodes: list[tuple[int, int]]) -> int:
 
 @contextlib.contextmanager
 def _cluster(kind: ServerKind, core: int | None) -> Iterator[list[tuple[int, int]]]:
-    """Two primaries that know each other, on one core; ports and pids."""
+    """Run a cluster of two primaries on one core, and yield their ports and pids."""
     if kind.name == "pycluster":
         with LocalCluster(nodes=2, replicas=0) as cluster:
             nodes = [(node.port, node.pid or 0) for node in cluster.status().nodes]

@@ -1,4 +1,4 @@
-"""Carrying out the row about the relay: what it costs to reach a plain port by way of another host."""
+"""Runner for the overhead of reaching a plain port through another host's relay."""
 
 import contextlib
 import resource
@@ -17,15 +17,15 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.processes.relay import PROGRAM
 
 TURNS = 3
-"""How often the two take turns in one round."""
+"""Alternations between relayed and direct load per round."""
 CONNECTIONS = 50
 PIPELINE = 16
 
 
 def plain_relay(work: PlainRelay, kind: ServerKind, *, quick: bool) -> dict[str, float]:
-    """The same load on a plain port, directly and through a relay, by turns.
+    """Alternate the same load on a plain port between direct and relayed connections.
 
-    Both are on this machine: the network costs nothing here, and the relay's work all the more.
+    Everything runs on this machine, so there is no network latency and the relay's relative cost is higher.
     """
     if kind.name != "pycluster":
         raise BenchError(f"{kind.name} has no plain port")
@@ -44,7 +44,9 @@ def plain_relay(work: PlainRelay, kind: ServerKind, *, quick: bool) -> dict[str,
 def _turn(
     relayed: int, direct: int, requests: int, clocks: Mapping[str, Callable[[], int]]
 ) -> dict[str, float]:
-    """Each load at both ports; ``clocks`` have the processor time of who takes part in the relayed one."""
+    """Run each load against both ports. ``clocks`` return the CPU time of each process on the relayed
+    path.
+    """
     numbers = {}
     for suffix, count, pipeline in ((", pipelined", requests, PIPELINE), ("", requests // 4, 1)):
         before_ns = {who: read() for who, read in clocks.items()}
@@ -59,7 +61,7 @@ def _turn(
 
 
 def _children_cpu_ns() -> int:
-    """Of the processes that this one has started and seen end, as each redis-benchmark."""
+    """Return the CPU time of this process's exited children, which include every redis-benchmark run."""
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
     return round((usage.ru_utime + usage.ru_stime) * 1e9)
 
@@ -78,7 +80,7 @@ def _run(port: int, requests: int, clients: int, pipeline: int) -> redis_benchma
 
 @contextlib.contextmanager
 def _relay(port: int, directory: ClusterDirectory) -> Iterator[tuple[int, int]]:
-    """A relay that brings clients to the owner of a plain port as if that was far away; its port and pid."""
+    """Run a relay that forwards to the plain port's primary as if it were remote. Yield its port and pid."""
     config, owner = directory.load(), info(port, "server")
     assert config is not None, "a cluster that runs has a configuration"
     token = relay_token(config.secret, owner["run_id"])

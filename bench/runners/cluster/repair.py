@@ -1,4 +1,4 @@
-"""Carrying out the rows about how long a cluster takes to have a second copy of everything again."""
+"""Runners for the time a cluster needs to restore full redundancy."""
 
 import contextlib
 import functools
@@ -22,10 +22,10 @@ RESTART_TIMEOUT_S = 600.0
 
 
 def large_value(work: LargeValue, kind: ServerKind, *, quick: bool) -> dict[str, float]:
-    """From the reply to one large SET until the replica has the value."""
+    """Measure the time from the reply to one large SET until the replica has the value."""
     size_bytes = work.size_bytes_quick if quick else work.size_bytes
     with cluster_of(kind, NODE_TIMEOUT_MS) as ports, client_of(ports, CLIENT_TIMEOUT_S) as client:
-        # A node of Valkey learns by gossip who is a replica.
+        # Valkey nodes learn about replicas through gossip.
         wait_for(lambda: all(map(_knows_replicas, ports)), what="the nodes' knowledge of each other")
         primary, replica = (node.port for node in owner_of(client, KEY))
         with contextlib.closing(Connection(primary)) as connection:
@@ -45,17 +45,17 @@ def _knows_replicas(port: int) -> bool:
 
 
 def _has(port: int, offset: int) -> bool:
-    """Whether a replica has all up to here, and its link is up."""
+    """Return whether the replica's link is up and it has reached ``offset``."""
     state = info(port, "replication")
     is_up = state.get("master_link_status") == "up"
     return is_up and int(state.get("slave_repl_offset", "0")) >= offset
 
 
 def rolling_restart(work: RollingRestart, *, quick: bool) -> dict[str, float]:
-    """``pycluster restart --rolling`` of a cluster that has data, from the command to its end.
+    """Measure the duration of ``pycluster restart --rolling`` on a cluster that holds data.
 
     Raises:
-        BenchError: the command failed.
+        BenchError: The command failed.
     """
     keys = (work.fill_bytes_quick if quick else work.fill_bytes) // VALUE_BYTES
     with LocalCluster(nodes=work.nodes, replicas=1) as cluster:

@@ -1,4 +1,4 @@
-"""A cluster that serves ``/metrics`` and the console, and asking it for their pages."""
+"""Start a cluster that serves ``/metrics`` and the console, and fetch those pages."""
 
 import contextlib
 import http.client
@@ -19,7 +19,7 @@ TIMEOUT_S = 20.0
 
 @attrs.frozen(kw_only=True)
 class Watched:
-    """The ports of such a cluster, and the pid of the process that serves both pages."""
+    """The ports of a monitored cluster, and the pid of the process that serves both pages."""
 
     node_port: int
     metrics_port: int
@@ -29,10 +29,10 @@ class Watched:
 
 @contextlib.contextmanager
 def watched_cluster(*, nodes: int, replicas: int) -> Iterator[Watched]:
-    """Start one, and wait until its console answers; raises BenchError if that never does."""
+    """Start a monitored cluster and wait for its console to respond. Raises `BenchError` on timeout."""
     port = free_port_range(nodes + 2)
     metrics_port, console_port = port + nodes, port + nodes + 1
-    # Settings become options of `up`.
+    # `LocalCluster` passes settings to `up` as options.
     options = {"metrics-port": str(metrics_port), "console-port": str(console_port)}
     with LocalCluster(nodes=nodes, replicas=replicas, port=port, settings=options) as cluster:
         wait_for(lambda: _serves(console_port), what="the console")
@@ -45,12 +45,12 @@ def watched_cluster(*, nodes: int, replicas: int) -> Iterator[Watched]:
 
 
 def reader(port: int) -> contextlib.closing[http.client.HTTPConnection]:
-    """A connection that is kept between requests, as those of Prometheus and of browsers are."""
+    """Return a keep-alive HTTP connection, as Prometheus and browsers use."""
     return contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_S))
 
 
 def get(connection: http.client.HTTPConnection, path: str) -> bytes:
-    """The body of a page; raises BenchError if there is none."""
+    """Return the response body for ``path``. Raises `BenchError` if the request fails."""
     try:
         connection.request("GET", path)
         response = connection.getresponse()
