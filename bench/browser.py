@@ -73,15 +73,15 @@ class Browser:
                 pass
         except OSError as exc:
             said = self._log.read_text(errors="replace").strip().rpartition("\n")[2]
-            raise BenchError(f"chromium did not answer {method}: {exc}: {said}") from exc
+            raise BenchError(f"chromium did not reply to {method}: {exc}: {said}") from exc
         if "error" in reply:
-            raise BenchError(f"chromium refused {method}: {reply['error']}")
+            raise BenchError(f"chromium rejected {method}: {reply['error']}")
         return dict(reply["result"])
 
     def _next_message(self) -> dict[str, Any]:
         while b"\0" not in self._received:
             if not (data := self._link.recv(65_536)):
-                raise ConnectionError("it has ended")
+                raise ConnectionError("the process exited")
             self._received += data
         message, _, self._received = self._received.partition(b"\0")
         return dict(json.loads(message))

@@ -36,7 +36,7 @@ class Address:
 def read_address(_ctx: click.Context, _argument: click.Parameter, value: str) -> Address:
     """Parse ``HOST:PORT`` or ``redis://[USER]:PASSWORD@HOST:PORT``. An IPv6 address may be in brackets."""
     if value.startswith("rediss://"):
-        raise click.BadParameter("bench does not speak TLS")
+        raise click.BadParameter("bench does not support TLS")
     login, at, place = value.removeprefix("redis://").rstrip("/").rpartition("@")
     host, colon, port = place.rpartition(":")
     if not (colon and host and port.isdecimal() and 0 < int(port) < 65_536):
@@ -70,17 +70,17 @@ class Mix(click.ParamType[tuple[int, int]]):
 @click.option(
     "--password-file",
     type=click.Path(dir_okay=False),
-    help="File with the password [what REDISCLI_AUTH says].",
+    help="File containing the password [default: $REDISCLI_AUTH].",
 )
 @click.option(
     "--rate",
     type=click.FloatRange(min=0, min_open=True),
-    help=f"Operations per second, in total [{RATE_DEFAULT:,.0f}].",
+    help=f"Total operations per second [default: {RATE_DEFAULT:,.0f}].",
 )
 @click.option(
     "--pipeline",
     type=click.IntRange(min=1),
-    help="Instead of a rate: each connection sends so many operations at once.",
+    help="Run a closed loop with this pipeline depth instead of a fixed rate.",
 )
 @click.option(
     "--connections",
@@ -88,24 +88,26 @@ class Mix(click.ParamType[tuple[int, int]]):
     type=click.IntRange(min=1),
     default=50,
     show_default=True,
-    help="In total, spread over the primaries.",
+    help="Total connections, spread over the primaries.",
 )
 @click.option("--duration", "duration_s", type=Seconds(min=0, min_open=True), help="Seconds [10].")
-@click.option("--ops", type=click.IntRange(min=1), help="Stop after so many operations instead.")
+@click.option(
+    "--ops", type=click.IntRange(min=1), help="Stop after this many operations instead of after --duration."
+)
 @click.option(
     "--warm-up",
     "warmup_s",
     type=Seconds(min=0),
     default=1.0,
     show_default=True,
-    help="Seconds before measuring starts.",
+    help="Seconds of load before measurement starts.",
 )
 @click.option(
     "--keys", type=click.IntRange(min=1), default=100_000, show_default=True, help="Number of distinct keys."
 )
 @click.option("--key-size", type=Bytes(min=1), default=16, show_default=True, help="Bytes.")
 @click.option("--value-size", type=Bytes(min=0), default=100, show_default=True, help="Bytes.")
-@click.option("--mix", type=Mix(), default="10:1", show_default=True, help="Reads to writes.")
+@click.option("--mix", type=Mix(), default="10:1", show_default=True, help="Ratio of reads to writes.")
 @click.option(
     "--distribution",
     type=click.Choice(["uniform", "zipf", "sequential"]),
@@ -113,21 +115,29 @@ class Mix(click.ParamType[tuple[int, int]]):
     show_default=True,
 )
 @click.option("--zipf-exponent", type=click.FloatRange(min=0), default=0.99, show_default=True)
-@click.option("--expire", "expire_s", type=WholeSeconds(min=1), help="Writes expire after so many seconds.")
-@click.option("--cluster/--single", default=None, help="Route by slot, or not [as the server answers].")
-@click.option("--fill/--no-fill", default=True, show_default=True, help="Write every key once first.")
-@click.option("--core", type=int, help="Run on this core.")
-@click.option("--spin/--no-spin", default=None, help="Poll without sleeping [with a rate and two cores].")
+@click.option("--expire", "expire_s", type=WholeSeconds(min=1), help="TTL of written keys, in seconds.")
+@click.option(
+    "--cluster/--single", default=None, help="Route by slot, or use a single server [default: auto-detect]."
+)
+@click.option(
+    "--fill/--no-fill", default=True, show_default=True, help="Write every key once before the run."
+)
+@click.option("--core", type=int, help="Pin the load generator to this CPU core.")
+@click.option(
+    "--spin/--no-spin",
+    default=None,
+    help="Busy-poll for precise timing [default: on at a fixed rate with two or more cores].",
+)
 @click.option(
     "--lag-max",
     "lag_max_s",
     type=Seconds(min=0),
     default=1.0,
     show_default=True,
-    help="Seconds by which an operation may be late before it is skipped.",
+    help="Skip operations that fall more than this many seconds behind schedule.",
 )
 @click.option("--seed", type=click.IntRange(min=0), default=1, show_default=True)
-@click.option("--json", "as_json", is_flag=True, help="For machines: one JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print the result as one JSON object.")
 def bench(
     *,
     address: Address,
@@ -166,9 +176,9 @@ def bench(
       pycluster bench 127.0.0.1:7000 --pipeline 16 --mix 1:1 --json
     """
     if rate is not None and pipeline is not None:
-        raise click.UsageError("--rate makes an open loop and --pipeline a closed one: give one of them")
+        raise click.UsageError("--rate (open loop) and --pipeline (closed loop) cannot be used together")
     if duration_s is not None and ops is not None:
-        raise click.UsageError("--duration and --ops both give the length: give one of them")
+        raise click.UsageError("--duration and --ops cannot be used together")
     if core is not None and core not in os.sched_getaffinity(0):
         raise click.BadParameter(f"core {core} is not available", param_hint="--core")
     open_loop = pipeline is None
@@ -238,4 +248,6 @@ def _fill(settings: LoadSettings) -> None:
     )
     if report["ops_done"] < settings.keys:
         kinds = ", ".join(f"{kind} ({count:,})" for kind, count in report["errors"].items())
-        raise click.ClickException(f"filling wrote {report['ops_done']:,} of {settings.keys:,} keys: {kinds}")
+        raise click.ClickException(
+            f"the initial fill wrote only {report['ops_done']:,} of {settings.keys:,} keys: {kinds}"
+        )

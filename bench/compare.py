@@ -55,30 +55,46 @@ class UnknownRowError(click.ClickException):
 
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
 @click.option(
-    "--only", multiple=True, metavar="NAME", help="Rows by name or by how it begins; may be repeated."
+    "--only",
+    multiple=True,
+    metavar="NAME",
+    help="Run only rows with this name or name prefix; may be repeated.",
 )
-@click.option("--all", "extra", is_flag=True, help="Also the extra rows (one key instead of random ones).")
-@click.option("--rounds", type=click.IntRange(1, 100), help=f"Rounds of every row [{ROUNDS_DEFAULT}].")
-@click.option("--quick", is_flag=True, help=f"Short rounds, {ROUNDS_QUICK} of them: to see that it works.")
-@click.option("--subject", default="pycluster", show_default=True, help="pycluster, valkey, or a program.")
+@click.option(
+    "--all", "extra", is_flag=True, help="Include the extra rows (a single key instead of random keys)."
+)
+@click.option("--rounds", type=click.IntRange(1, 100), help=f"Rounds per row [default: {ROUNDS_DEFAULT}].")
+@click.option("--quick", is_flag=True, help=f"Smoke test with {ROUNDS_QUICK} short rounds.")
+@click.option(
+    "--subject",
+    default="pycluster",
+    show_default=True,
+    help="Server under test: pycluster, valkey, or an executable.",
+)
 @click.option(
     "--peer",
     "peers",
     multiple=True,
     default=["valkey"],
     show_default=True,
-    help="What it is compared with, likewise; may be repeated, and limits are judged by the first.",
+    help="Server to compare with, in the same form as --subject; may be repeated. Limits apply to the first.",
 )
-@click.option("--server-core", type=int, help="Core of the servers [the first].")
-@click.option("--load-core", type=int, help="Core of the load [the second].")
+@click.option("--server-core", type=int, help="CPU core for the servers [default: the first].")
+@click.option("--load-core", type=int, help="CPU core for the load generator [default: the second].")
 @click.option(
-    "--json", "json_path", type=click.Path(dir_okay=False, path_type=Path), help="Write all rounds here."
+    "--json",
+    "json_path",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help="Write the results of all rounds to this file.",
 )
 @click.option(
-    "--markdown", "markdown_path", type=click.Path(dir_okay=False, path_type=Path), help="Write a table here."
+    "--markdown",
+    "markdown_path",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help="Write a Markdown table to this file.",
 )
 @click.option("--list", "list_rows", is_flag=True, help="List the rows and exit.")
-@click.option("--check", "is_check", is_flag=True, hidden=True, help="Only look at the other options.")
+@click.option("--check", "is_check", is_flag=True, hidden=True, help="Validate the other options and exit.")
 def main(
     only: tuple[str, ...],
     extra: bool,
@@ -158,7 +174,7 @@ def _row(
     if isinstance(work, WITHOUT_PEER):
         kinds = kinds[:1]
         if kinds[0].name != "pycluster":
-            raise servers.BenchError("only pycluster has this row")
+            raise servers.BenchError("this row can only be measured with pycluster")
     if not isinstance(work, ClosedLoop | OpenLoop | RequestLoad):
         rounds = min(rounds, work.fresh_rounds_max)
     by_server = measure(work, kinds, rounds=rounds, quick=quick, cores=cores)

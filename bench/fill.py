@@ -49,7 +49,9 @@ def fill(
         cluster=cluster,
     )
     if report["ops_done"] != keys:
-        raise BenchError(f"filling wrote {report['ops_done']} of {keys} keys: {report['errors']}")
+        raise BenchError(
+            f"the initial fill wrote only {report['ops_done']} of {keys} keys: {report['errors']}"
+        )
 
 
 def fill_dataset(port: int, dataset: Dataset, *, quick: bool) -> int:

@@ -154,7 +154,12 @@ def _median_ratio(new: list[Numbers], old: list[Numbers], figure: str) -> float:
 
 
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
-@click.option("--only", multiple=True, metavar="NAME", help="Other rows than the ten; may be repeated.")
+@click.option(
+    "--only",
+    multiple=True,
+    metavar="NAME",
+    help="Run these rows instead of the default ten; may be repeated.",
+)
 @click.option("--minutes", type=click.FloatRange(0), default=MINUTES_DEFAULT, show_default=True)
 @click.option("--baseline", type=click.Path(path_type=Path), required=True, hidden=True)
 @click.option("--baseline-name", required=True, hidden=True)
@@ -174,7 +179,7 @@ def main(only: tuple[str, ...], minutes: float, baseline: Path, baseline_name: s
         raise UnknownRowError(str(exc)) from exc
     works = [work for work in chosen if isinstance(work, ClosedLoop | RequestLoad)]
     if len(works) < len(chosen):
-        raise click.BadParameter("only rows with a load can be compared so", param_hint="--only")
+        raise click.BadParameter("--guard supports only closed-loop throughput rows", param_hint="--only")
     old = ServerKind(name=baseline_name, argv=(str(baseline / ".venv" / "bin" / "pycluster"), "node"))
     ratios: dict[str, Ratios] = {work.name: {COST: [], THROUGHPUT: []} for work in works}
     laps, start_ms = 0, clock.monotonic_ms()
@@ -197,7 +202,7 @@ def main(only: tuple[str, ...], minutes: float, baseline: Path, baseline_name: s
         if change(found[COST]).low > LIMITS_PERCENT.get(row, LIMIT_OF_OTHERS_PERCENT):
             slower.append(row)
     if slower:
-        raise click.ClickException(f"slower than their limits: {', '.join(slower)}")
+        raise click.ClickException(f"rows that regressed beyond their limit: {', '.join(slower)}")
 
 
 if __name__ == "__main__":

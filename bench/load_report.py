@@ -53,9 +53,9 @@ def _us(value: float) -> str:
 
 def _headline(settings: LoadSettings, report: LoadReport) -> Text:
     if settings.rate is not None:
-        pace = f"open loop, {settings.rate:,.0f}/s due, latency from the due time"
+        pace = f"open loop at {settings.rate:,.0f}/s, latency measured from the scheduled time"
     else:
-        pace = f"closed loop, pipeline {settings.pipeline}, latency from the sending"
+        pace = f"closed loop, pipeline {settings.pipeline}, latency measured from the send time"
     where = f"{settings.host}:{settings.port}"
     if report["primaries"] > 1:
         where += f", {report['primaries']} primaries"
@@ -70,9 +70,9 @@ def _headline(settings: LoadSettings, report: LoadReport) -> Text:
 
 def _remarks(settings: LoadSettings, report: LoadReport) -> Iterator[str]:
     if settings.reads:
-        yield f"reads: {report['hits']:,} found their key, {report['misses']:,} did not"
+        yield f"reads: {report['hits']:,} hits, {report['misses']:,} misses"
     if report["redirects"] or report["refreshes"]:
-        yield f"redirects followed: {report['redirects']:,}; slot tables taken over: {report['refreshes']:,}"
+        yield f"redirects followed: {report['redirects']:,}; slot map refreshes: {report['refreshes']:,}"
     late = report["lateness"]
     lateness = (
         f", late by {_us(late['p50_us'])} us (p50), {_us(late['p99_us'])} us (p99)" if settings.rate else ""
@@ -87,9 +87,9 @@ def _warnings(settings: LoadSettings, report: LoadReport) -> Iterator[str]:
             f" {settings.lag_max_s:g} s and were never sent; real latencies would be higher"
         )
     elif settings.rate and report["rate_per_s"] < settings.rate * (1 - RATE_SHORTFALL_MAX):
-        yield "the rate was not reached"
+        yield "the requested rate was not reached"
     if settings.rate and report["lateness"]["p99_us"] > LATENESS_P99_US_MAX:
-        yield "the load generator itself was late: give it a core of its own (--core)"
+        yield "the load generator fell behind its schedule: pin it to a dedicated core with --core"
     for kind, count in sorted(report["errors"].items(), key=lambda item: -item[1]):
         yield f"{count:,} operations failed: {kind}"
     if report["connections_lost"]:

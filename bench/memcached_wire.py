@@ -23,7 +23,7 @@ class MemcachedConnection:
         while (line := self._input.readline()) != b"END\r\n":
             word, key, _flags, size = self._words(line, 4)
             if word != b"VALUE":
-                raise BenchError(f"{line!r} in answer to get")
+                raise BenchError(f"unexpected reply to get: {line!r}")
             self._input.read(int(size) + 2)
             found.add(key)
         return found
@@ -34,7 +34,7 @@ class MemcachedConnection:
         self._socket.sendall(b"".join(commands))
         for _ in commands:
             if (line := self._input.readline()) != b"STORED\r\n":
-                raise BenchError(f"{line!r} in answer to set")
+                raise BenchError(f"unexpected reply to set: {line!r}")
 
     def stats(self) -> dict[str, str]:
         """Return the server's general statistics."""
@@ -57,5 +57,5 @@ class MemcachedConnection:
     def _words(self, line: bytes, count: int) -> list[bytes]:
         words = line.split(None, count - 1)
         if len(words) != count:
-            raise BenchError(f"unexpected answer {line!r}")
+            raise BenchError(f"unexpected reply {line!r}")
         return [word.strip() for word in words]

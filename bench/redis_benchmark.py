@@ -55,7 +55,7 @@ def run(
         raise BenchError(f"redis-benchmark took longer than {TIMEOUT_S:.0f} s") from exc
     if done.returncode != 0:
         raise BenchError(
-            f"redis-benchmark ended with {done.returncode}: {(done.stderr or done.stdout).strip()}"
+            f"redis-benchmark exited with status {done.returncode}: {(done.stderr or done.stdout).strip()}"
         )
     return parse_csv(done.stdout)
 
@@ -75,4 +75,4 @@ def parse_csv(text: str) -> ClosedLoopResult:
             p99_us=float(row["p99_latency_ms"]) * 1000,
         )
     except (IndexError, KeyError, ValueError) as exc:
-        raise BenchError(f"redis-benchmark printed what cannot be read: {text.strip()[:200]}") from exc
+        raise BenchError(f"cannot parse the output of redis-benchmark: {text.strip()[:200]}") from exc

@@ -71,7 +71,7 @@ def server_kind(name: str) -> ServerKind:
         return ServerKind(name=name, argv=(str(_valkey_binary()),))
     program = shutil.which(name)
     if program is None:
-        raise BenchError(f"there is no program {name}")
+        raise BenchError(f"cannot find the executable {name}")
     return ServerKind(name=Path(name).name, argv=(program,))
 
 
@@ -148,7 +148,8 @@ def running(
             answering = info(port, "server").get("process_id", str(process.pid))
             if answering != str(process.pid):
                 raise BenchError(
-                    f"port {port} is served by process {answering}, not by the {kind.name} started"
+                    f"port {port} is served by process {answering}, not by the {kind.name} that was "
+                    "just started"
                 )
             yield Server(kind=kind, port=port, pid=process.pid)
         finally:
@@ -176,7 +177,11 @@ def wait_until(ready: Callable[[], bool], *, what: str, process: subprocess.Pope
         if process.poll() is not None or clock.monotonic_ms() > deadline_ms:
             lines = log.read_text(errors="replace").split("\n") if log.exists() else []
             said = " / ".join(line.strip() for line in lines[-6:] if line.strip())
-            state = f"it ended with {process.returncode}" if process.returncode is not None else "timed out"
+            state = (
+                f"the process exited with status {process.returncode}"
+                if process.returncode is not None
+                else "timed out"
+            )
             raise BenchError(f"waiting for {what}: {state}: {said}")
         time.sleep(POLL_INTERVAL_S)
 
@@ -225,7 +230,7 @@ def free_ports(count: int, *, start: int = PORT_MIN, end: int = 32_000) -> int:
         if taken is None:
             return first
         first = taken + 1
-    raise BenchError(f"no {count} free ports from {start} to {end}")
+    raise BenchError(f"cannot find {count} consecutive free ports between {start} and {end}")
 
 
 def _is_free(port: int) -> bool:

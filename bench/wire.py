@@ -44,7 +44,7 @@ class Connection:
             if reply is False:
                 self._reader.feed(self._read())
             elif isinstance(reply, hiredis.ReplyError):
-                raise BenchError(f"the server answered {reply}")
+                raise BenchError(f"the server replied with an error: {reply}")
             else:
                 replies -= 1
 
@@ -67,7 +67,7 @@ class Connection:
                 total += reply
                 replies -= 1
             else:
-                raise BenchError(f"the server answered {reply!r}")
+                raise BenchError(f"expected an integer reply, got {reply!r}")
         return total
 
     def skip(self, count: int) -> int:
@@ -100,7 +100,7 @@ class Connection:
                 total += len(data)
                 self._reader.feed(data)
             elif isinstance(reply, hiredis.ReplyError):
-                raise BenchError(f"the server answered {reply}")
+                raise BenchError(f"the server replied with an error: {reply}")
             else:
                 replies -= 1
         return total
@@ -109,7 +109,7 @@ class Connection:
         try:
             data = self._socket.recv(READ_BYTES)
         except TimeoutError as exc:
-            raise BenchError(f"no answer within {TIMEOUT_S:.0f} s") from exc
+            raise BenchError(f"the server did not reply within {TIMEOUT_S:.0f} s") from exc
         if not data:
             raise BenchError("the server closed the connection")
         return data

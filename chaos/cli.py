@@ -35,25 +35,35 @@ HOST_SCENARIOS = (*host_scenarios.SCENARIOS, *HOST_PROBE_SCENARIOS)
 @click.option(
     "--hosts",
     type=click.IntRange(3, 9),
-    help="Make a cluster of so many hosts for it, in networks of their own; needs root.",
+    help="Create a temporary cluster of this many hosts in network namespaces; requires root.",
 )
 @click.option("--seconds", type=Seconds(1, 86_400), default=60.0, show_default=True)
-@click.option("--seed", type=click.IntRange(0), help="Repeat the faults of an earlier run.")
+@click.option("--seed", type=click.IntRange(0), help="Random seed, to repeat the faults of an earlier run.")
 @click.option(
     "--faults",
     default="",
     metavar="LIST",
-    help=f"Which may happen, of {','.join(KINDS)}; with --hosts, of {','.join(HOST_KINDS)}.  [default: all]",
+    help=f"Faults to inject, from {','.join(KINDS)}; with --hosts, from {','.join(HOST_KINDS)}.  "
+    "[default: all]",
 )
 @click.option(
     "--scenario",
     type=click.Choice(sorted({*SCENARIOS, *HOST_SCENARIOS})),
-    help=f"One named fault, and its outcome; with --hosts one of {', '.join(sorted(HOST_SCENARIOS))}.",
+    help="Run one named scenario and check its outcome; with --hosts, one of "
+    f"{', '.join(sorted(HOST_SCENARIOS))}.",
 )
-@click.option("--consistency", type=click.Choice(["eventual", "acknowledged"]), help="That of --hosts.")
+@click.option(
+    "--consistency",
+    type=click.Choice(["eventual", "acknowledged"]),
+    help="Consistency mode of the cluster that --hosts creates.",
+)
 @click.option("--clients", type=click.IntRange(1, 100), default=4, show_default=True)
 @click.option("--keys", type=click.IntRange(1, 100_000), default=40, show_default=True)
-@click.option("--html", type=click.Path(dir_okay=False, path_type=Path), help="Write a picture of the run.")
+@click.option(
+    "--html",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help="Write a timeline of the run to this HTML file.",
+)
 @click.option(
     "--history",
     type=click.File("w", encoding="utf-8", lazy=False),
@@ -102,11 +112,11 @@ def chaos(
         acknowledged=consistency != "eventual",
     )
     if scenario is not None and scenario not in (HOST_SCENARIOS if hosts else SCENARIOS):
-        raise InputError(f"{scenario} is {'not for' if hosts else 'for'} several hosts (--hosts)")
+        raise InputError(f"scenario {scenario} {'cannot be used with' if hosts else 'requires'} --hosts")
     if hosts and context.get_parameter_source("path") is not ParameterSource.DEFAULT:
-        raise InputError("--hosts makes a cluster of its own, so there is no --dir")
+        raise InputError("--dir cannot be used with --hosts, which creates its own cluster")
     if consistency and not hosts:
-        raise InputError("--consistency is for --hosts; a cluster that runs has its own")
+        raise InputError("--consistency requires --hosts; a running cluster uses its own consistency setting")
     click.echo(f"seed {plan.seed}")
     begin = time.monotonic()
 
@@ -135,7 +145,7 @@ def chaos(
         click.echo(_describe_coverage(outcome))
     click.echo(summary)
     if outcome.verdict.has_violation:
-        raise SupervisorError(f"the cluster has not kept what it promises (seed {plan.seed})")
+        raise SupervisorError(f"the cluster violated its guarantees (seed {plan.seed})")
     if outcome.verdict.unknown:
         raise SupervisorError(
             f"the linearizability check reached its time or memory limit (seed {plan.seed}); "
@@ -155,21 +165,21 @@ def _kinds(faults: str, known: Sequence[str]) -> Sequence[str]:
     """Parse a comma-separated list of faults; empty means all. Raises `InputError` for an unknown fault."""
     kinds = [name.strip() for name in faults.split(",") if name.strip()]
     if unknown := [name for name in kinds if name not in known]:
-        raise InputError(f"unknown fault {', '.join(unknown)}; there are {', '.join(known)}")
+        raise InputError(f"unknown fault {', '.join(unknown)}; choose from {', '.join(known)}")
     return kinds or known
 
 
 def describe(verdict: Verdict) -> str:
     """Summarize a verdict in one line."""
     parts = [
-        f"{verdict.writes} confirmed writes, longest gap {verdict.longest_gap_ms:.0f} ms",
+        f"{verdict.writes} acknowledged writes, longest gap {verdict.longest_gap_ms:.0f} ms",
         f"{verdict.failures} errors",
-        f"{len(verdict.lost)} keys have lost a confirmed write",
+        f"{len(verdict.lost)} keys lost an acknowledged write",
     ]
     if verdict.not_linearizable is None and verdict.untimely:
-        parts.append(f"{len(verdict.untimely)} of them when nothing was done to the cluster")
+        parts.append(f"{len(verdict.untimely)} of them with no fault to explain it")
     if verdict.invented:
-        parts.append(f"{len(verdict.invented)} keys held values that nobody wrote")
+        parts.append(f"{len(verdict.invented)} keys held values that were never written")
     if verdict.not_linearizable is not None:
         parts.append(f"{len(verdict.not_linearizable)} histories are not linearizable")
     if verdict.unknown:

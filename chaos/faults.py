@@ -72,13 +72,13 @@ class Faults(Timeline):
 
     def stop_primary(self) -> str:
         """Pause a primary with SIGSTOP, simulating a debugger or heavy swapping: alive but unresponsive."""
-        return self._signal(self._choose("primary"), signal.SIGSTOP, "stopped the primary")
+        return self._signal(self._choose("primary"), signal.SIGSTOP, "paused the primary")
 
     def kill_bus(self) -> str:
         """Kill the bus. The nodes keep serving without it."""
         bus = adoption.living_bus(self._directory)
         if bus is None:
-            return "there is no bus to be killed"
+            return "there is no bus to kill"
         bus.send_signal(signal.SIGKILL)
         return "killed the bus"
 
@@ -97,13 +97,13 @@ class Faults(Timeline):
         """Request a switchover to a random replica."""
         node = self._choose("replica")
         if node is None:
-            return "there is no replica to take over"
+            return "there is no replica to promote"
         with self._connect() as cluster:
             try:
                 cluster.execute("CLUSTER", "FAILOVER", node=(node.host, node.port))
             except ClusterError as exc:
-                return f"{node.name} did not take over: {exc}"
-        return f"{node.name} took over"
+                return f"switchover to {node.name} failed: {exc}"
+        return f"switched over to {node.name}"
 
     def _choose(self, role: str) -> NodeReport | None:
         nodes = [node for node in self.look().nodes if node.role == role and node.pid is not None]
@@ -112,7 +112,7 @@ class Faults(Timeline):
     def _signal(self, node: NodeReport | None, number: signal.Signals, what: str) -> str:
         process = ProcessIdentity.of(node.pid) if node is not None and node.pid is not None else None
         if node is None or process is None or not process.send_signal(number):
-            return f"{what}: there is none"
+            return f"{what}: skipped, no such node is running"
         return f"{what} {node.name}"
 
     def look(self) -> ClusterReport:
@@ -131,4 +131,4 @@ class Faults(Timeline):
             if node.state != SERVING or (node.role == "replica" and node.link != "up")
         ]
         slots = sum(end - start + 1 for node in nodes for start, end in node.slots)
-        return ", ".join(late) or ("" if slots == 16_384 else f"{slots} slots have an owner")
+        return ", ".join(late) or ("" if slots == 16_384 else f"only {slots} slots are assigned")

@@ -34,12 +34,15 @@ class HostFaults(Timeline):
         delay_ms = self._rng.randint(1, DELAY_MS_MAX)
         harms: dict[str, tuple[str, Callable[[Host], AbstractContextManager[None]]]] = {
             "cut-off": ("is cut off", lambda host: lan.cut_off(host.machine)),
-            "mute": ("is heard by nobody", lambda host: lan.muted(host.machine)),
-            "deafen": ("hears nobody", lambda host: lan.deafened(host.machine)),
-            "split": ("and the others don't hear each other, and clients hear all", self.split),
-            "delay": (f"is {delay_ms} ms further away", lambda host: lan.delayed(host.machine, delay_ms)),
-            "freeze": ("is stopped", Host.frozen),
-            "kill-host": ("has no power", _killed),
+            "mute": ("cannot send packets", lambda host: lan.muted(host.machine)),
+            "deafen": ("cannot receive packets", lambda host: lan.deafened(host.machine)),
+            "split": ("is partitioned from the other hosts, but not from clients,", self.split),
+            "delay": (
+                f"has {delay_ms} ms of added latency",
+                lambda host: lan.delayed(host.machine, delay_ms),
+            ),
+            "freeze": ("is paused", Host.frozen),
+            "kill-host": ("is powered off", _killed),
         }
         text, harm = harms[name]
         host, seconds = self._rng.choice(self._cluster.hosts), self._rng.uniform(FAULT_S_MIN, FAULT_S_MAX)

@@ -54,11 +54,11 @@ class HostStage:
         """Wait until ``shards`` have failed over to other hosts and acknowledge writes again."""
         begin = time.monotonic()
         if all(self.led_by(host) for _ in looks(GIVE_UP_S)):
-            raise UnexpectedError(f"host {host.name} was not replaced in {GIVE_UP_S:.0f} s")
+            raise UnexpectedError(f"host {host.name} did not fail over within {GIVE_UP_S:.0f} s")
         with self.connect() as cluster:
             for shard in shards:
                 write(cluster, next(keys_in((each.start, each.end) for each in shard.slots)), begin)
-        self.say(f"others lead in its place, and write after {1_000 * (time.monotonic() - begin):.0f} ms")
+        self.say(f"failover complete, writes resumed after {1_000 * (time.monotonic() - begin):.0f} ms")
 
 
 def host_cut_off(stage: HostStage) -> None:
@@ -73,7 +73,7 @@ def host_cut_off(stage: HostStage) -> None:
 def links_cut_in_one_direction(stage: HostStage) -> None:
     """One host cannot send, then one cannot receive. Each loses its lease, so its primaries fail over."""
     lan = stage.cluster.lan
-    for cut, text in ((lan.muted, "is heard by nobody"), (lan.deafened, "hears nobody")):
+    for cut, text in ((lan.muted, "cannot send packets"), (lan.deafened, "cannot receive packets")):
         host = stage.cluster.leading()[0]
         shards = stage.led_by(host)
         with cut(host.machine):
@@ -86,11 +86,11 @@ def links_delayed(stage: HostStage) -> None:
     """Added latency on one host's links must not trigger a failover."""
     host, owners = stage.cluster.leading()[0], stage.cluster.owners()
     with stage.cluster.lan.delayed(host.machine, DELAY_MS):
-        stage.say(f"host {host.name} is {DELAY_MS} ms further away", is_fault=True)
+        stage.say(f"host {host.name} has {DELAY_MS} ms of added latency", is_fault=True)
         time.sleep(DELAYED_S)
         if stage.cluster.owners() != owners:
-            raise UnexpectedError(f"another host leads, though host {host.name} is only further away")
-    stage.say("all lead what they did before")
+            raise UnexpectedError(f"unexpected failover: host {host.name} only had added latency")
+    stage.say("no failover occurred")
 
 
 def clients_on_both_sides(stage: HostStage) -> None:
@@ -98,7 +98,7 @@ def clients_on_both_sides(stage: HostStage) -> None:
     host = stage.cluster.leading()[0]
     shards = stage.led_by(host)
     with stage.faults.split(host):
-        stage.say(f"host {host.name} and the others don't hear each other", is_fault=True)
+        stage.say(f"host {host.name} is partitioned from the other hosts", is_fault=True)
         stage.see_replaced(host, shards)
         time.sleep(BOTH_SIDES_S)
 
@@ -114,17 +114,17 @@ def stopped_past_its_lease(stage: HostStage) -> None:
     with stage.connect() as cluster, ThreadPoolExecutor(LATE_WRITES) as threads:
         connections = [cluster.dedicated(node=(owner.host, owner.port)) for _ in range(LATE_WRITES)]
         with host.frozen():
-            stage.say(f"stopped host {host.name}", is_fault=True)
+            stage.say(f"paused host {host.name}", is_fault=True)
             late = [
                 threads.submit(each.execute, "SET", next(names), "late", timeout_s=GIVE_UP_S)
                 for each in connections
             ]
             stage.see_replaced(host, shards)
-        stage.say(f"host {host.name} goes on, with {LATE_WRITES} writes that have come meanwhile")
+        stage.say(f"host {host.name} resumes with {LATE_WRITES} queued writes")
         errors = [each.exception() for each in late]
     if None in errors:
-        raise UnexpectedError(f"host {host.name} confirmed {errors.count(None)} writes after it was replaced")
-    stage.say(f"it confirmed none of them: {errors[0]}")
+        raise UnexpectedError(f"host {host.name} acknowledged {errors.count(None)} writes after the failover")
+    stage.say(f"the host acknowledged none of them: {errors[0]}")
 
 
 def host_lost_during_migration(stage: HostStage) -> None:
@@ -146,7 +146,7 @@ def host_lost_during_migration(stage: HostStage) -> None:
             shards = stage.led_by(lost)
             with stage.cluster.lan.cut_off(lost.machine):
                 whence = "from" if is_source else "to"
-                stage.say(f"host {lost.name} is cut off while slots move {whence} it", is_fault=True)
+                stage.say(f"host {lost.name} is cut off while slots migrate {whence} it", is_fault=True)
                 stage.see_replaced(lost, shards)
                 _count(stage, keys)
         finally:
@@ -172,11 +172,14 @@ def plain_port_loses_its_host(stage: HostStage) -> None:
         count = count_on(others[number % len(others)], count)
     time.sleep(KEPT_S)
     with stage.cluster.lan.cut_off(lost.machine):
-        stage.say(f"host {lost.name}, which has the data behind the plain port, is cut off", is_fault=True)
+        stage.say(f"host {lost.name}, which runs the plain port's primary, is cut off", is_fault=True)
         begin = time.monotonic()
         for host in others:
             count = count_on(host, count)
-        stage.say(f"the others serve the port, and write after {1_000 * (time.monotonic() - begin):.0f} ms")
+        stage.say(
+            "the other hosts serve the port, writes resumed after "
+            f"{1_000 * (time.monotonic() - begin):.0f} ms"
+        )
     stage.faults.wait_healed()
     count_on(lost, count)
 
@@ -222,8 +225,8 @@ def _count(stage: HostStage, keys: list[str]) -> None:
         lengths = [insist(partial(cluster.execute, "STRLEN", key)) for key in keys]
     found = lengths.count(len(MOVING_VALUE))
     if found != len(keys):
-        raise UnexpectedError(f"{len(keys) - found} of {len(keys)} keys are gone")
-    stage.say(f"all {found} keys of the slots are there")
+        raise UnexpectedError(f"{len(keys) - found} of {len(keys)} keys were lost")
+    stage.say(f"all {found} keys of the migrating slots are intact")
 
 
 def _wait_for_import(stage: HostStage) -> None:
@@ -231,4 +234,4 @@ def _wait_for_import(stage: HostStage) -> None:
     # Poll without sleeping, because the migration may finish quickly.
     while not any(shard.imports for shard in stage.cluster.charter.shards):
         if time.monotonic() - begin > GIVE_UP_S:
-            raise UnexpectedError("no slots are on their way")
+            raise UnexpectedError("the slot migration did not start")

@@ -86,7 +86,7 @@ class Host:
             if not self._lifeline.recv(1):
                 raise StartError(f"host {self.name}: {last_complaint(self._supervisor)}")
         except TimeoutError as exc:
-            raise StartError(f"host {self.name} does not serve after {START_TIMEOUT_S} s") from exc
+            raise StartError(f"host {self.name} did not start serving within {START_TIMEOUT_S} s") from exc
 
     def join(self, other: "Host") -> None:
         """Start this host and join it to the cluster of ``other``. Raises `StartError` on failure."""
@@ -213,7 +213,7 @@ class HostCluster:
             primaries = (charter.members_by_id[shard.owner] for shard in charter.shards if shard.slots)
             if len({primary.host_id for primary in primaries}) == SHARDS:
                 return
-        raise StartError(f"one host leads all after {START_TIMEOUT_S} s")
+        raise StartError(f"all primaries are still on one host after {START_TIMEOUT_S} s")
 
     def owners(self) -> list[MemberRecord]:
         """Return the primary of each shard."""
@@ -230,16 +230,18 @@ class HostCluster:
         with suppress(FileNotFoundError):
             charter = self.charter
             behind = [host for host in self.hosts if host.charter != charter]
-            parts = [f"host {host.name} is behind" for host in behind]
-            parts += [f"host {host.bus_host} is out" for host in charter.hosts if host.is_out]
+            parts = [f"host {host.name} has an outdated cluster map" for host in behind]
+            parts += [f"host {host.bus_host} is fenced" for host in charter.hosts if host.is_out]
             if len(charter.voters_before) < wanted_count(len(self.hosts)):
-                parts.append(f"only {len(charter.voters_before)} hosts vote")
+                parts.append(f"only {len(charter.voters_before)} hosts are voters")
             for shard in charter.shards:
                 copies = len(charter.members_by_shard[shard.shard_id]) - 1
                 if shard.owner_run is None or len(shard.sync_set) < copies:
-                    parts.append(f"slots {shard.title} have {len(shard.sync_set)} of {copies} copies")
+                    parts.append(
+                        f"slots {shard.title} have {len(shard.sync_set)} of {copies} replicas in sync"
+                    )
             return ", ".join(parts) or ", ".join(filter(None, (host.missing() for host in self.hosts)))
-        return "a host has no charter yet"
+        return "a host has no cluster map yet"
 
     def _wait_whole(self) -> None:
         missing = ""
@@ -247,7 +249,7 @@ class HostCluster:
             missing = self.missing()
             if not missing:
                 return
-        raise StartError(f"not whole after {START_TIMEOUT_S} s: {missing}")
+        raise StartError(f"the cluster is not healthy after {START_TIMEOUT_S} s: {missing}")
 
 
 def _make_lan(count: int) -> Lan:
@@ -255,5 +257,5 @@ def _make_lan(count: int) -> Lan:
         return Lan(count)
     except OSError as exc:
         raise SupervisorError(
-            f"several hosts need networks of their own, and these need root and the program `ip`: {exc}"
+            f"a multi-host cluster needs network namespaces, which require root and the `ip` command: {exc}"
         ) from exc

@@ -24,9 +24,9 @@ td {{ padding: 0.1em 1em 0.1em 0 }}
 </style>
 <h1>{title}</h1>
 <p>{summary}</p>
-<svg viewBox="0 0 {width} {height}" role="img" aria-label="Confirmed writes a second">{drawing}</svg>
-<p>Blue: confirmed writes a second. Red: errors that clients got. Orange, with a number: what was done to the
-cluster. Green: it was whole again.</p>
+<svg viewBox="0 0 {width} {height}" role="img" aria-label="Acknowledged writes per second">{drawing}</svg>
+<p>Blue: acknowledged writes per second. Red: client errors. Orange, numbered: injected faults.
+Green: recoveries and other events.</p>
 <table>{rows}</table>
 </html>
 """

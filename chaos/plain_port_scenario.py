@@ -19,7 +19,7 @@ def add_plain_port(hosts: list[Host]) -> None:
         command = host.command("up", "--plain-port", str(PLAIN_PORT))
         problem = command.communicate()[1].strip()
         if command.returncode:
-            raise UnexpectedError(f"host {host.name} does not get a plain port: {problem}")
+            raise UnexpectedError(f"cannot add a plain port to host {host.name}: {problem}")
 
 
 def count_on(host: Host, before: int) -> int:
@@ -36,8 +36,10 @@ def count_on(host: Host, before: int) -> int:
             continue
         if isinstance(reply, int):
             if reply <= before:
-                raise UnexpectedError(f"{before - reply + 1} confirmed writes to the plain port are gone")
+                raise UnexpectedError(f"{before - reply + 1} acknowledged writes to the plain port were lost")
             return reply
         if not isinstance(reply, hiredis.ReplyError):
-            raise UnexpectedError(f"the plain port of host {host.name} answers {reply!r}")
-    raise UnexpectedError(f"no write at the plain port of host {host.name} in {GIVE_UP_S:.0f} s")
+            raise UnexpectedError(f"unexpected reply from the plain port of host {host.name}: {reply!r}")
+    raise UnexpectedError(
+        f"no write to the plain port of host {host.name} succeeded within {GIVE_UP_S:.0f} s"
+    )

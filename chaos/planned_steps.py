@@ -59,7 +59,7 @@ def return_slot(topology: Topology, slot: int, shard: ShardRecord) -> None:
     """Wait for running migrations, then move a slot back to ``shard``. Raises `UnexpectedError` on
     timeout.
     """
-    result = "a migration does not end"
+    result = "a migration is still running"
     for _ in looks(GIVE_UP_S):
         charter = topology.charter
         if not any(each.imports for each in charter.shards):

@@ -52,7 +52,7 @@ def play_on_one_host(path: Path, plan: Plan, scenario: str | None, tell: Callabl
     """
     directory, config = open_cluster(path)
     if not config.replicas:
-        raise InputError("this cluster has no replicas, so nothing can take over")
+        raise InputError("this cluster has no replicas, so it cannot fail over")
     host = Target.of(config.host, config.port).host
     connect = connector([(host, node.port) for node in config.sharded_nodes], **client_settings_of(config))
     plan = attrs.evolve(plan, acknowledged=config.settings.get("consistency") == "acknowledged")
@@ -87,7 +87,7 @@ def play_on_hosts(count: int, plan: Plan, scenario: str | None, tell: Callable[[
         plan = attrs.evolve(plan, places=places_of_clients(scenario, cluster))
         connect = connector(cluster.addresses)
         faults = HostFaults(cluster, plan.seed, tell)
-        faults.note(f"{count} hosts serve", is_fault=False)
+        faults.note(f"{count} hosts are serving", is_fault=False)
         stage = HostStage(cluster=cluster, faults=faults, connect=connect)
         if not plan.acknowledged:
             return _play(plan, scenario, faults, connect, stage.play)

@@ -84,15 +84,16 @@ class Stage:
             cluster.execute("SET", key, "before")
             begin = time.monotonic()
             process_of(victim).send_signal(number)
-            self.say(f"{number.name} to the primary {victim.name}", is_fault=True)
+            self.say(f"sent {number.name} to the primary {victim.name}", is_fault=True)
             write(cluster, key, begin)
         outage_ms = 1_000 * (time.monotonic() - begin)
         if self.needs_all_replicas:
             within_ms += RESTART_MS_MAX
-        self.say(f"writes of {victim.name} go on after {outage_ms:.0f} ms")
+        self.say(f"writes to the slots of {victim.name} resumed after {outage_ms:.0f} ms")
         if outage_ms > within_ms:
             raise UnexpectedError(
-                f"nobody wrote to {victim.name}'s slots for {outage_ms:.0f} ms, not {within_ms}"
+                f"the slots of {victim.name} were unavailable for {outage_ms:.0f} ms; the limit is "
+                f"{within_ms} ms"
             )
 
 
@@ -103,7 +104,7 @@ def large_node_killed(stage: Stage) -> None:
     victim = stage.primaries()[0]
     copies = 1 + stage.config.replicas
     if psutil.virtual_memory().available < (copies + 1) * LARGE_BYTES:
-        raise SkippedError(f"there is no memory for {copies} copies of 4 GB")
+        raise SkippedError(f"not enough memory for {copies} nodes with 4 GB each")
     tag, value = next(keys_in(victim.slots)), "x" * VALUE_BYTES
     with stage.connect() as cluster:
         for first in range(0, LARGE_BYTES // VALUE_BYTES, BATCH):
@@ -122,8 +123,8 @@ def stopped_past_its_timeout(stage: Stage) -> None:
     timeout_ms = int(rules_of(stage.config.settings)["node_timeout_ms"])
     stage.strike(victim, signal.SIGSTOP, within_ms=timeout_ms + 2 * OUTAGE_MS_MAX)
     if process.send_signal(signal.SIGCONT):
-        raise UnexpectedError(f"the process of {victim.name} goes on after it was replaced")
-    stage.say("its process is gone")
+        raise UnexpectedError(f"the old process of {victim.name} is still running after the failover")
+    stage.say("the old process has exited")
 
 
 def disk_full(stage: Stage) -> None:
@@ -131,7 +132,7 @@ def disk_full(stage: Stage) -> None:
     path = stage.directory.path
     place = os.statvfs(path)
     if place.f_frsize * place.f_blocks > DISK_BYTES_MAX:
-        raise SkippedError(f"{path} has no small file system of its own")
+        raise SkippedError(f"{path} is not on a small, dedicated file system")
     filler = path / "chaos.filler"
     try:
         _fill(filler)
@@ -139,7 +140,7 @@ def disk_full(stage: Stage) -> None:
         stage.strike(stage.primaries()[0], signal.SIGKILL)
     finally:
         filler.unlink(missing_ok=True)
-        stage.say("the disk has space")
+        stage.say("the disk has free space again")
 
 
 def disk_slow(stage: Stage) -> None:
@@ -158,7 +159,7 @@ def everything_at_once(stage: Stage) -> None:
     timeout_ms = int(rules_of(stage.config.settings)["node_timeout_ms"])
     stage.say(stage.faults.kill_bus(), is_fault=True)
     process_of(second).send_signal(signal.SIGSTOP)
-    stage.say(f"stopped the primary {second.name}", is_fault=True)
+    stage.say(f"paused the primary {second.name}", is_fault=True)
     if replica is not None:
         process_of(replica).send_signal(signal.SIGKILL)
         stage.say(f"killed the replica {replica.name}", is_fault=True)
@@ -170,7 +171,9 @@ def supervisor_killed(stage: Stage) -> None:
     meantime.
     """
     if stage.needs_all_replicas:
-        raise SkippedError("each write needs all replicas, and without a supervisor none comes back")
+        raise SkippedError(
+            "writes need every replica, and without a supervisor a killed node is not restarted"
+        )
     supervisor = adoption.living_supervisor(stage.directory)
     victim = stage.primaries()[0]
     if supervisor is None or not supervisor.send_signal(signal.SIGKILL):
@@ -187,7 +190,7 @@ def supervisor_killed(stage: Stage) -> None:
         str(stage.directory.path),
     ]
     subprocess.run(words, check=True, stdout=subprocess.DEVNULL)
-    stage.say("started another supervisor")
+    stage.say("started a new supervisor")
 
 
 SCENARIOS: Mapping[str, Callable[[Stage], None]] = {
@@ -224,7 +227,7 @@ def write(cluster: Cluster[str], key: str, begin: float) -> None:
             cluster.execute("SET", key, "after")
         except ClusterError as exc:
             if time.monotonic() - begin > GIVE_UP_S:
-                raise UnexpectedError(f"no write after {GIVE_UP_S:.0f} s: {exc}") from exc
+                raise UnexpectedError(f"no write succeeded within {GIVE_UP_S:.0f} s: {exc}") from exc
         else:
             return
 

@@ -74,7 +74,9 @@ class ProbeStage:
 def initialise(client: DirectClient, keys: Keys) -> None:
     """Write an initial value, which also opens the connection. Raises `UnexpectedError` on timeout."""
     if not any(client.set(keys) for _ in looks(GIVE_UP_S)):
-        raise UnexpectedError(f"no write at {client.endpoint} in {GIVE_UP_S:.0f} s: {client.last_error}")
+        raise UnexpectedError(
+            f"no write to {client.endpoint} succeeded within {GIVE_UP_S:.0f} s: {client.last_error}"
+        )
 
 
 def slow_switchover(stage: ProbeStage, *, plain: bool | None = None) -> None:
@@ -167,7 +169,7 @@ def _read_after_step(
                     time.sleep(SEND_S)
         for read in reads:
             read.result()
-        outcome = "read at the old primary" if reads else "no successor acknowledged a write"
+        outcome = "read at the old primary" if reads else "no new primary acknowledged a write"
         stage.timeline.note(f"{result.result()}; {outcome}", is_fault=False)
 
 

@@ -59,9 +59,9 @@ class Timeline(ABC):
         for now in looks(HEALED_TIMEOUT_S):
             missing = self.missing()
             if not missing:
-                self.note("whole again", is_fault=False)
+                self.note("healthy again", is_fault=False)
                 return now - begin
-        raise HealError(f"not whole after {HEALED_TIMEOUT_S:.0f} s: {missing}")
+        raise HealError(f"the cluster is not healthy after {HEALED_TIMEOUT_S:.0f} s: {missing}")
 
 
 def looks(timeout_s: float) -> Iterator[float]:

@@ -50,7 +50,7 @@ WORKS = (
     _row("client-async-get", "GET, asyncio, one task", "client's cpu", "us", 5_000, (24, 18), "value"),
     _row(
         "client-async-bare",
-        "the same over TCP, by a protocol of asyncio that only writes and waits",
+        "GET, asyncio, one task, over TCP, relative to a bare asyncio protocol",
         "client's cpu",
         "x",
         10_000,
@@ -68,11 +68,11 @@ WORKS = (
     ),
     _row("client-asyncio", f"GET, asyncio, {TASKS} tasks", "throughput", "op/s", 20_000, (1.2, 2)),
     _row("client-trio", f"GET, trio, {TASKS} tasks", "throughput", "op/s", 20_000, (1.5, 3)),
-    _row("client-cached", "@cached, the value is in the cluster", "time", "us", 5_000, (1, 0.5)),
-    _row("client-near", "@cached, a copy is in the process", "cpu", "us", 100_000, (5, 1), "value"),
+    _row("client-cached", "@cached, hit in the cluster", "time", "us", 5_000, (1, 0.5)),
+    _row("client-near", "@cached, hit in the in-process near cache", "cpu", "us", 100_000, (5, 1), "value"),
     _row(
         "client-misses",
-        f"{CALLERS} misses of one key at once in {PROCESSES} processes",
+        f"{CALLERS} concurrent misses on one key in {PROCESSES} processes",
         "the loader is called",
         "times",
         10,
@@ -81,7 +81,7 @@ WORKS = (
     ),
     _row(
         "client-ring",
-        f"the fullest of {RING_NODES} servers on a ring, above its share",
+        f"excess keys on the fullest of {RING_NODES} servers in a hash ring",
         "keys",
         "%",
         100_000,
@@ -90,18 +90,34 @@ WORKS = (
     ),
     _row(
         "client-unix-server",
-        "GET over a Unix socket, by that over TCP",
+        "GET over a Unix socket, relative to TCP",
         "server's cpu",
         "x",
         20_000,
         (0.6, 0.5),
         "value",
     ),
-    _row("client-unix-cpu", "the same", "client's cpu", "x", 20_000, (0.85, 0.75), "value"),
-    _row("client-unix-time", "the same", "round trip", "x", 20_000, (0.9, 0.8), "value"),
+    _row(
+        "client-unix-cpu",
+        "GET over a Unix socket, relative to TCP",
+        "client's cpu",
+        "x",
+        20_000,
+        (0.85, 0.75),
+        "value",
+    ),
+    _row(
+        "client-unix-time",
+        "GET over a Unix socket, relative to TCP",
+        "round trip",
+        "x",
+        20_000,
+        (0.9, 0.8),
+        "value",
+    ),
     _row(
         "client-unix-bare",
-        "the same with a server that only waits, receives and sends",
+        "Unix socket relative to TCP, with a server that only sends a fixed reply",
         "server's cpu",
         "x",
         20_000,
@@ -113,9 +129,11 @@ WORKS = (
 
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
 @click.option("--rounds", type=click.IntRange(1, 100), default=ROUNDS_DEFAULT, show_default=True)
-@click.option("--quick", is_flag=True, help="A tenth of the operations: to see that it works.")
+@click.option("--quick", is_flag=True, help="Smoke test with a tenth of the operations.")
 @click.option("--servers", "kind", default="pycluster", show_default=True, help="pycluster or valkey.")
-@click.option("--only", multiple=True, metavar="NAME", help="Rows by how they begin; may be repeated.")
+@click.option(
+    "--only", multiple=True, metavar="NAME", help="Run only rows with this name prefix; may be repeated."
+)
 def main(rounds: int, quick: bool, kind: str, only: tuple[str, ...]) -> None:
     """Compare our Python client with other Redis clients.
 
@@ -132,7 +150,7 @@ def main(rounds: int, quick: bool, kind: str, only: tuple[str, ...]) -> None:
     for name in only:
         if not any(work.name.startswith(name) for work in WORKS):
             names = ", ".join(work.name for work in WORKS)
-            raise UnknownRowError(f"no row is called {name}; there are {names}")
+            raise UnknownRowError(f"unknown row {name}; choose from {names}")
     works = [work for work in WORKS if not only or work.name.startswith(only)]
     rows = []
     try:
@@ -173,7 +191,9 @@ def _measure(
         if others:
             peers.append({figure.name: best(values[-1] for values in shown.values())})
     medians = ", ".join(f"{name} {results.number(best(values))}" for name, values in shown.items())
-    console.print(f"{work.name}: {work.title}; best rounds of others in {figure.unit}: {medians or 'none'}")
+    console.print(
+        f"{work.name}: {work.title}; best rounds of other clients in {figure.unit}: {medians or 'none'}"
+    )
     return results.row_result(work, mine, peers)
 
 

@@ -33,15 +33,22 @@ CACHES: tuple[Cache, ...] = (
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
 @click.argument("files", nargs=-1, type=click.Path(path_type=Path, dir_okay=False))
 @click.option(
-    "--entries", type=click.IntRange(min=10), multiple=True, help="Room for so many [1 and 10 % of the keys]."
+    "--entries",
+    type=click.IntRange(min=10),
+    multiple=True,
+    help="Cache capacity in entries [default: 1 % and 10 % of the keys].",
 )
 @click.option(
-    "--only", multiple=True, metavar="NAME", help="Caches by a part of their name; may be repeated."
+    "--only", multiple=True, metavar="NAME", help="Run only caches whose name contains this; may be repeated."
 )
-@click.option("--trace", "names", multiple=True, metavar="NAME", help="Only this trace; may be repeated.")
-@click.option("--quick", is_flag=True, help="A tenth of the requests and keys.")
 @click.option(
-    "--picture", type=click.Path(path_type=Path, dir_okay=False), help="Also draw them: an .svg or .png file."
+    "--trace", "names", multiple=True, metavar="NAME", help="Replay only this trace; may be repeated."
+)
+@click.option("--quick", is_flag=True, help="Use a tenth of the requests and keys.")
+@click.option(
+    "--picture",
+    type=click.Path(path_type=Path, dir_okay=False),
+    help="Also save a chart to this .svg or .png file.",
 )
 def main(
     files: tuple[Path, ...],
@@ -63,9 +70,9 @@ def main(
       scripts/bench hitrate --only s3fifo --picture hitrate.svg
     """
     if picture is not None and picture.suffix not in (".svg", ".png"):
-        raise click.UsageError("--picture is an .svg or a .png file")
+        raise click.UsageError("--picture must be an .svg or .png file")
     if picture is not None and find_spec("matplotlib") is None:
-        raise click.UsageError("--picture needs pip install matplotlib")
+        raise click.UsageError("--picture requires matplotlib: pip install matplotlib")
     console = Console(highlight=False)
     if not console.is_terminal:
         console = Console(highlight=False, width=_OUTPUT_WIDTH)
@@ -73,7 +80,9 @@ def main(
         [cache for cache in CACHES if not only or any(_is_meant(cache.name, part) for part in only)], console
     )
     if not caches:
-        raise click.UsageError(f"there are {', '.join(cache.name for cache in CACHES)}")
+        raise click.UsageError(
+            f"--only matches no installed cache; choose from {', '.join(cache.name for cache in CACHES)}"
+        )
     try:
         rows = _replay(_named(_traces(files, quick=quick, console=console), names), entries, caches)
         console.print(table(rows, [cache.name for cache in caches]))
@@ -92,7 +101,7 @@ def _installed(caches: list[Cache], console: Console) -> list[Cache]:
     """Return the caches that can run, and print the missing dependency of each one that cannot."""
     for cache in caches:
         if missing := cache.missing():
-            console.print(f"left out: {cache.name}, which needs {missing}")
+            console.print(f"skipping {cache.name}, which requires {missing}")
     return [cache for cache in caches if not cache.missing()]
 
 
@@ -102,7 +111,8 @@ def _traces(files: Iterable[Path], *, quick: bool, console: Console) -> list[Tra
         recording = read_recording(path)
         if recording.broken_lines:
             lines = (
-                f"{recording.broken_lines:,} lines left out, the first is line {recording.first_broken_line}"
+                f"skipped {recording.broken_lines:,} malformed lines, starting at line "
+                f"{recording.first_broken_line}"
             )
             console.print(f"{path}: {lines}")
         traces.append(recording.trace)

@@ -68,10 +68,10 @@ def _read(name: str, lines: Iterable[bytes]) -> Recording:
             keys.append(numbers.setdefault(key, len(numbers)))
     if len(broken) > BROKEN_SHARE_MAX * count:
         raise BenchError(
-            f"{name}: {len(broken):,} of {count:,} lines are not MONITOR's, line {broken[0]} first"
+            f"{name}: {len(broken):,} of {count:,} lines are not MONITOR output, starting at line {broken[0]}"
         )
     if not keys:
-        raise BenchError(f"{name}: there is no key in it that is read")
+        raise BenchError(f"{name}: the file contains no key reads to replay")
     title = f"{len(keys):,} requests for {len(numbers):,} keys"
     sizes = max(len(numbers) // 100, ENTRIES_MIN), max(len(numbers) // 10, ENTRIES_MIN)
     return Recording(Trace(name, title, keys, sizes), len(broken), broken[0] if broken else 0)

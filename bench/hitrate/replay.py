@@ -27,7 +27,7 @@ _PACED_POLICIES = ("lru", "lfu", "lrm")
 _GET_OR_SET = """#!lua flags=allow-oom
 local hits = 0
 for index, key in ipairs(KEYS) do
-    -- As GET, this is a use of the key, but nothing is copied.
+    -- STRLEN counts as an access, like GET, but does not copy the value.
     local found = redis.call('STRLEN', key) > 0 and 1 or 0
     hits = hits + found
     if found == 0 or ARGV[2 * index] == '1' then

@@ -65,7 +65,7 @@ def draw(rows: Sequence[Replayed], path: Path) -> None:
     axes.set_yticks(
         range(len(rows)), [f"{row.trace}, {row.entries:,} entries" for row in rows], parse_math=False
     )
-    axes.set(xlim=(0, 100), ylim=(len(rows) - 0.5, -0.5), xlabel="requests that find their key (%)")
+    axes.set(xlim=(0, 100), ylim=(len(rows) - 0.5, -0.5), xlabel="hit rate (%)")
     axes.grid(color="#e5e5e5")
     figure.legend(loc="outside upper center", ncols=3, frameon=False)
     with import_module("matplotlib").rc_context({"svg.fonttype": "none", "svg.hashsalt": ""}):

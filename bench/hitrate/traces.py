@@ -66,10 +66,10 @@ def fixed_traces(scale: float = 1.0) -> Iterator[Trace]:
     loop = array("I", (index % (keys * 3 // 10) for index in range(requests)))
     yield Trace("loop", "a loop over 30 % of the keys", loop, sizes)
     shifting = _with_shifts(keys, requests)
-    yield Trace("shifts", "Zipf 1.0 with other favourites every tenth of the time", shifting, sizes)
+    yield Trace("shifts", "Zipf 1.0, the hot keys change in each of ten phases", shifting, sizes)
     asked_once = _with_one_hits(keys, requests)
-    yield Trace("one-hits", "Zipf 1.0, a quarter of the requests for keys asked once", asked_once, sizes)
-    yield Trace("bursts", "each key five times within a short while", _in_bursts(requests), sizes)
+    yield Trace("one-hits", "Zipf 1.0, a quarter of the requests are one-hit wonders", asked_once, sizes)
+    yield Trace("bursts", "each key requested five times in a short burst", _in_bursts(requests), sizes)
 
 
 def mixed_traces(scale: float = 1.0) -> Iterator[Trace]:

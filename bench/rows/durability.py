@@ -45,7 +45,7 @@ def _set(
 DURABILITY_WORKS: tuple[AnyWork, ...] = (
     SaveAndLoad(
         name="save-load",
-        title="BGSAVE of 2 GB, then a start on the file",
+        title="BGSAVE of 2 GB, then a restart from the snapshot",
         figures=(
             Figure(name="save", unit="MB/s", better="higher", floor=1.0, target=1.5),
             Figure(name="load", unit="MB/s", better="higher", floor=1.0, target=1.5),
@@ -63,7 +63,7 @@ DURABILITY_WORKS: tuple[AnyWork, ...] = (
     ),
     Backup(
         name="backup",
-        title="pycluster backup of 2 GB, beside the peer's BGSAVE",
+        title="pycluster backup of 2 GB, compared with the peer's BGSAVE",
         figures=(
             Figure(name="speed", unit="MB/s", better="higher", floor=1.0, target=1.5),
             Figure(name="longest GET", unit="ms", limits="value", floor=5.0, target=2.0),
@@ -79,7 +79,7 @@ DURABILITY_WORKS: tuple[AnyWork, ...] = (
     _set("set-replica-p16", "one replica", 1.2, pipeline=16, replicas=1),
     ReplicaCost(
         name="replica-cost",
-        title="the primary's time for SET 100 B, pipeline 16, 50 clients, with one replica",
+        title="primary CPU time for SET 100 B, pipeline 16, 50 clients, with one replica",
         figures=(
             Figure(name="cpu per op", unit="us", floor=0.8, target=0.6),
             Figure(name="by that without", unit="x", limits="value", floor=1.5, target=1.2),
@@ -90,7 +90,8 @@ DURABILITY_WORKS: tuple[AnyWork, ...] = (
     _set("set-always", "append-only file, always", 1.5, pipeline=1, options=_ALWAYS),
     Acknowledged(
         name="acknowledged",
-        title="SET 100 B, 50 clients, acknowledged by one local replica, against plain",
+        title="SET 100 B, 50 clients, acknowledged by one local replica, relative to asynchronous "
+        "replication",
         figures=(
             Figure(name="share", unit="x", better="higher", limits="value", floor=0.5, target=0.7),
             Figure(name="throughput", unit="op/s", better="higher"),

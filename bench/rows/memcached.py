@@ -18,7 +18,7 @@ def _load(
     requests = 2_000_000 if pipeline > 1 else 250_000
     return MemcachedLoad(
         name=f"memcached-{command}-p{pipeline}",
-        title=f"memcached's {command}, 100 B, pipeline {pipeline}, 50 clients, random keys",
+        title=f"memcached {command}, 100 B, pipeline {pipeline}, 50 clients, random keys",
         figures=(
             Figure(name="cpu per op", unit="us", floor=floor, target=target),
             Figure(name="throughput", unit="op/s", better="higher"),
@@ -39,7 +39,7 @@ MEMCACHED_WORKS: tuple[AnyWork, ...] = (
     *(_load(command, 16, floor=0.8, target=0.5) for command in ("mg", "ms")),
     MemcachedItems(
         name="memcached-items",
-        title="items that fit into the same memory, by memcached's protocol: key 30 B, values 50 B to 4 KiB",
+        title="items that fit into the same memory, memcached protocol: key 30 B, values 50 B to 4 KiB",
         figures=(
             Figure(name="items", unit="items", better="higher", floor=1.1, target=1.3),
             Figure(name="resident", unit="MB"),
@@ -48,7 +48,7 @@ MEMCACHED_WORKS: tuple[AnyWork, ...] = (
     ),
     MemcachedHits(
         name="memcached-hits",
-        title="hits in the same memory, by memcached's protocol: Zipf 1.0 with scans",
+        title="hit rate with the same memory, memcached protocol: Zipf 1.0 with scans",
         figures=(
             Figure(name="hit rate", unit="%", better="higher", floor=1.0, target=1.05),
             Figure(name="resident", unit="MB"),
@@ -57,7 +57,7 @@ MEMCACHED_WORKS: tuple[AnyWork, ...] = (
     ),
     MemcachedFailover(
         name="memcached-kill",
-        title="clients of pymemcache at a cluster's port, its primary killed",
+        title="pymemcache clients on a cluster's memcached port, primary killed",
         figures=(
             Figure(name="longest wait", unit="ms", limits="value", floor=500, target=60),
             Figure(name="median wait", unit="ms"),

@@ -5,7 +5,7 @@ from pycluster.bench.rows.kinds import AnyWork, ConsolePage, Figure, MetricsCost
 MONITORING_WORKS: tuple[AnyWork, ...] = (
     MetricsCost(
         name="metrics-cost",
-        title="/metrics scraped each second and an open console, as a share of a core",
+        title="CPU cost of scraping /metrics every second with an open console, in percent of a core",
         figures=(
             Figure(name="node's cpu", unit="%", limits="value", floor=2.0, target=0.3),
             Figure(name="metrics process's cpu", unit="%", is_documented=True),
@@ -15,7 +15,7 @@ MONITORING_WORKS: tuple[AnyWork, ...] = (
     ),
     ConsolePage(
         name="console",
-        title="the console of six nodes in a headless chromium, on loopback",
+        title="console of a six-node cluster in headless Chromium, over loopback",
         figures=(
             Figure(name="page", unit="kB", limits="value", floor=150, target=60),
             Figure(name="first contentful paint", unit="ms", limits="value", floor=500, target=150),

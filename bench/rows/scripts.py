@@ -45,7 +45,7 @@ SCRIPT_WORKS: tuple[AnyWork, ...] = (
     ),
     _scripted(
         "lock",
-        "a lock as redis-py's, acquired and released",
+        "acquire and release a redis-py style lock",
         _RELEASE,
         ("SET", "lock", "token", "NX", "PX", "10000"),
         ("EVALSHA", "SHA", "1", "lock", "token"),

@@ -78,7 +78,7 @@ def _memory(
     """Define a memory benchmark. ``sizes`` is (keys, members), and ``limits`` is (floor, target) in bytes."""
     return CollectionMemory(
         name=f"memory-{structure}",
-        title=f"resident bytes beyond payload, {title}",
+        title=f"RSS overhead beyond the payload, {title}",
         figures=(Figure(name="overhead", unit="B", limits="value", floor=limits[0], target=limits[1]),),
         structure=structure,
         keys=sizes[0],
@@ -90,7 +90,7 @@ def _memory(
 def _stall(structure: Structure) -> Stall:
     return Stall(
         name=f"stall-{structure}",
-        title=f"longest wait of another client beside a {structure} of 10,000,000",
+        title=f"maximum latency of another client while a {structure} of 10,000,000 members changes",
         figures=tuple(
             Figure(name=phase, unit="ms", limits="value", floor=3.0, target=1.0)
             for phase in ("grow", "shrink", "delete")
@@ -134,24 +134,24 @@ COLLECTION_WORKS: tuple[AnyWork, ...] = (
         pipeline=4,
         operations=10_000,
     ),
-    _memory("hash", "hashes of 10 fields, each", (200_000, 10), (110, 60), per_key=True),
-    _memory("sorted-set", "a sorted set of 1,000,000 members, each", (1, 1_000_000), (64, 40)),
-    _memory("set", "a set of 1,000,000 members, each", (1, 1_000_000), (40, 20)),
-    _memory("list", "a list of 1,000,000 items, each", (1, 1_000_000), (4, 3)),
+    _memory("hash", "per hash of 10 fields", (200_000, 10), (110, 60), per_key=True),
+    _memory("sorted-set", "per member of a sorted set of 1,000,000", (1, 1_000_000), (64, 40)),
+    _memory("set", "per member of a set of 1,000,000", (1, 1_000_000), (40, 20)),
+    _memory("list", "per item of a list of 1,000,000", (1, 1_000_000), (4, 3)),
     *(_stall(structure) for structure in ("hash", "set", "sorted-set", "list")),
     attrs.evolve(
-        _stall("list"), name="stall-small-pages", title="the same with huge-pages no", huge_pages=False
+        _stall("list"), name="stall-small-pages", title="stall-list with huge-pages no", huge_pages=False
     ),
     Stall(
         name="stall-control",
-        title="the same beside as many writes to a hash that does not grow",
+        title="control: as many writes as stall-hash, to a hash that does not grow",
         figures=(Figure(name="longest wait", unit="ms"),),
         structure="hash",
         is_control=True,
     ),
     LargeGet(
         name="stall-large-get",
-        title="longest wait of another client beside a GET of 500 MB",
+        title="maximum latency of another client during a GET of 500 MB",
         figures=(
             Figure(name="longest wait", unit="ms", limits="value", floor=3.0, target=1.0),
             Figure(name="read", unit="MB/s", better="higher"),

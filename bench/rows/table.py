@@ -81,7 +81,7 @@ def _closed(
 def _open(rate: int) -> OpenLoop:
     return OpenLoop(
         name=f"open-{rate // 1000}k",
-        title=f"open loop {rate:,}/s, 50 connections, 50 B keys, 1 KiB values, 10 reads to a write",
+        title=f"open loop {rate:,}/s, 50 connections, 50 B keys, 1 KiB values, 10 reads per write",
         figures=(
             Figure(name="p50", unit="us", floor=1.0, target=0.5),
             Figure(name="p99", unit="us", floor=1.0, target=0.5),
@@ -108,7 +108,7 @@ def _memory(
 ) -> MemoryPerKey:
     return MemoryPerKey(
         name=f"memory-{name}",
-        title=f"resident bytes beyond key and value, {title}, {keys:,} keys",
+        title=f"RSS overhead beyond key and value, {title}, {keys:,} keys",
         figures=(
             Figure(name="overhead per key", unit="B", limits="value", floor=limits[0], target=limits[1]),
         ),
@@ -174,7 +174,7 @@ def _evicting(policy: str) -> ClosedLoop:
 def _plain(command: Literal["get", "set"]) -> PlainPort:
     return PlainPort(
         name=f"plain-{command}",
-        title=f"{command.upper()} at a cluster's plain port, by a node alone",
+        title=f"{command.upper()} on a cluster's plain port, relative to a standalone node",
         figures=(
             Figure(name="throughput", unit="x", better="higher", limits="value", floor=1.0, target=1.0),
             Figure(name="cpu per op", unit="x", limits="value", floor=1.0, target=1.0),
@@ -190,7 +190,7 @@ def _tls(verb: Literal["get", "set"], value: tuple[int, str], pipeline: int) -> 
     Without pipelining the client is the bottleneck, so throughput has no limits in that case.
     """
     row = _closed(verb, value, pipeline, cpu=(1.0, 0.75), throughput=(1.0, 1.3) if pipeline > 1 else None)
-    return attrs.evolve(row, name=f"tls-{row.name}", title=f"{row.title}, by TLS", extra=True, tls=True)
+    return attrs.evolve(row, name=f"tls-{row.name}", title=f"{row.title}, over TLS", extra=True, tls=True)
 
 
 _SMALL, _LARGE = (100, "100"), (1024, "1k")
@@ -208,7 +208,7 @@ WORKS: tuple[AnyWork, ...] = (
     attrs.evolve(
         _closed("get", _SMALL, 16, cpu=(1.0, 0.65)),
         name="get-acl-p16",
-        title="the same GET as a user with key patterns; against get-100-p16: what access control costs",
+        title="get-100-p16 as an ACL user with key patterns, to show the cost of access control",
         rules=("~app:*", "~key:*", "-@all", "+@read", "+@connection", "+config|get"),
     ),
     ClosedLoop(
@@ -234,7 +234,7 @@ WORKS: tuple[AnyWork, ...] = (
     _memory("32-100-expiry", "32 B + 100 B with expiry", 1_000_000, (32, 100), (64, 36), expire_s=86_400),
     ExpiryLag(
         name="expiry-lag",
-        title="until a subscriber hears that a key has expired, of 1,000,000 within 100 s",
+        title="delay of expiry notifications, 1,000,000 keys expiring within 100 s",
         figures=(
             Figure(name="p50", unit="ms"),
             Figure(name="p99", unit="ms", limits="value", floor=100, target=10),
@@ -273,7 +273,7 @@ WORKS: tuple[AnyWork, ...] = (
     ),
     IdleNode(
         name="idle",
-        title="an idle server alone",
+        title="an idle standalone server",
         figures=(
             Figure(
                 name="RSS", unit="MB", limits="value", floor=_MEMORY_MB_LIMITS[0], target=_MEMORY_MB_LIMITS[1]
@@ -299,12 +299,14 @@ WORKS: tuple[AnyWork, ...] = (
         ),
     ),
     _failover("kill", "primary killed with SIGKILL", "kill", 50, worst=(500, 100), median=(100, 40)),
-    _failover("kill-4-gb", "the same with 4 GB in the node", "kill", 6, worst=(500, 100), gigabytes=12),
-    _failover("stop", "primary stopped, node timeout 1 s", "stop", 10, worst=(2_000, 1_100)),
+    _failover(
+        "kill-4-gb", "primary with 4 GB killed with SIGKILL", "kill", 6, worst=(500, 100), gigabytes=12
+    ),
+    _failover("stop", "primary paused with SIGSTOP, node timeout 1 s", "stop", 10, worst=(2_000, 1_100)),
     _failover("handover", "CLUSTER FAILOVER", "handover", 20, worst=(30, 15)),
     MemoryChurn(
         name="memory-churn",
-        title="resident by used memory, half of the keys replaced by others of other sizes 24 times",
+        title="RSS relative to used memory after replacing half of the keys with other sizes 24 times",
         figures=(
             Figure(name="resident by used", unit="x", limits="value", floor=1.4, target=1.15),
             Figure(name="used", unit="MB"),
@@ -315,7 +317,7 @@ WORKS: tuple[AnyWork, ...] = (
     *(_evicting(policy) for policy in ("lru", "s3fifo", "wtinylfu")),
     Advice(
         name="advice",
-        title="what a full cache says another policy would find, by what that finds",
+        title="hit rate that a full cache predicts for another policy, compared with the actual hit rate",
         figures=(
             *(
                 Figure(name=f"off by, {trace}", unit="points", limits="value", floor=3, target=1)
@@ -336,7 +338,7 @@ WORKS: tuple[AnyWork, ...] = (
     ),
     SlotMove(
         name="slot-move",
-        title="5,000 slots with 10 MB moved to another primary, under load",
+        title="5,000 slots with 10 MB migrated to another primary, under load",
         figures=(
             Figure(name="longest pause", unit="ms", limits="value", floor=50, target=10),
             Figure(name="median pause", unit="ms", limits="value", floor=50, target=10),
@@ -346,7 +348,7 @@ WORKS: tuple[AnyWork, ...] = (
     *(
         LargeValue(
             name=f"large-value-{megabytes}mb",
-            title=f"a value of {megabytes} MB, until the replica has it",
+            title=f"time to replicate a value of {megabytes} MB",
             figures=(Figure(name="whole again", unit="s", limits="value", floor=floor, target=target),),
             extra=True,
             size_bytes=megabytes * 1_000_000,
@@ -363,7 +365,7 @@ WORKS: tuple[AnyWork, ...] = (
     _plain("set"),
     PlainRelay(
         name="plain-relay",
-        title="GET at a plain port through the relay of another host, by direct ones",
+        title="GET on a plain port through another host's relay, relative to a direct connection",
         figures=(
             Figure(name="throughput, pipelined", unit="x", better="higher"),
             Figure(name="throughput", unit="x", better="higher"),
@@ -378,7 +380,7 @@ WORKS: tuple[AnyWork, ...] = (
     ),
     PlainFailover(
         name="plain-kill",
-        title="clients of redis-py at a plain port, its owner killed",
+        title="redis-py clients on a plain port, primary killed",
         figures=(
             Figure(name="longest wait", unit="ms", limits="value", floor=1_000, target=150),
             Figure(name="median wait", unit="ms"),
@@ -406,7 +408,7 @@ def choose(names: tuple[str, ...], *, extra: bool = False) -> tuple[AnyWork, ...
     """
     for name in names:
         if not any(work.name.startswith(name) for work in WORKS):
-            raise ValueError(f"no row is called {name}: `scripts/bench --list` has their names")
+            raise ValueError(f"unknown row {name}: run `scripts/bench --list` to see the names")
     if not names:
         return tuple(work for work in WORKS if extra or not work.extra)
     chosen: set[str] = set()

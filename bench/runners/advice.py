@@ -51,7 +51,7 @@ def _run(work: Advice, kind: ServerKind, trace: Trace, own: str, said_of: str, c
         said = info(server.port, "advice")
     estimate = said.get(f"advice_hit_rate_{said_of}")
     if estimate is None:
-        raise BenchError(f"a server with {own} says nothing of {said_of}")
+        raise BenchError(f"a server with {own} reports no hit rate estimate for {said_of}")
     return Run(
         hit_rate=100 * hits / (len(trace.keys) - half),
         estimate=float(estimate),

@@ -66,7 +66,9 @@ def _by_command(server: Server, folder: Path, core: int | None) -> tuple[float, 
     end_s, said = ended[0]
     keys = ask(server.port, b"DBSIZE").removeprefix(b":")
     if process.returncode != 0 or b" has %b keys " % keys not in said:
-        raise BenchError(f"no backup of all {keys.decode()} keys: {said.decode(errors='replace').strip()}")
+        raise BenchError(
+            f"the backup did not report all {keys.decode()} keys: {said.decode(errors='replace').strip()}"
+        )
     return end_s - start_s, wait_ms
 
 

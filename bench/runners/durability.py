@@ -57,7 +57,7 @@ def save_and_load(work: SaveAndLoad, kind: ServerKind, *, quick: bool, core: int
             load_s = (clock.monotonic_ms() - start_ms) / 1_000
             keys = int(info(server.port, "keyspace").get("db0", "keys=0").split("=")[1].split(",")[0])
     if keys == 0:
-        raise BenchError(f"{kind.name} has loaded nothing")
+        raise BenchError(f"{kind.name} loaded no keys from its snapshot")
     return {
         "save": payload_bytes / MEGABYTE / taken[0],
         "load": payload_bytes / MEGABYTE / load_s,
@@ -104,7 +104,7 @@ def full_sync(
         follow(replica.port, primary.port)
         wall_s = (clock.monotonic_ms() - start_ms) / 1_000
         if ask(replica.port, b"DBSIZE") != ask(primary.port, b"DBSIZE"):
-            raise BenchError(f"the replica of {kind.name} has another number of keys")
+            raise BenchError(f"the {kind.name} replica and its primary have different key counts")
         return {"wall time": wall_s}
 
 
@@ -150,7 +150,7 @@ def follow(port: int, primary_port: int) -> None:
         connection.run((("REPLICAOF", "127.0.0.1", str(primary_port)),))
     wait_for(
         lambda: info(port, "replication").get("master_link_status") == "up",
-        what="the replica's link to be up",
+        what="the replication link to come up",
     )
 
 
@@ -163,7 +163,7 @@ def wait_for(ready: Callable[[], bool], *, what: str) -> None:
     deadline_ms = clock.monotonic_ms() + int(SAVE_TIMEOUT_S * 1_000)
     while not ready():
         if clock.monotonic_ms() > deadline_ms:
-            raise BenchError(f"waiting for {what} took longer than {SAVE_TIMEOUT_S:.0f} s")
+            raise BenchError(f"timed out waiting for {what} after {SAVE_TIMEOUT_S:.0f} s")
         time.sleep(POLL_INTERVAL_S)
 
 
@@ -173,10 +173,10 @@ def save(server: Server) -> float:
     with contextlib.closing(Connection(server.port)) as connection:
         connection.run((("BGSAVE",),))
     wait_for(
-        lambda: info(server.port, "persistence").get("rdb_bgsave_in_progress") == "0", what="the save to end"
+        lambda: info(server.port, "persistence").get("rdb_bgsave_in_progress") == "0", what="BGSAVE to finish"
     )
     if info(server.port, "persistence").get("rdb_last_bgsave_status") != "ok":
-        raise BenchError(f"the save of {server.kind.name} failed")
+        raise BenchError(f"BGSAVE failed on {server.kind.name}")
     return (clock.monotonic_ms() - start_ms) / 1_000
 
 

@@ -33,7 +33,7 @@ def expiry_lag(work: ExpiryLag, server: Server, *, quick: bool) -> dict[str, flo
             start_ms = _fill(connection, keys, spread_s=work.spread_s)
         lags_ms = _hear(listener, start_ms + 1_000 * (work.heard_quick_s if quick else work.heard_s))
     if not lags_ms:
-        raise BenchError(f"{server.kind.name} told of no key that expired")
+        raise BenchError(f"{server.kind.name} sent no expiry notifications")
     lags_ms.sort()
     return {"p50": lags_ms[len(lags_ms) // 2], "p99": lags_ms[len(lags_ms) * 99 // 100]}
 

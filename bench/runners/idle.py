@@ -112,5 +112,5 @@ def _node_pid(directory: Path, port: int) -> int:
     try:
         pid = int(json.loads(path.read_text(encoding="utf-8"))["pid"])
     except (OSError, ValueError, KeyError, TypeError) as exc:
-        raise BenchError(f"{path} does not name the node's process") from exc
+        raise BenchError(f"cannot read the node's pid from {path}") from exc
     return pid

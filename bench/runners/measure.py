@@ -260,7 +260,7 @@ def choose_cores(server: int | None, load: int | None) -> Cores:
     available = sorted(os.sched_getaffinity(0))
     for core in (server, load):
         if core is not None and core not in available:
-            raise BenchError(f"core {core} is not available; there are {available}")
+            raise BenchError(f"core {core} is not available; choose from {available}")
     if len(available) < 2:
         return Cores(server=server, load=load)
     return Cores(

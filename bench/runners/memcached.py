@@ -41,7 +41,7 @@ def memcached_load(
             protocol="memcached",
         )  # fmt: skip
         if filled["errors"]:
-            raise BenchError(f"{kind.name} refused values: {filled['errors']}")
+            raise BenchError(f"{kind.name} rejected writes: {filled['errors']}")
         before_ns = processes.cpu_ns(server.pid)
         report = _loadgen.run(
             "127.0.0.1",
@@ -113,7 +113,7 @@ def _running(kind: ServerKind, *, core: int | None, memory_mb: int) -> Iterator[
             yield _Place(port, node.pid)
         return
     if kind.name != "memcached":
-        raise BenchError(f"{kind.name} does not speak memcached's protocol: --peer memcached does")
+        raise BenchError(f"{kind.name} does not support the memcached protocol: use --peer memcached")
     port = free_ports(1)
     with tempfile.TemporaryDirectory(prefix="pycluster-bench-") as directory:
         log = Path(directory) / "output"

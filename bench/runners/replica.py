@@ -67,4 +67,4 @@ def _catch_up(replica: Server, primary: Server) -> None:
         return int(info(server.port, "replication").get("master_repl_offset", -1))
 
     written = offset(primary)
-    wait_for(lambda: offset(replica) >= written, what="the replica to have everything")
+    wait_for(lambda: offset(replica) >= written, what="the replica to catch up")

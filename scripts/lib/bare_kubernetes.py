@@ -107,7 +107,7 @@ def wait_until(condition: Callable[[], bool], what: str) -> None:
     end_s = time.monotonic() + WAIT_S
     while not condition():
         if time.monotonic() > end_s:
-            raise SystemExit(f"{what}: not within {WAIT_S} s")
+            raise SystemExit(f"timed out after {WAIT_S} s waiting for {what}")
         time.sleep(0.2)
 
 

@@ -53,7 +53,7 @@ WORDS: Final = {
     r"\bCoroutine\[Any, Any, (\w+)\]": r"\1",
     r"\banyio\.Event\b": "threading.Event",
     r"\banyio\.sleep\b": "time.sleep",
-    # What is not needed of it does not stay.
+    # Ruff later removes whichever of these imports is unused.
     r"(?m)^import anyio$": "import threading\nimport time",
     # In docstrings and comments.
     r"\basync (?=cache|client)": "blocking ",
@@ -99,7 +99,7 @@ def without_async_only(source: str) -> str:
             left_out.update(range(first, (node.end_lineno or first) + 1))
     if misplaced := marked - left_out:
         raise ValueError(
-            f"no statement begins in line {min(misplaced)}, but it ends with {ASYNC_ONLY.strip()}"
+            f"line {min(misplaced)} ends with {ASYNC_ONLY.strip()}, but no statement begins on it"
         )
     return "".join(line for number, line in enumerate(lines, 1) if number not in left_out)
 
@@ -126,10 +126,10 @@ def main(*, check: bool) -> int:
             continue
         if check:
             status = 1
-            print(f"client/{name} is not what client/{origin} makes: run scripts/blocking", file=sys.stderr)
+            print(f"client/{name} is out of date with client/{origin}: run scripts/blocking", file=sys.stderr)
         else:
             target.write_text(made)
-            print(f"made client/{name}")
+            print(f"generated client/{name}")
     return status
 
 

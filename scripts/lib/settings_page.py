@@ -44,10 +44,10 @@ def main() -> int:
     if after == before:
         return 0
     if "--check" in sys.argv[1:]:
-        print(f"{PAGE.name} is not what the engine says: run scripts/settings", file=sys.stderr)
+        print(f"{PAGE.name} is out of date with the engine's settings: run scripts/settings", file=sys.stderr)
         return 1
     PAGE.write_text(after)
-    print(f"{PAGE.name} is up to date now")
+    print(f"updated {PAGE.name}")
     return 0
 
 

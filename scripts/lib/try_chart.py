@@ -118,12 +118,12 @@ class Trial:
             *(definition(*names, spec) for names, spec in DEFINITIONS.items()),
         )
         kinds = ",".join(kind for _, _, kind in DEFINITIONS)
-        wait_until(lambda: not self._it.run("kubectl", "get", kinds).returncode, "the definitions")
+        wait_until(lambda: not self._it.run("kubectl", "get", kinds).returncode, "the CRDs")
 
     def install(self) -> None:
         """A default install schedules three pods on three nodes."""
         self._helm("install", "pycluster")
-        wait_until(lambda: len(set(self._places(SHOP))) == 3, "three pods on three machines")
+        wait_until(lambda: len(set(self._places(SHOP))) == 3, "three pods on three nodes")
 
     def upgrade_nothing(self) -> None:
         """A no-op upgrade restarts no pod and keeps the secrets."""
@@ -147,7 +147,7 @@ class Trial:
         """A volume size change is rejected, and the commands in the error message make it possible."""
         size = ("--reuse-values", "--set", "persistence.size=16Gi")
         refused = self._it.run("helm", "upgrade", "pycluster", CHART, SHOP, *size)
-        assert refused.returncode, "another size is accepted"
+        assert refused.returncode, "a volume size change was accepted"
         _, patch, delete, *_ = refused.stderr.splitlines()
         pods = self._it.get("pods", SHOP)["items"]
         # These volumes cannot be resized, so only check the text of the patch command.
@@ -156,7 +156,7 @@ class Trial:
         self._helm("upgrade", "pycluster", *size)
         assert {each["metadata"]["uid"] for each in self._it.get("pods", SHOP)["items"]} == {
             each["metadata"]["uid"] for each in pods
-        }, "pods have been replaced"
+        }, "the pods were recreated"
 
     def install_again(self) -> None:
         """Reinstalling after an uninstall keeps the volumes and passwords."""
@@ -182,13 +182,13 @@ class Trial:
         endpoint = self._it.get("podmonitor", "all-pycluster", SHOP)["spec"]["podMetricsEndpoints"][0]
         assert endpoint["tlsConfig"]["ca"]["secret"]["name"] == "all-pycluster-tls"
         assert len(self._it.get("prometheusrule", "all-pycluster", SHOP)["spec"]["groups"]) == 1
-        wait_until(lambda: len(self._it.get("pods", SHOP)["items"]) == 7, "the job that restores has a pod")
+        wait_until(lambda: len(self._it.get("pods", SHOP)["items"]) == 7, "the restore job's pod")
 
     def install_on_one_machine(self) -> None:
         """If only one node is eligible, all pods are scheduled on it."""
         self._helm("install", "one", "--set-string", r"nodeSelector.kubernetes\.io/hostname=machine-0")
         selector = ("--selector", "app.kubernetes.io/instance=one", SHOP)
-        wait_until(lambda: len(self._places(*selector)) == 3, "three pods on one machine")
+        wait_until(lambda: len(self._places(*selector)) == 3, "three pods on one node")
         assert set(self._places(*selector)) == {"machine-0"}
 
     def apply_without_helm(self) -> None:

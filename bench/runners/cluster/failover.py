@@ -47,7 +47,7 @@ def failover(work: Failover, kind: ServerKind, *, quick: bool) -> dict[str, floa
             gap_ms, lost = _harm(work, client, key)
             gaps_ms.append(gap_ms)
             losses += lost
-            wait_for(functools.partial(_is_whole, kind, ports), what="the copies")
+            wait_for(functools.partial(_is_whole, kind, ports), what="the replicas to sync")
     return {
         "longest gap": max(gaps_ms),
         "median gap": statistics.median(gaps_ms),
@@ -87,7 +87,7 @@ def _watch(client: Cluster[bytes], key: str, last: float) -> tuple[float, int]:
     longest, first, end = 0.0, None, time.monotonic() + WATCH_S
     while time.monotonic() < end or first is None:
         if time.monotonic() - last > GIVE_UP_S:
-            raise BenchError(f"nobody took over within {GIVE_UP_S:.0f} s")
+            raise BenchError(f"no replica was promoted within {GIVE_UP_S:.0f} s")
         with contextlib.suppress(ClusterError):
             value = client.incr(key)
             first = value - 1 if first is None else first
@@ -118,7 +118,7 @@ def cluster_of(kind: ServerKind, node_timeout_ms: int) -> Iterator[list[int]]:
     if kind.name == "pycluster":
         with LocalCluster(nodes=NODES, replicas=1, settings=settings) as cluster:
             ports = [address[1] for address in cluster.addresses]
-            wait_for(functools.partial(_is_whole, kind, ports), what="the copies")
+            wait_for(functools.partial(_is_whole, kind, ports), what="the replicas to sync")
             yield ports
         return
     with contextlib.ExitStack() as stack:
@@ -130,7 +130,7 @@ def cluster_of(kind: ServerKind, node_timeout_ms: int) -> Iterator[list[int]]:
             servers.append(stack.enter_context(running(kind, core=None, options=(*options, *more))))
         ports = [server.port for server in servers]
         _introduce(ports, bus_ports)
-        wait_for(functools.partial(_is_whole, kind, ports), what=f"the cluster of {kind.name}")
+        wait_for(functools.partial(_is_whole, kind, ports), what=f"the {kind.name} cluster to become healthy")
         yield ports
 
 
@@ -152,7 +152,7 @@ def _introduce(ports: list[int], bus_ports: list[int]) -> None:
     tell(ports[0], *meetings)
     for index, port in enumerate(ports[PRIMARIES:]):
         primary = ask(ports[index], b"CLUSTER", b"MYID").split()[1].decode()
-        wait_for(functools.partial(_knows, port, primary), what="a meeting")
+        wait_for(functools.partial(_knows, port, primary), what="CLUSTER MEET to propagate")
         tell(port, ("CLUSTER", "REPLICATE", primary))
 
 

@@ -26,7 +26,7 @@ class _Seen:
 def memcached_failover(work: MemcachedFailover, kind: ServerKind, *, quick: bool) -> dict[str, float]:
     """Kill the primary of one cluster repeatedly while clients write. Raises `BenchError` on failure."""
     if kind.name != "pycluster":
-        raise BenchError(f"{kind.name} has no replica that takes over")
+        raise BenchError(f"{kind.name} does not support failover on a memcached port")
     gaps_ms, is_over, seen = [], threading.Event(), _Seen()
     with (
         LocalCluster(nodes=2, replicas=1, memcached_port=0) as cluster,
@@ -68,7 +68,7 @@ def _primary(cluster: LocalCluster) -> NodeReport:
     nodes = cluster.status().nodes
     found = next((node for node in nodes if node.plain_port and node.role == "primary"), None)
     if found is None or found.pid is None:
-        raise BenchError("nobody leads behind the port")
+        raise BenchError("the memcached port has no running primary")
     return found
 
 

@@ -90,7 +90,7 @@ class _Writer:
                 elif str(reply).startswith("MOVED"):
                     port = int(str(reply).rpartition(":")[2])
                 else:
-                    raise BenchError(f"the server answered {reply!r}")
+                    raise BenchError(f"unexpected reply to INCR: {reply!r}")
 
 
 def _load(port: int, work: SlotMove, is_over: threading.Event) -> None:
@@ -121,12 +121,12 @@ def _move(client: Cluster[bytes], source: tuple[int, str], target: tuple[int, st
     node = ("127.0.0.1", source[0])
     words = ("SLOTSRANGE", *map(str, SLOTS), "NODE", target[1])
     client.execute("CLUSTER", "MIGRATESLOTS", *words, node=node)
-    wait_for(functools.partial(_has_moved, client, node), what="the slots")
+    wait_for(functools.partial(_has_moved, client, node), what="the slot migration")
 
 
 def _has_moved(client: Cluster[bytes], node: tuple[str, int]) -> bool:
     newest = client.execute("CLUSTER", "GETSLOTMIGRATIONS", node=node)[0]
     shown = newest if isinstance(newest, dict) else dict(zip(newest[::2], newest[1::2], strict=True))
     if shown[b"state"] in (b"failed", b"cancelled"):
-        raise BenchError(f"the slots have not moved: {shown[b'message'].decode()}")
+        raise BenchError(f"the slot migration failed: {shown[b'message'].decode()}")
     return bool(shown[b"state"] == b"success")

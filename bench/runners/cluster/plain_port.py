@@ -106,7 +106,7 @@ def plain_failover(work: PlainFailover, kind: ServerKind, *, quick: bool) -> dic
         for job in jobs:
             job.result()
     if seen.errors:
-        raise BenchError(f"clients with their default retries met {seen.errors} errors")
+        raise BenchError(f"redis-py clients got {seen.errors} errors despite their default retries")
     return {
         "longest wait": max(gaps_ms),
         "median wait": statistics.median(gaps_ms),
@@ -176,7 +176,7 @@ def only_plain_cluster() -> Iterator[tuple[int, ClusterDirectory]]:
 
 def _port_of(cluster: LocalCluster) -> int:
     port = urlsplit(cluster.plain_url).port
-    assert port is not None, "the URL of a plain port has a port"
+    assert port is not None, "the plain port URL must include a port"
     return port
 
 

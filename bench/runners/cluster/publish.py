@@ -96,7 +96,7 @@ def _cluster(kind: ServerKind, core: int | None) -> Iterator[list[tuple[int, int
         with contextlib.closing(Connection(second)) as connection:
             connection.run((("CLUSTER", "ADDSLOTSRANGE", "8192", "16383"),))
         for port in (first, second):
-            wait_for(functools.partial(_is_whole, port), what=f"the cluster of {kind.name}")
+            wait_for(functools.partial(_is_whole, port), what=f"the {kind.name} cluster to become healthy")
         yield [(server.port, server.pid) for server in servers]
 
 

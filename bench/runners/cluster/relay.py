@@ -82,7 +82,7 @@ def _run(port: int, requests: int, clients: int, pipeline: int) -> redis_benchma
 def _relay(port: int, directory: ClusterDirectory) -> Iterator[tuple[int, int]]:
     """Run a relay that forwards to the plain port's primary as if it were remote. Yield its port and pid."""
     config, owner = directory.load(), info(port, "server")
-    assert config is not None, "a cluster that runs has a configuration"
+    assert config is not None, "a running cluster must have a configuration"
     token = relay_token(config.secret, owner["run_id"])
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)
     with ours, theirs, socket.create_server(("127.0.0.1", 0)) as listener:

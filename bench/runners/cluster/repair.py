@@ -26,15 +26,15 @@ def large_value(work: LargeValue, kind: ServerKind, *, quick: bool) -> dict[str,
     size_bytes = work.size_bytes_quick if quick else work.size_bytes
     with cluster_of(kind, NODE_TIMEOUT_MS) as ports, client_of(ports, CLIENT_TIMEOUT_S) as client:
         # Valkey nodes learn about replicas through gossip.
-        wait_for(lambda: all(map(_knows_replicas, ports)), what="the nodes' knowledge of each other")
+        wait_for(lambda: all(map(_knows_replicas, ports)), what="all nodes to discover the replicas")
         primary, replica = (node.port for node in owner_of(client, KEY))
         with contextlib.closing(Connection(primary)) as connection:
             reply = connection.ask(encode(("SET", KEY, "x" * size_bytes)))
         if reply != b"OK":
-            raise BenchError(f"{kind.name} answered {reply!r}")
+            raise BenchError(f"unexpected reply to SET from {kind.name}: {reply!r}")
         start = time.monotonic()
         end_offset = int(info(primary, "replication")["master_repl_offset"])
-        wait_for(functools.partial(_has, replica, end_offset), what="the replica")
+        wait_for(functools.partial(_has, replica, end_offset), what="the replica to catch up")
         return {"whole again": time.monotonic() - start}
 
 
@@ -73,6 +73,6 @@ def rolling_restart(work: RollingRestart, *, quick: bool) -> dict[str, float]:
         elapsed_s = time.monotonic() - start
     if done.returncode:
         raise BenchError(
-            f"restart --rolling ended with status {done.returncode}: {done.stdout.strip()[-500:]}"
+            f"restart --rolling exited with status {done.returncode}: {done.stdout.strip()[-500:]}"
         )
     return {"time": elapsed_s}

@@ -38,7 +38,7 @@ def watched_cluster(*, nodes: int, replicas: int) -> Iterator[Watched]:
         wait_for(lambda: _serves(console_port), what="the console")
         process = adoption.owner(ClusterDirectory(cluster.directory).metrics_pid_file)
         if process is None:
-            raise BenchError("the process that serves the console has ended")
+            raise BenchError("the process that serves the console has exited")
         yield Watched(
             node_port=port, metrics_port=metrics_port, console_port=console_port, metrics_pid=process.pid
         )
@@ -56,9 +56,11 @@ def get(connection: http.client.HTTPConnection, path: str) -> bytes:
         response = connection.getresponse()
         body = response.read()
     except (OSError, http.client.HTTPException) as exc:
-        raise BenchError(f"no answer for {path}: {exc}") from exc
+        raise BenchError(f"GET {path} failed: {exc}") from exc
     if response.status != HTTPStatus.OK:
-        raise BenchError(f"{path} has status {response.status}: {body.decode(errors='replace').strip()}")
+        raise BenchError(
+            f"GET {path} returned status {response.status}: {body.decode(errors='replace').strip()}"
+        )
     return body
 
 
