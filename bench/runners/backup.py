@@ -65,7 +65,7 @@ def _by_command(server: Server, folder: Path, core: int | None) -> tuple[float, 
         stop(process)
     end_s, said = ended[0]
     keys = ask(server.port, b"DBSIZE").removeprefix(b":")
-    if process.returncode != 0 or b" has %b keys " % keys not in said:
+    if process.returncode != 0 or b" %b keys in " % keys not in said:
         raise BenchError(
             f"the backup did not report all {keys.decode()} keys: {said.decode(errors='replace').strip()}"
         )
