@@ -1,1 +1,1 @@
-"""Backups by schedule: `up --backup-dir` has the supervisor take them, and remove old ones."""
+"""Scheduled backups: with `up --backup-dir`, the supervisor takes backups and prunes old ones."""

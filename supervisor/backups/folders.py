@@ -53,7 +53,7 @@ class LockedFolder:
             return False
 
     def rename(self, path: Path) -> None:
-        """Give the directory another name."""
+        """Rename the directory to `path`."""
         self._path = self._path.rename(path)
 
     def check_only_backup_files(self) -> None:

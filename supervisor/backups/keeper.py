@@ -1,4 +1,4 @@
-"""Takes the backups of a schedule, one after the other, and removes old ones."""
+"""Runs scheduled backups one at a time and prunes old ones."""
 
 import logging
 import subprocess
@@ -17,24 +17,24 @@ from pycluster.supervisor.errors import InputError
 log = logging.getLogger(__name__)
 
 RETRY_S = 600
-"""The delay after a failure, if backups are not more frequent."""
+"""Delay before a failed backup is retried, unless the backup interval is shorter."""
 LOOK_S_MAX = 60
-"""Sleep no longer at a time: clocks are set, and machines suspended."""
+"""Longest single sleep, because the wall clock can be changed and the machine can be suspended."""
 
 Take = Callable[[Path], Awaitable[str]]
-"""Writes a backup to a folder; returns what went wrong, or nothing."""
+"""Writes a backup to a folder. Returns an error message, or an empty string on success."""
 
 
 class BackupKeeper:
-    """The backups of one cluster.
+    """Runs the scheduled backups of one cluster.
 
-    What is due follows from the backups that are there, so one that was missed while there was no supervisor
-    is made up for.
+    The next due time is derived from the existing backups, so a backup that was missed while no supervisor
+    was running is taken at the next start.
 
     Args:
-        directory: The cluster's.
-        cluster_id: Returns its id, which is another one after it has joined others.
-        take: Takes a backup.
+        directory: The cluster directory.
+        cluster_id: Returns the current cluster id, which changes when this host joins another cluster.
+        take: Writes one backup.
     """
 
     def __init__(self, directory: Path, cluster_id: Callable[[], str], take: Take | None = None) -> None:
@@ -45,7 +45,7 @@ class BackupKeeper:
         self._is_wished = False
 
     def change(self, schedule: Schedule) -> None:
-        """Follow another schedule from now on; what failed before is tried again at once. Raises OSError."""
+        """Store a new schedule, and retry a failed backup immediately. Raises `OSError`."""
         schedule.store(self._directory)
         self._is_wished = True
         self._changed.set()
@@ -63,7 +63,7 @@ class BackupKeeper:
                 await self._changed.wait()
 
     async def _look(self) -> float:
-        """Take a backup if one is due; returns how many seconds there are until the next."""
+        """Take a backup if one is due. Return the seconds until the next check."""
         schedule = Schedule.load(self._directory)
         if not schedule.folder:
             return LOOK_S_MAX
@@ -75,7 +75,7 @@ class BackupKeeper:
         if (delay_s := (due_ms - clock.unix_ms()) / 1_000) > 0:
             return delay_s
         if not await trio.to_thread.run_sync(_remove_remains, folder, cluster_id):
-            # One is being written: its supervisor has died, or another host is at it.
+            # A backup is in progress: it was started by a supervisor that has since died, or by another host.
             return LOOK_S_MAX
         place = folder / name_of(cluster_id, clock.unix_ms())
         if problem := await self._take(place):
@@ -87,7 +87,7 @@ class BackupKeeper:
         return 0
 
     async def _run_command(self, place: Path) -> str:
-        """Run `pycluster backup`, which ends by itself when it is told to."""
+        """Run `pycluster backup` in a subprocess, which exits cleanly when it is signalled."""
         words = (sys.executable, "-m", "pycluster.supervisor", "backup", str(place))
         done = await trio.run_process(
             [*words, "--dir", str(self._directory)],
@@ -103,7 +103,7 @@ class BackupKeeper:
 
 
 def _remove_remains(folder: Path, cluster_id: str) -> bool:
-    """Remove what was half written or half removed; returns False if a process is still at it."""
+    """Remove partially written or partially deleted backups. Return False if one is locked by a process."""
     for path in folder.glob(f"{cluster_id[:8]}-*{PARTIAL_SUFFIX}"):
         try:
             _remove(path)
@@ -113,14 +113,14 @@ def _remove_remains(folder: Path, cluster_id: str) -> bool:
 
 
 def _remove_old(folder: Path, cluster_id: str, keep: int) -> None:
-    """Remove the oldest backups until ``keep`` are left; raises OSError."""
+    """Remove all but the newest `keep` backups. Raises `OSError`."""
     for path in list(_own_backups(folder, cluster_id))[:-keep]:
-        # A backup that is there is whole, at any moment.
+        # Rename first, so that a folder with a backup's name is always complete.
         _remove(path, rename_to=path.with_name(path.name + PARTIAL_SUFFIX))
 
 
 def _remove(path: Path, *, rename_to: Path | None = None) -> None:
-    """Remove a folder, unless it is not one of this user's backups; raises `OSError`."""
+    """Remove a backup folder, skipping it if it does not belong to this user. Raises `OSError`."""
     try:
         with LockedFolder(path) as backup:
             if rename_to is not None:

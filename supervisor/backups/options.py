@@ -1,4 +1,4 @@
-"""The options of `up` for backups by schedule."""
+"""The `up` options for scheduled backups."""
 
 import os
 from collections.abc import Callable
@@ -17,13 +17,13 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 def _absolute(folder: str | None) -> str | None:
-    """Make a path one that means the same everywhere; empty stays empty."""
+    """Make a path absolute. None and the empty string are returned unchanged."""
     return folder and str(Path(folder).absolute())
 
 
 @attrs.frozen
 class BackupOptions:
-    """The options as they were given, None where one was not."""
+    """The backup options from the command line. An omitted option is None."""
 
     folder: str | None = attrs.field(converter=_absolute)
     every: str | None
@@ -31,14 +31,15 @@ class BackupOptions:
 
     @property
     def are_given(self) -> bool:
-        """Whether there is anything to change."""
+        """True if at least one backup option was given."""
         return self != BackupOptions(None, None, None)
 
     def change_running(self, directory: ClusterDirectory) -> bool:
-        """Have a living supervisor follow them, and say so; returns False if there is none.
+        """Send the options to the running supervisor and print the new schedule. Return False if no
+        supervisor is running.
 
         Raises:
-            InputError, SupervisorError: they make no sense, or cannot be followed.
+            InputError, SupervisorError: the options are invalid or cannot be applied.
         """
         schedule = self.applied_to(directory)
         if self.folder:
@@ -51,7 +52,7 @@ class BackupOptions:
         return True
 
     def applied_to(self, directory: ClusterDirectory) -> Schedule:
-        """Make the schedule that follows from them; raises InputError."""
+        """Return the stored schedule with these options applied. Raises `InputError`."""
         try:
             before = Schedule.load(directory.path)
         except InputError:
@@ -62,7 +63,7 @@ class BackupOptions:
 
 
 def _check_folder(folder: Path) -> None:
-    """Raises SupervisorError if nothing can be written there, or no such folder be made."""
+    """Raise `SupervisorError` if the folder is not writable or cannot be created."""
     there = next(path for path in (folder, *folder.parents) if path.exists())
     if not there.is_dir():
         raise InputError(f"--backup-dir {folder}: {there} is no folder")
@@ -71,7 +72,7 @@ def _check_folder(folder: Path) -> None:
 
 
 def backup_options(command: F) -> F:
-    """``--backup-dir``, ``--backup-every`` and ``--backup-keep``."""
+    """Add `--backup-dir`, `--backup-every` and `--backup-keep` to a command."""
     for option in (
         click.option(
             "--backup-keep", type=click.IntRange(1), help=f"How many backups stay.  [default: {KEEP_DEFAULT}]"

@@ -1,4 +1,4 @@
-"""When backups are due, in which folder, and how many stay: ``DIR/backups.json``."""
+"""The backup schedule (interval, folder and retention), stored in `DIR/backups.json`."""
 
 import json
 from datetime import UTC, datetime
@@ -17,9 +17,9 @@ EVERY_DEFAULT = "24h"
 KEEP_DEFAULT = 7
 EVERY_S_MIN = 60
 FAILURES_MAX = 100
-"""The older ones are forgotten."""
+"""Number of failures that are stored; older ones are dropped."""
 PARTIAL_SUFFIX = ".partial"
-"""Marks a backup that is being written, or removed."""
+"""Suffix of a backup folder that is being written or deleted."""
 
 _SECONDS = {"s": 1, "m": 60, "h": 3_600, "d": 86_400, "w": 604_800}
 _TIME_FORMAT = "%Y%m%dT%H%M%SZ"
@@ -27,7 +27,7 @@ _TIME_FORMAT = "%Y%m%dT%H%M%SZ"
 
 @attrs.frozen
 class Failure:
-    """A backup that was not made."""
+    """A failed backup."""
 
     unix_ms: int
     problem: str
@@ -39,14 +39,14 @@ class Failure:
 
 @attrs.frozen(kw_only=True)
 class Schedule:
-    """The schedule of one cluster's backups.
+    """The backup schedule of one cluster.
 
     Attributes:
-        folder: Where they are, each in a folder with the cluster's id and its time as name; empty: none are
-            made.
-        every_s: The time between two.
-        keep: How many stay.
-        failures: The last ones that failed, oldest first.
+        folder: Parent folder of the backups, each of which is named after the cluster id and its time. Empty
+            disables backups.
+        every_s: Interval between backups.
+        keep: Number of backups to keep.
+        failures: The most recent failures, oldest first.
     """
 
     folder: str = ""
@@ -63,7 +63,7 @@ class Schedule:
 
     @classmethod
     def load(cls, directory: Path) -> Self:
-        """Read the schedule of the cluster in a directory; raises InputError if the file is damaged."""
+        """Read the schedule from a cluster directory. Raises `InputError` if the file is corrupt."""
         path = directory / FILE_NAME
         try:
             fields: dict[str, Any] = json.loads(path.read_text())
@@ -77,11 +77,13 @@ class Schedule:
             raise InputError(f"{path} is damaged ({exc!r}): --backup-dir makes another") from exc
 
     def store(self, directory: Path) -> None:
-        """Write the file; raises OSError."""
+        """Write the schedule atomically. Raises `OSError`."""
         write_atomically(directory / FILE_NAME, json.dumps(attrs.asdict(self), indent=2) + "\n", mode=0o600)
 
     def changed(self, *, folder: str | None, every: str | None, keep: int | None) -> Self:
-        """Apply options of `up`; None where one was not given. Raises InputError."""
+        """Return the schedule with `up` options applied; None leaves a value unchanged. Raises
+        `InputError`.
+        """
         chosen = self.folder if folder is None else folder
         if not chosen and (every is not None or keep is not None):
             raise InputError("--backup-every and --backup-keep need --backup-dir, where backups are to be")
@@ -89,7 +91,7 @@ class Schedule:
         return attrs.evolve(self, folder=chosen, every_s=every_s, keep=self.keep if keep is None else keep)
 
     def with_failure(self, problem: str) -> Self:
-        """Note that a backup has just failed."""
+        """Return the schedule with a failure recorded at the current time."""
         failures = (*self.failures, Failure(clock.unix_ms(), problem))[-FAILURES_MAX:]
         return attrs.evolve(self, failures=failures)
 
@@ -108,27 +110,27 @@ def _seconds(text: str) -> int:
 
 
 def name_of(cluster_id: str, unix_ms: int) -> str:
-    """The folder name of a cluster's backup."""
+    """Return the folder name for a backup taken at `unix_ms`."""
     return f"{cluster_id[:8]}-{datetime.fromtimestamp(unix_ms / 1_000, UTC).strftime(_TIME_FORMAT)}"
 
 
 def times_of(folder: Path, cluster_id: str) -> dict[Path, int]:
-    """The complete backups of a cluster in a folder, oldest first, with their Unix times in milliseconds."""
+    """Map each complete backup of a cluster in `folder` to its Unix time in milliseconds, oldest first."""
     found: dict[Path, int] = {}
     for path in sorted(folder.glob(f"{cluster_id[:8]}-*Z")):
         try:
             time = datetime.strptime(path.name.partition("-")[2], _TIME_FORMAT).replace(tzinfo=UTC)
         except ValueError:
-            # It has another name, and is not ours.
+            # Not a name that the scheduler generates.
             continue
         unix_ms = round(time.timestamp() * 1_000)
-        # A clock that was wrong then must not put off the next backup, nor keep this one for ever.
+        # Treat a future timestamp as oldest, so that it neither delays the next backup nor escapes pruning.
         found[path] = unix_ms if unix_ms <= clock.unix_ms() else 0
     return dict(sorted(found.items(), key=lambda each: each[1]))
 
 
 def last_problem(directory: Path, cluster_id: str) -> str:
-    """What `status` says about the last backup if it failed; empty if all is well."""
+    """Return the message for `status` if the latest backup failed, or an empty string."""
     try:
         schedule = Schedule.load(directory)
     except InputError as exc:

@@ -1,1 +1,1 @@
-"""What `up` does with a directory: it founds a cluster, joins one, changes one that is up, or resumes it."""
+"""The first phase of `up`: create a cluster, join one, reconfigure a running one, or resume a stopped one."""

@@ -1,4 +1,4 @@
-"""What `up` refuses before anything changes."""
+"""Validation that `up` performs before it changes anything."""
 
 from pycluster.supervisor.advice import command_words
 from pycluster.supervisor.confirmation import confirm_impact
@@ -20,7 +20,7 @@ from pycluster.supervisor.wording import listed
 def checked_change(
     directory: ClusterDirectory, before: ClusterConfig, up_options: UpOptions
 ) -> ClusterConfig:
-    """The cluster with the given options; raises InputError if they can't be changed now."""
+    """Return the config with the options applied. Raises `InputError` if the change is not possible now."""
     owners = {port: each.node_id for port, each in primaries_elsewhere(directory, before, up_options).items()}
     config = up_options.applied_to(directory, before, owners).in_folder(directory.path)
     if config.makes_certificates and not before.settings.get("tls-cert-file") and has_other_hosts(directory):
@@ -51,15 +51,17 @@ def check_new_ports(directory: ClusterDirectory, config: ClusterConfig, *, plain
 
 
 def check_clients(directory: ClusterDirectory, config: ClusterConfig) -> None:
-    """Raises InputError if a living node could not accept so many clients; the next start accepts fewer."""
-    # Few starts need it, and each waits for its imports.
+    """Raise `InputError` if a running node cannot support `maxclients`. (A starting node lowers the limit
+    instead.)
+    """
+    # Imported lazily to keep startup fast; few starts need it.
     from pycluster.supervisor.plan.common_change import MAXCLIENTS, check_nodes
 
     check_nodes(directory, config, [MAXCLIENTS])
 
 
 def check_memory_shares(directory: ClusterDirectory, before: ClusterConfig, config: ClusterConfig) -> None:
-    """Raises InputError if a living node would refuse writes with its new part of the memory."""
+    """Raise `InputError` if a running node would reject writes under its new memory share."""
     from pycluster.supervisor.plan.common_change import check_shares
 
     check_shares(directory, before, config)
@@ -93,8 +95,7 @@ def confirm_data_loss(
 
 
 def _check_tls_comes_in_steps(config: ClusterConfig) -> None:
-    """Raises InputError if this host would not understand the others any more, which have no certificates
-    yet."""
+    """Raise `InputError` if enabling TLS would cut this host off from hosts that have no certificates yet."""
     settings = config.settings
     if "yes" in (settings.get("tls-cluster", "yes"), settings.get("tls-required", "yes")):
         raise InputError(

@@ -1,4 +1,6 @@
-"""Becoming the supervisor of a directory: its lock, its cluster, and what a later `up` changes in it."""
+"""Takes over a cluster directory as its supervisor: acquires the lock, loads or creates the cluster, and
+applies the `up` options.
+"""
 
 import contextlib
 from collections.abc import Collection, Iterator, Mapping
@@ -72,11 +74,14 @@ Origin = Literal["created", "joined", "loaded", "adopted"]
 
 @attrs.frozen(kw_only=True)
 class Claim:
-    """A cluster that belongs to this process for as long as it has the ``lock``.
+    """A cluster that this process supervises for as long as it holds `lock`.
 
-    ``to_restart`` are living nodes that follow changed settings only after a restart; ``missed`` are the
-    names of settings that other nodes still lack, by node id. ``first_files`` are what living nodes write for
-    these settings. ``is_refused``: some don't take them. ``origin`` is how this process got the cluster.
+    Attributes:
+        origin: How this process obtained the cluster.
+        to_restart: Running nodes that need a restart to apply the changed settings.
+        missed: By node id, the names of settings that the other nodes have not applied yet.
+        first_files: The initial persistence files that running nodes are writing for the new settings.
+        is_refused: True if some nodes rejected the settings.
     """
 
     directory: ClusterDirectory
@@ -89,7 +94,7 @@ class Claim:
     is_refused: bool = False
 
     def describe_origin(self) -> str:
-        """Return the line that tells a new cluster from an existing one, for the output of `up`."""
+        """Return the line of `up`'s output that distinguishes a new cluster from an existing one."""
         path = self.directory.path
         empty = "" if self.config.has_files else " (persistence is off)"
         return {
@@ -109,16 +114,19 @@ def claim(
     is_successor: bool = False,
     assume_yes: bool = True,
 ) -> Claim | None:
-    """Become the directory's supervisor: of a new cluster, one on other hosts, or the present one.
+    """Become the supervisor of a directory by creating a cluster, joining a remote one, or loading the
+    existing one.
 
-    Returns None if ``may_be_up`` is set, and a running supervisor has taken over the given settings, or had
-    them all. Waits while another `up` changes the cluster.
-    ``is_successor``: bus and nodes were left to this process, which starts none if all have ended since.
-    Without ``assume_yes``, a user at a terminal has to confirm a change that evicts or deletes data.
+    Returns None if `may_be_up` is set and a running supervisor has applied the given settings or already had
+    them. Blocks while another `up` is changing the cluster.
+
+    `is_successor` means that this process replaces a supervisor and inherits its bus and nodes. If they have
+    all exited since, it starts nothing. Without `assume_yes`, a user at a terminal must confirm a change that
+    evicts or deletes data.
 
     Raises:
-        InputError: the options are not possible here, or a supervisor is running already.
-        SupervisorError: the directory cannot be used, or the supervisor cannot change the settings.
+        InputError: the options are invalid for this cluster, or a supervisor is already running.
+        SupervisorError: the directory is unusable, or the supervisor cannot apply the settings.
     """
     directory.check_socket_paths()
     if not is_successor:
@@ -127,7 +135,7 @@ def claim(
         directory.check_vacant()
         guest = up_options.arrive()
         return _found(directory, up_options) if guest is None else _join(directory, up_options, guest)
-    # Who has the turn may be waiting for this very successor.
+    # The holder of the change lock may be waiting for this replacement supervisor, so locking could deadlock.
     turn = contextlib.nullcontext() if is_successor else change_turn(directory, _say_waiting)
     with turn:
         return _claim_present(
@@ -149,7 +157,7 @@ def _claim_present(
     is_successor: bool,
     assume_yes: bool,
 ) -> Claim | None:
-    """The same for the cluster that the directory has."""
+    """Implement `claim` for a directory that already contains a cluster."""
     before = directory.load()
     if before is None:
         raise InputError(f"the cluster in {directory.path} has just been deleted")
@@ -196,7 +204,7 @@ def _claim_present(
 
 
 def _found(directory: ClusterDirectory, up_options: UpOptions) -> Claim:
-    """Lay out a new cluster."""
+    """Create a new cluster."""
     config = up_options.new_config().in_folder(directory.path)
     check_new_ports(directory, config, plain_advice="; {option} chooses another")
     lock = _prepare(directory, config, is_new=True)
@@ -209,7 +217,7 @@ def _found(directory: ClusterDirectory, up_options: UpOptions) -> Claim:
 
 
 def _join(directory: ClusterDirectory, up_options: UpOptions, guest: Guest) -> Claim:
-    """Make this host a part of a cluster that runs on others."""
+    """Add this host to a cluster that runs on other hosts."""
     config = up_options.config_of(guest).in_folder(directory.path)
     config, notes = keeping_jobs_of_hosts(config, guest.cluster)
     plain_advice = ", and each host of the cluster serves it as a plain port"
@@ -226,7 +234,7 @@ def _join(directory: ClusterDirectory, up_options: UpOptions, guest: Guest) -> C
 
 
 def _prepare(directory: ClusterDirectory, config: ClusterConfig, *, is_new: bool) -> FileLock | None:
-    """Take the lock of the directory, which is made if necessary; None if a supervisor has it."""
+    """Create the directory if necessary and acquire its lock. Return None if a supervisor is running."""
     has_files = not config.makes_certificates
     say(check_tls(config.settings, has_hosts=bool(config.bus_port), is_new=is_new, has_files=has_files))
     directory.make()
@@ -234,7 +242,7 @@ def _prepare(directory: ClusterDirectory, config: ClusterConfig, *, is_new: bool
     if not lock.acquire():
         return None
     if control.is_answered(directory.control_socket):
-        # Another process has deleted the lock file, as it looked like a remainder.
+        # A supervisor is running, but another process deleted its lock file as a leftover.
         lock.release()
         return None
     with _released_unless_done(lock):
@@ -258,7 +266,7 @@ def _resume(
     lock: FileLock,
     up_options: UpOptions,
 ) -> Claim:
-    """Continue with an existing cluster, of which some nodes may be alive."""
+    """Resume an existing cluster, some of whose nodes may still be running."""
     from pycluster.supervisor.plan.first_files import begin_first_files
 
     if hidden := adoption.out_of_sight(directory, config):
@@ -277,10 +285,10 @@ def _resume(
     if config != before or dropped:
         directory.write(config)
         if added_copies(before, config) < 0 and (bus := adoption.living_bus(directory)) is not None:
-            # The next bus follows these settings; nodes serve on meanwhile.
+            # Stop the bus so that its replacement loads the new settings. Nodes keep serving meanwhile.
             stop_all([bus])
         outcome = change_running(directory, before, config, dropped=dropped)
-        # Nobody looks after the nodes yet, so the supervisor waits for these when it does.
+        # The nodes are not supervised yet, so the supervisor waits for these files later.
         first_files = begin_first_files(directory, before, config, dropped=dropped)
         say([*describe_config_changes(before, config), *describe_dropped(dropped), *outcome.problems])
         say(advice_for_others(directory, before, config))
@@ -299,9 +307,9 @@ def _resume(
 
 
 def _without_overruled_password(before: ClusterConfig, up_options: UpOptions) -> UpOptions:
-    """The options without a password for the default user if all hosts have that in common.
+    """Drop `requirepass` from the options if the default user is defined cluster-wide.
 
-    What starts a cluster gives it the same options as always, so there is only a note if it is another one.
+    A start script passes the same options every time, so a note is printed only if the password differs.
     """
     password = up_options.settings.get("requirepass")
     if password is None or COMMON_USER + DEFAULT_USER not in before.common:

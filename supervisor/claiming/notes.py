@@ -1,4 +1,4 @@
-"""What `up` says of what it changes, and of what it does not."""
+"""The messages in which `up` reports applied changes and ignored options."""
 
 from collections.abc import Mapping, Sequence
 
@@ -37,7 +37,7 @@ def describe_config_changes(before: ClusterConfig, after: ClusterConfig) -> list
         {name: value for name, value in _named(each).items() if not name.startswith(own)}
         for each in (before, after)
     )
-    # Only a cluster that gives up its own certificates drops settings for TLS.
+    # TLS settings are only removed when a cluster stops generating its own certificates.
     lost = {name: default_of(name) if name.startswith("tls-") else "" for name in old if name not in new}
     new = lost | _taken_back(before, after) | new
     added = [f"{address} is served now" for port, address in served.items() if closed.get(port) != address]
@@ -67,7 +67,7 @@ def describe_running_limits(config: ClusterConfig) -> list[str]:
 
 
 def plain_addresses(config: ClusterConfig) -> dict[int, str]:
-    """What clients that know nothing of clusters connect to, by port."""
+    """Map each plain or memcached port to the address that non-cluster clients connect to."""
     has_tls = "tls-cert-file" in config.settings
     memcached = {each.port: memcached_address(config.host, each) for each in config.open_to_memcached}
     plain = {port: plain_url(config.host, port, tls=has_tls) for port in config.open_plain_ports}
@@ -75,7 +75,9 @@ def plain_addresses(config: ClusterConfig) -> dict[int, str]:
 
 
 def advice_for_others(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> list[str]:
-    """Advice when this host begins to follow other rules than the rest of the cluster."""
+    """Return a warning if this change can make this host's failover settings differ from those of the other
+    hosts.
+    """
     if rules_of(before.settings) == rules_of(after.settings) or not has_other_hosts(directory):
         return []
     return ["give all hosts the same settings: a primary follows those of its host, and moves to others"]
@@ -84,8 +86,10 @@ def advice_for_others(directory: ClusterDirectory, before: ClusterConfig, after:
 def describe_overruled(
     config: ClusterConfig, up_options: UpOptions, common_before: Mapping[str, CommonValue]
 ) -> list[str]:
-    """A line for each option that changes nothing, as all hosts have another value in common; they had
-    ``common_before`` when this `up` began."""
+    """Return a line for each option that is ignored because a cluster-wide setting overrides it.
+
+    `common_before` holds the cluster-wide settings from when this `up` started.
+    """
     kept = {name: each for name, each in config.common.items() if common_before.get(name) == each}
     given = {**up_options.settings, **({} if up_options.cache is None else {"maxmemory": up_options.cache})}
     stay = {name: config.common[name].value for name in given if name in config.common}
@@ -117,7 +121,7 @@ def say(lines: Sequence[str]) -> None:
 
 
 def _named(config: ClusterConfig) -> dict[str, str]:
-    """All that a later `up` may change, by the names of its options."""
+    """Return every value that a later `up` can change, keyed by option name."""
     places = {"bind": config.bind, "announce-host": config.announce_host}
     ports = {"bus-port": config.bus_port, "metrics-port": config.metrics_port}
     ports["console-port"] = config.console_port
@@ -130,7 +134,7 @@ def _named(config: ClusterConfig) -> dict[str, str]:
 
 
 def _taken_back(before: ClusterConfig, after: ClusterConfig) -> dict[str, str]:
-    """What nodes behind plain ports have in place of settings that these had of their own."""
+    """Return the values that the nodes of plain ports fall back to where a per-port setting was removed."""
     values = {}
     for plan in after.staying_nodes:
         port, settings = plan.plain_port, settings_of(after, plan)

@@ -1,4 +1,4 @@
-"""An `up` on a cluster that is up: its supervisor makes the changes."""
+"""Handles `up` on a running cluster by sending the changes to its supervisor."""
 
 from pycluster.supervisor.advice import command_words
 from pycluster.supervisor.claiming.notes import (
@@ -30,11 +30,11 @@ from pycluster.supervisor.wording import counted, few
 def have_changed(
     directory: ClusterDirectory, before: ClusterConfig, config: ClusterConfig, up_options: UpOptions
 ) -> None:
-    """Have the running supervisor change the settings; raises SupervisorError if that fails."""
+    """Apply the new settings through the running supervisor. Raises `SupervisorError` on failure."""
     from pycluster.supervisor.plan.first_files import write_first_files
 
     dropped = drop_kept(directory, before, up_options.given_to)
-    # Files that the settings name may have been replaced.
+    # The certificate files may have been replaced even though their paths are unchanged.
     renewed = [name for name in FILES if name in up_options.settings]
     is_new = config != before or dropped or renewed
     if not (is_new or up_options.gives_settings):
@@ -79,7 +79,7 @@ def have_changed(
         raise SupervisorError(few(unwritten))
     if not is_told:
         if unwritten is None:
-            # No node had missed anything before, either.
+            # Nothing changed, and no node had earlier changes pending.
             _say_up(directory)
         else:
             say(["the nodes have written the files that they lacked"])
@@ -90,7 +90,7 @@ def have_changed(
 def with_all_hosts(
     directory: ClusterDirectory, before: ClusterConfig, up_options: UpOptions
 ) -> ClusterConfig:
-    """The cluster that is up, after all hosts have what they can have in common of these options."""
+    """Apply the cluster-wide options to all hosts of a running cluster, and return the updated config."""
     if not (before.common or has_other_hosts(directory)):
         return before
     from pycluster.supervisor.plan.common_options import give_all
@@ -101,7 +101,7 @@ def with_all_hosts(
 
 
 def _how_to_connect(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
-    """The lines that `up` shows at a start, for clients that have to do otherwise from now on."""
+    """Return the connection instructions that `up` prints at startup, because clients now need TLS."""
     from pycluster.supervisor.report.connecting import Credentials, how_to_connect
 
     report = control.request_report(directory.control_socket)
@@ -114,8 +114,7 @@ def _how_to_connect(directory: ClusterDirectory, config: ClusterConfig) -> list[
 
 
 def _check_memory(directory: ClusterDirectory, wanted: ClusterConfig) -> None:
-    """Raises InputError if the supervisor is of an earlier version, which ignores options about memory,
-    memcached and certificates."""
+    """Raise `InputError` if an older supervisor ignored the memory, memcached or certificate options."""
     after = directory.load()
     if after and any(
         one != other
@@ -131,6 +130,8 @@ def _check_memory(directory: ClusterDirectory, wanted: ClusterConfig) -> None:
 
 
 def _say_up(directory: ClusterDirectory) -> None:
-    """Say that all is as wanted, when it is: another `up` may have started the cluster just now."""
+    """Report that nothing had to change. Waits for startup first, as another `up` may have just started the
+    cluster.
+    """
     wait_up(directory)
     say([what_is_up(directory)])

@@ -1,1 +1,1 @@
-"""The web page that shows a cluster, and what it asks for."""
+"""The web console: the page and the data that it polls."""

@@ -9,7 +9,8 @@ from pycluster.supervisor.figures.overview import NodeRow
 
 @attrs.frozen(kw_only=True)
 class Keyspace:
-    """Totals over the primaries of one keyspace, or None while one of these primaries does not answer.
+    """Totals over the primaries of one keyspace. They are None while any of these primaries is not
+    responding.
 
     `maxmemory_bytes` is 0 if any of the primaries has no limit.
     """
@@ -24,7 +25,7 @@ class Keyspace:
 
 
 def keyspaces(rows: Sequence[NodeRow], memcached_ports: Collection[int]) -> list[Keyspace]:
-    """The sharded keyspace, followed by the ports in ascending order."""
+    """Return the totals of the sharded keyspace, then of each port in ascending order."""
     primaries: dict[int, list[NodeRow]] = {row.plain_port: [] for row in rows}
     for row in rows:
         # Without the bus, the role of a node that does not answer is unknown.

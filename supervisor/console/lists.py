@@ -19,7 +19,7 @@ CALL_WIDTH = 200
 
 @attrs.frozen(kw_only=True)
 class SlowCall:
-    """A call in a node's slow log. ``words`` are bytes as text, as ``surrogateescape`` has them."""
+    """A slow log entry. `words` is the command line, decoded with `surrogateescape`."""
 
     unix_s: int
     took_us: int
@@ -28,7 +28,9 @@ class SlowCall:
 
 @attrs.frozen(kw_only=True)
 class Lists:
-    """One node's lists; a list is None if the user may not run its command."""
+    """The slow log, hot keys and big keys of one node. A field is None if the user lacks permission for its
+    command.
+    """
 
     slow: tuple[SlowCall, ...] | None = None
     hot: tuple[HotKey, ...] | None = None
@@ -36,7 +38,7 @@ class Lists:
 
 
 class ListsQuestion:
-    """Asks a node for all of them."""
+    """A pipelined query for a node's slow log, hot keys and big keys."""
 
     text_errors = "surrogateescape"
 
@@ -48,14 +50,14 @@ class ListsQuestion:
         self.replies_count = 1 + self._hot.replies_count + self._big.replies_count
 
     def read(self, replies: Sequence[object]) -> Lists:
-        """What the replies say; a node of an earlier version knows of no hot keys."""
+        """Parse the replies. Older nodes do not support hot keys."""
         slow, *rest = replies
         hot, big = rest[: self._hot.replies_count], rest[self._hot.replies_count :]
         return Lists(slow=_calls(slow), hot=_keys(self._hot, hot), big=_keys(self._big, big))
 
 
 def slow_calls(now: Gathered[Lists | None]) -> list[dict[str, Any]] | None:
-    """The newest slow calls of all nodes, for the page; None if the user may not read them."""
+    """Return the newest slow log entries of all nodes, or None if the user may not read them."""
     if _is_denied(now, lambda lists: lists.slow):
         return None
     calls = [
@@ -74,12 +76,12 @@ def slow_calls(now: Gathered[Lists | None]) -> list[dict[str, Any]] | None:
 
 
 def hot_keys(now: Gathered[Lists | None]) -> list[dict[str, Any]] | None:
-    """The keys that are used the most, for the page."""
+    """Return the most frequently accessed keys, formatted for the page."""
     return _named(now, lambda lists: lists.hot, by_size=False)
 
 
 def big_keys(now: Gathered[Lists | None]) -> list[dict[str, Any]] | None:
-    """The biggest keys, for the page."""
+    """Return the largest keys, formatted for the page."""
     return _named(now, lambda lists: lists.big, by_size=True)
 
 
@@ -101,7 +103,7 @@ def _named(
 
 
 def _is_denied(now: Gathered[Lists | None], part: Callable[[Lists], object]) -> bool:
-    """Whether all nodes that answered have denied access to a list."""
+    """True if every responding node denied access to a list."""
     answered = [answer.figures or Lists() for answer in now.answers if not answer.problem]
     return bool(answered) and all(part(lists) is None for lists in answered)
 

@@ -1,4 +1,4 @@
-"""Answers the requests of a browser that shows the console."""
+"""The HTTP handler of the web console."""
 
 import base64
 import hashlib
@@ -18,12 +18,12 @@ from pycluster.supervisor.web.http_server import Request, Response
 
 
 class Site:
-    """The page, and what it shows.
+    """Serves the console page and its data.
 
     Args:
-        watch: Knows the cluster.
-        config: Reads what the cluster is like now.
-        door: Knows who may run INFO.
+        watch: Provides the cluster's stats.
+        config: Returns the current cluster config.
+        door: Checks that a user may run INFO.
     """
 
     def __init__(self, watch: Watch, config: Callable[[], ClusterConfig], door: Door) -> None:
@@ -41,10 +41,11 @@ class Site:
         }
 
     async def respond(self, request: Request) -> Response:
-        """The answer to a request."""
+        """Handle one request."""
         if not is_own_host(request.headers.get("host", ""), self._own_names()):
-            # DNS rebinding: another site can point its name here and read the page in its visitors' browsers.
-            # Credentials are no exemption, because a user without a password accepts any password.
+            # Prevent DNS rebinding, where another site points its name at this address to read the page
+            # through its visitors' browsers. Requests with credentials are not exempt, because a user without
+            # a password accepts any password.
             text = b"unknown Host header: open the console by IP address, host name or localhost\n"
             return self._response(text, status=HTTPStatus.MISDIRECTED_REQUEST)
         if request.path not in ("/", "/data"):
@@ -86,7 +87,7 @@ class Site:
 
 
 def policy_of(page: str) -> str:
-    """The Content-Security-Policy with which a page runs its own script and style, and nothing else."""
+    """Return a Content-Security-Policy that allows only the page's own inline scripts and styles."""
     sources = {
         f"{kind}-src": " ".join(_digest(text) for text in re.findall(rf"<{tag}>(.*?)</{tag}>", page, re.S))
         for kind, tag in (("script", "script"), ("style", "style"))
@@ -97,7 +98,7 @@ def policy_of(page: str) -> str:
 
 
 def is_own_host(host: str, own_names: Iterable[str] = ()) -> bool:
-    """Whether a ``Host`` header is an IP address, ``localhost`` or one of ``own_names``."""
+    """True if a `Host` header is an IP address, `localhost` or one of `own_names`."""
     name = host if host.endswith("]") else re.sub(r":\d*$", "", host)
     if name and name.lower() in ("localhost", *map(str.lower, own_names)):
         return True

@@ -1,4 +1,4 @@
-"""An hour of what a cluster does, for charts; no I/O."""
+"""The last hour of cluster stats, for the charts; no I/O."""
 
 from collections import Counter, deque
 from collections.abc import Mapping
@@ -35,8 +35,8 @@ class Point:
 def point_between(
     before: Mapping[str, NodeFigures], now: Gathered[NodeFigures], seconds: float, *, unix_s: int
 ) -> Point:
-    """Sum up two looks, ``seconds`` apart; ``before`` are the first one's figures by node id."""
-    # What replicas run is what their primaries have run.
+    """Compute a point from two samples taken `seconds` apart. `before` holds the earlier stats by node id."""
+    # Skip replicas, which only replay the commands of their primaries.
     looks = [
         (before.get(answer.plan.node_id), answer.figures)
         for answer in now.answers
@@ -67,17 +67,16 @@ def point_between(
 
 
 class Timeline:
-    """The points of the last hour."""
+    """The data points of the last hour."""
 
     def __init__(self) -> None:
         self._points: deque[Point] = deque(maxlen=POINTS_MAX)
 
     def add(self, point: Point) -> None:
-        """Add the newest point."""
         self._points.append(point)
 
     def to_plain(self) -> dict[str, list[Any]]:
-        """Each field as a list, with as many digits as a chart shows."""
+        """Return one list per field, rounded to the precision that a chart displays."""
         names = [field.name for field in attrs.fields(Point)]
         return {name: [_rounded(getattr(point, name)) for point in self._points] for name in names}
 

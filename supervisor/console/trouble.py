@@ -1,4 +1,4 @@
-"""What is wrong with a cluster, in sentences; no I/O."""
+"""Describes a cluster's problems in sentences for the console; no I/O."""
 
 from collections.abc import Iterator
 
@@ -14,7 +14,7 @@ _STATES = {
 
 
 def troubles(seen: Overview, *, has_supervisor: bool) -> Iterator[str]:
-    """Each trouble, the worst first: what clients notice, then what would not be noticed until later."""
+    """Yield each problem, most severe first: those that affect clients now, then latent ones."""
     yield from seen.waits
     owned = sum(row.slots for row in seen.rows if row.role == "primary")
     has_slots = any(not row.plain_port for row in seen.rows)

@@ -1,4 +1,6 @@
-"""Looks at the cluster for the console: every two seconds while somebody reads, and else for the charts."""
+"""Polls the cluster for the console: every two seconds while the page is open, otherwise once per chart
+step.
+"""
 
 import logging
 from collections import deque
@@ -31,18 +33,18 @@ log = logging.getLogger(__name__)
 
 LOOK_S = 2.0
 FIRST_LOOK_S = 0.5
-"""Between the two looks that the first figures need."""
+"""Delay between the first two samples, which are needed to compute the first rates."""
 READ_S = 10.0
-"""Who has not asked for so long reads no more."""
+"""The page counts as closed after this long without a request."""
 NODE_TIMEOUT_S = 1.0
 EVENTS_KEPT = 50
 
 
 class Watch:
-    """Knows what the page shows.
+    """Collects the data that the console page displays.
 
     Args:
-        directory: The cluster's on this host.
+        directory: The cluster directory on this host.
     """
 
     def __init__(self, directory: ClusterDirectory) -> None:
@@ -62,14 +64,14 @@ class Watch:
         self._complaints = LimitedLog(log)
 
     async def run(self) -> None:
-        """Look again and again, until cancelled."""
+        """Poll the cluster until cancelled."""
         while True:
             try:
                 await self._look()
             except SupervisorError as exc:
                 self._complaints.warning("cannot look at the cluster: %s", exc)
             except UNREADABLE as exc:
-                # The same process answers `/ready`, which must not depend on what a node says.
+                # This process also serves `/ready`, so a malformed node reply must not crash it.
                 self._complaints.warning("cannot read what the nodes say: %r", exc)
             if not self._has_seen.is_set():
                 await trio.sleep(FIRST_LOOK_S)
@@ -82,7 +84,7 @@ class Watch:
                     await self._reader.wait()
 
     async def latest(self) -> dict[str, Any]:
-        """What is known of nodes, events and the last hour."""
+        """Return the latest node stats, the events and the last hour of chart data."""
         self._read_s = trio.current_time()
         self._reader.set()
         await self._has_seen.wait()
@@ -111,7 +113,7 @@ class Watch:
             self._point_before = self._before
             if figures:
                 return
-            # Where nobody answers, a second look has no more to say.
+            # No node responded, so there is no point in waiting for a second sample.
             before = self._before
         seen = overview(before[1], now, looked_s - before[0])
         has_supervisor = adoption.living_supervisor(self._directory) is not None
@@ -135,12 +137,14 @@ class Watch:
 
 
 def event_fields(event: Happening) -> dict[str, Any]:
-    """An event for the page, without quoted log lines and errors, which may contain keys and file names."""
+    """Serialize an event for the page, omitting quoted log lines and errors, which may contain keys and file
+    names.
+    """
     reason = {"restart": event.reason.partition(": ")[0], "backup": ""}.get(event.kind, event.reason)
     return {**attrs.asdict(event, filter=attrs.filters.exclude("passage")), "reason": reason}
 
 
 def _slots_of(now: Gathered[NodeFigures]) -> dict[str, str]:
-    """The slots of each shard, as ranges."""
+    """Map each shard id to its slot ranges."""
     records = [each.record for each in now.bus.nodes] if now.bus else []
     return {each.shard_id: " ".join(map(str, each.slots)) for each in records if each.role is Role.PRIMARY}

@@ -1,1 +1,1 @@
-"""The directory of a cluster: its files, and the records of living processes."""
+"""The cluster directory: its files, and the pid records of running processes."""

@@ -1,7 +1,7 @@
-"""Finds the living processes of a cluster by the records in its directory.
+"""Finds a cluster's running processes from the pid records in its directory.
 
-A process has a lock on its record as long as it lives. In a copy of the directory no process has one, so the
-records there name no process; moving the directory does not affect the locks.
+Each process holds a lock on its record for as long as it runs. Records in a copied directory are unlocked and
+therefore ignored. Moving the directory does not affect the locks.
 """
 
 from pathlib import Path
@@ -16,20 +16,20 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked, read_record
 from pycluster.supervisor.directory.records import owner as owner
 
-# The text about a process that has a lock and cannot be seen.
+# Describes a process that holds a lock but is not visible from here.
 OUT_OF_SIGHT = "a process in another PID namespace (a container?)"
 
 
 @attrs.frozen
 class LivingNode:
-    """A node's living process and its run id."""
+    """A running node process and its `run_id`."""
 
     identity: ProcessIdentity
     run_id: str
 
 
 def living_node(directory: ClusterDirectory, plan: NodePlan) -> LivingNode | None:
-    """The living process of this node, whoever started it; None if there is none."""
+    """Return the node's running process, regardless of which supervisor started it, or None."""
     path = directory.node_file(plan)
     identity, record = owner(path), read_record(path)
     run_id = record.get("run_id")
@@ -39,23 +39,25 @@ def living_node(directory: ClusterDirectory, plan: NodePlan) -> LivingNode | Non
 
 
 def living_nodes(directory: ClusterDirectory, config: ClusterConfig) -> dict[str, LivingNode]:
-    """The living nodes, by node id."""
+    """Return the running nodes by node id."""
     found = ((plan.node_id, living_node(directory, plan)) for plan in config.nodes)
     return {node_id: node for node_id, node in found if node is not None}
 
 
 def living_bus(directory: ClusterDirectory) -> ProcessIdentity | None:
-    """The bus's process; None if there is none."""
+    """Return the running bus process, or None."""
     return owner(directory.bus_pid_file)
 
 
 def living_relay(directory: ClusterDirectory) -> ProcessIdentity | None:
-    """The relay's process; None if there is none."""
+    """Return the running relay process, or None."""
     return owner(directory.relay_pid_file)
 
 
 def bus_facts(config: ClusterConfig) -> dict[str, Any]:
-    """The facts about the cluster that the bus gets at its start beside its state, as in its record."""
+    """Return the settings that the bus receives at startup, in the form in which its pid record stores
+    them.
+    """
     return {
         "rules": rules_of(config.settings),
         "plain_ports": [*config.shared_ports],
@@ -67,26 +69,27 @@ def bus_facts(config: ClusterConfig) -> dict[str, Any]:
 
 
 def bus_follows(directory: ClusterDirectory, config: ClusterConfig) -> bool:
-    """Whether the bus was started with the present facts; a bus without them in its record is taken to
-    have."""
+    """True if the bus was started with the current settings. Settings missing from its record are taken as
+    defaults, and missing rules as matching.
+    """
     record, facts = read_record(directory.bus_pid_file), bus_facts(config)
     unsaid = {"rules": facts["rules"], "tls": {}, "place": ""}
     return all(record.get(name, unsaid.get(name, [])) == fact for name, fact in facts.items())
 
 
 def living_helpers(directory: ClusterDirectory) -> list[ProcessIdentity]:
-    """The living processes beside the bus and the nodes."""
+    """Return the running relay and metrics processes."""
     found = map(owner, (directory.relay_pid_file, directory.metrics_pid_file))
     return [identity for identity in found if identity is not None]
 
 
 def living_supervisor(directory: ClusterDirectory) -> ProcessIdentity | None:
-    """The supervisor's process; None if there is none."""
+    """Return the running supervisor process, or None."""
     return owner(directory.lock_file)
 
 
 def is_up(directory: ClusterDirectory, config: ClusterConfig) -> bool:
-    """Whether any process of the cluster lives."""
+    """True if the supervisor, the bus or any node is running."""
     return (
         living_supervisor(directory) is not None
         or living_bus(directory) is not None
@@ -95,8 +98,9 @@ def is_up(directory: ClusterDirectory, config: ClusterConfig) -> bool:
 
 
 def out_of_sight(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
-    """Names of bus and nodes that live, but whose processes cannot be seen here: they are in another PID
-    namespace."""
+    """Return the names of running processes that are invisible here because they are in another PID
+    namespace.
+    """
     records = {
         "bus": directory.bus_pid_file,
         "relay": directory.relay_pid_file,
@@ -107,7 +111,7 @@ def out_of_sight(directory: ClusterDirectory, config: ClusterConfig) -> list[str
 
 
 def deleted(directory: ClusterDirectory) -> dict[str, ProcessIdentity]:
-    """Living processes whose files were deleted here, by the names of their records."""
+    """Return the running processes whose records were deleted from this directory, by record name."""
     prefix, suffix = f"{directory.path.resolve()}/", " (deleted)"
     helpers = (directory.relay_pid_file, directory.metrics_pid_file)
     records = (*(path.name for path in (directory.lock_file, directory.bus_pid_file, *helpers)), "/node.json")
@@ -125,5 +129,5 @@ def _open_files(process: Path) -> list[str]:
     try:
         return [str(descriptor.readlink()) for descriptor in (process / "fd").iterdir()]
     except OSError:
-        # The process has ended, or another one has its pid.
+        # The process has exited, or its pid was reused.
         return []

@@ -1,4 +1,4 @@
-"""Changes of a cluster by `up`: one at a time, and each begins with what the one before has made."""
+"""The lock that serializes `up` commands, so that each one starts from the result of the previous one."""
 
 import contextlib
 import time
@@ -12,9 +12,9 @@ LOOK_S = 0.05
 
 @contextlib.contextmanager
 def change_turn(directory: ClusterDirectory, on_wait: Callable[[], None]) -> Iterator[None]:
-    """Have the turn until the context ends; blocks while another process has it, after ``on_wait``.
+    """Hold the change lock for the duration of the context. If it is taken, call `on_wait` and block.
 
-    Raises OSError if there can be no lock file.
+    Raises `OSError` if the lock file cannot be created.
     """
     lock = FileLock(directory.change_lock_file)
     if not lock.acquire():

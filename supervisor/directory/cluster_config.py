@@ -1,4 +1,4 @@
-"""The part of a cluster that is on this host, as ``cluster.json`` has it."""
+"""This host's part of the cluster configuration, as stored in `cluster.json`."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import cached_property
@@ -32,13 +32,13 @@ TLS_AUTH_CLIENTS = "tls-auth-clients"
 
 
 def settings_by_port(settings: Mapping[Any, Mapping[str, str]]) -> dict[int, dict[str, str]]:
-    """Settings of plain ports by their numbers, which JSON has as texts."""
+    """Convert the keys of per-port settings, which are strings in JSON, to port numbers."""
     return {int(port): dict(own) for port, own in settings.items() if own}
 
 
 @attrs.frozen(kw_only=True)
 class CommonValue:
-    """A setting that the cluster gives all nodes of all hosts, and the charter's version that did so."""
+    """The value of a cluster-wide setting, and the cluster map version that set it."""
 
     value: str = attrs.field(repr=False)
     version: int
@@ -56,10 +56,10 @@ def _names(names: Iterable[str]) -> tuple[str, ...]:
 
 @attrs.frozen(kw_only=True)
 class NodePlan:
-    """A node as it was planned. Roles may have changed since; ids and ports never do.
+    """A node's static configuration. Its role may have changed since; its id and port never change.
 
-    ``plain_port`` is the one in front of its shard; 0 in a node with slots. A node that ``is_leaving`` is
-    being removed: it does not start any more, and the next supervisor continues the removal.
+    `plain_port` is the plain port of its shard, or 0 for a node of the sharded keyspace. A node with
+    `is_leaving` is being removed: it is no longer started, and the next supervisor resumes the removal.
     """
 
     node_id: str
@@ -70,34 +70,41 @@ class NodePlan:
 
     @property
     def name(self) -> str:
-        """The node's name for people: its port."""
+        """The node's display name, which is its port."""
         return str(self.port)
 
 
 @attrs.frozen(kw_only=True)
 class ClusterConfig:
-    """What ``cluster.json`` says.
+    """The contents of `cluster.json`.
 
-    Nodes listen on the addresses of ``bind``, and are reached at ``host``, which is one of them.
+    Ports, ids and the replica count are fixed when the cluster is created. A later `up` can change the rest.
 
-    Ports, ids and the number of replicas are fixed when a cluster is made; the rest changes with what a
-    later `up` asks for. ``defaulted`` names settings that were not given.
-    ``nodes_first`` is how many nodes with slots there were at first; 0: as many as now.
-    Other hosts reach the bus at ``bus_port``, 0 if nowhere, and this host at ``announce_host``, if that is
-    another one than ``host``. ``relayed_ports`` are the plain ports whose data is on other hosts alone. Buses
-    know each other by ``bus_secret``, and nodes by ``secret``. While the cluster changes these, each has a
-    second line: the one before, which others may still have. Nodes that know the password of those of a
-    cluster that ``takes_guests`` may join it. `/metrics` is served at ``metrics_port``, 0 if nowhere,
-    and the console at ``console_port`` of ``console_bind``, which is loopback if empty.
-    ``cache`` is the memory that its nodes share here, a size or a part such as ``60%``; empty: each has what
-    the settings say. ``port_settings`` are what nodes behind a plain port have of their own, by port.
-    ``given`` (``settings`` in the file) is what `up` was given on this host, and ``common`` what `config set`
-    has given all hosts, as far as this one has followed: that counts more.
-    ``memcached_ports`` are ports for memcached's clients.
-    A host that ``makes_certificates`` has files for TLS in its own directory; ``tls_names`` are names by
-    which clients call it beside its addresses.
-    ``supervisor_pid`` is not stored. It names the running supervisor, whose cgroup determines the available
-    memory; None means that this process is the supervisor or would become it.
+    Attributes:
+        secret: Authenticates nodes to each other. During rotation, a second line holds the previous secret,
+            which peers may still use.
+        host: The address at which nodes are reached; one of those in `bind`.
+        bind: The addresses that nodes listen on.
+        given: The settings passed to `up` on this host (`settings` in the file).
+        defaulted: The names of settings that hold a default, not an explicit value.
+        nodes_first: The initial number of sharded nodes; 0 if it is unchanged.
+        bus_port: The port at which other hosts reach the bus; 0 if there is none.
+        bus_secret: Authenticates buses to each other. It is rotated like `secret`.
+        announce_host: The address at which other hosts reach this one, if it differs from `host`.
+        relayed_ports: Plain ports whose data is only on other hosts.
+        takes_guests: Whether nodes may join by authenticating with the password of the cluster's nodes.
+        metrics_port: The port of `/metrics`; 0 disables it.
+        console_port: The port of the web console.
+        console_bind: The address of the web console; empty means loopback.
+        cache: The memory budget shared by this host's nodes, as a size or a percentage such as `60%`. If
+            empty, the settings determine each node's limit.
+        port_settings: Setting overrides for the nodes of each plain port.
+        common: The cluster-wide settings (`config set`) that this host has applied. They override `given`.
+        makes_certificates: Whether this host generates its TLS files in its own directory.
+        tls_names: Names for the certificate in addition to the host's addresses.
+        supervisor_pid: Not stored. The running supervisor, whose cgroup determines the available memory. None
+            means that this process is the supervisor or would become it.
+        memcached_ports: The ports that speak the memcached protocol.
     """
 
     cluster_id: str
@@ -128,10 +135,10 @@ class ClusterConfig:
 
     @cached_property
     def settings(self) -> dict[str, str]:
-        """The settings of this host's nodes, but for those that depend on the node."""
+        """The effective settings of this host's nodes, excluding per-node values."""
         settings = dict(self.given)
         if "save" in self.common and STOP_WRITES in self.defaulted:
-            # As in :meth:`with_settings`.
+            # Same rule as in `with_settings`.
             settings[STOP_WRITES] = "yes"
         rules: dict[str, str] = {}
         for name, each in self.common.items():
@@ -156,12 +163,13 @@ class ClusterConfig:
         settings: dict[str, str],
         log_format: LogFormat,
     ) -> Self:
-        """Plan a cluster of ``nodes`` nodes with new ids, on ports from ``port`` on, primaries first.
+        """Plan a cluster of `nodes` nodes with new ids, on consecutive ports starting at `port`, primaries
+        first.
 
-        ``host`` are the addresses to listen on, as ``--bind`` gives them.
+        `host` holds the listen addresses in the format of `--bind`.
 
         Raises:
-            PlanError: ``nodes`` does not divide into shards of ``1 + replicas``.
+            PlanError: `nodes` is not a multiple of `1 + replicas`.
         """
         defaults = saving_defaults(settings)
         ids = [clock.new_node_id() for _ in range(nodes)]
@@ -184,9 +192,9 @@ class ClusterConfig:
         )
 
     def with_plain_port(self, plain_port: int, ports: Sequence[int], *, owner: str | None = None) -> Self:
-        """The cluster with nodes behind one more plain port; their own ports are ``ports``.
+        """Return a copy with nodes for another plain port. The nodes themselves listen on `ports`.
 
-        They are a new shard, or replicas of its ``owner`` on another host.
+        They form a new shard, or replicate from `owner`, the shard's primary on another host.
         """
         ids = [clock.new_node_id() for _ in ports]
         primary = owner or ids[0]
@@ -202,16 +210,18 @@ class ClusterConfig:
         return self._with((*self.nodes, *plans))
 
     def with_nodes(self, plans: Iterable[NodePlan]) -> Self:
-        """The cluster with more nodes, or with other plans for its present ones."""
+        """Return a copy with these nodes added, replacing existing nodes with the same id."""
         changed = {plan.node_id: plan for plan in (*self.nodes, *plans)}
         return self._with(changed.values())
 
     def without_nodes(self, node_ids: Collection[str]) -> Self:
-        """The cluster without some of its nodes."""
+        """Return a copy without the given nodes."""
         return self._with(plan for plan in self.nodes if plan.node_id not in node_ids)
 
     def without_shards(self, plain_ports: Collection[int]) -> Self:
-        """The cluster after the shards behind these ports have ended, with all their nodes."""
+        """Return a copy without the configuration of these plain ports, after their shards and nodes were
+        removed.
+        """
         return attrs.evolve(
             self,
             relayed_ports=tuple(port for port in self.relayed_ports if port not in plain_ports),
@@ -224,7 +234,7 @@ class ClusterConfig:
     def _with(self, plans: Iterable[NodePlan]) -> Self:
         nodes_first = self.nodes_first or len(self.sharded_nodes)
         changed = attrs.evolve(self, nodes=tuple(plans), relayed_ports=())
-        # A port's data still exists elsewhere when the last copy here is removed.
+        # When a port's last local node is removed, its data still exists on other hosts.
         relayed_ports = tuple(port for port in self.plain_ports if port not in changed.plain_ports)
         changed = attrs.evolve(changed, relayed_ports=relayed_ports)
         return attrs.evolve(
@@ -238,18 +248,18 @@ class ClusterConfig:
 
     @property
     def public_host(self) -> str:
-        """The address of this host that clients and other hosts are told."""
+        """The address that this host advertises to clients and other hosts."""
         return self.announce_host or self.host
 
     @property
     def plain_ports(self) -> tuple[int, ...]:
-        """The ports by which shards without slots are known; memcached's clients may have theirs alone."""
+        """The ports that identify the shards without slots, including memcached-only shards."""
         ports = (plan.plain_port for plan in self.nodes if plan.plain_port)
         return tuple(dict.fromkeys((*ports, *self.relayed_ports)))
 
     @property
     def open_plain_ports(self) -> tuple[int, ...]:
-        """The same without those of memcached's clients, and those whose nodes are leaving."""
+        """`plain_ports`, excluding memcached-only ports and ports whose nodes are being removed."""
         leaving = {plan.plain_port for plan in self.nodes if plan.is_leaving}
         staying = {plan.plain_port for plan in self.staying_nodes}
         ended = {*(leaving - staying), *self.caches_of_memcached}
@@ -257,41 +267,40 @@ class ClusterConfig:
 
     @property
     def caches_of_memcached(self) -> tuple[int, ...]:
-        """Those of them that are for memcached's clients alone."""
+        """The memcached ports that have a shard of their own."""
         return tuple(each.port for each in self.memcached_ports if each.is_own)
 
     @property
     def open_to_memcached(self) -> tuple[MemcachedPort, ...]:
-        """The ports of memcached's clients, without those whose nodes are leaving."""
+        """The memcached ports, excluding those whose nodes are being removed."""
         leaving = {plan.plain_port for plan in self.nodes if plan.is_leaving}
         return tuple(each for each in self.memcached_ports if not (each.is_own and each.port in leaving))
 
     @property
     def shared_ports(self) -> tuple[int, ...]:
-        """All ports whose listening sockets several processes have, in front of shards without slots."""
+        """All plain and memcached ports. Their listening sockets are shared by several processes."""
         return tuple(dict.fromkeys((*self.plain_ports, *(each.port for each in self.memcached_ports))))
 
     def ports_before(self, plain_port: int) -> tuple[int, ...]:
-        """The ports by which clients come to a shard without slots; none for 0."""
+        """Return the client ports of the shard at `plain_port`; empty if `plain_port` is 0."""
         doors = (each.port for each in self.memcached_ports if each.plain_port == plain_port)
         return tuple(dict.fromkeys((plain_port, *doors))) if plain_port else ()
 
     def memcached_databases(self, plain_port: int) -> dict[int, int]:
-        """The ports of memcached's clients in front of a shard, each with the database that it leads to."""
+        """Map each memcached port of a shard to the database that it serves."""
         return {each.port: each.database for each in self.memcached_ports if each.plain_port == plain_port}
 
     @property
     def sharded_nodes(self) -> tuple[NodePlan, ...]:
-        """The nodes with slots and their replicas."""
+        """The primaries and replicas of the sharded keyspace."""
         return tuple(plan for plan in self.nodes if not plan.plain_port)
 
     def with_settings(self, up_options: Mapping[str, str]) -> Self:
-        """The cluster with these settings as well. Files for TLS take the place of those that it makes
-        itself."""
+        """Return a copy with these settings merged in. Explicit TLS files replace a generated certificate."""
         if self.makes_certificates and "tls-cert-file" in up_options:
             return self._without_own_certificate().with_settings(up_options)
         if "save" in up_options and STOP_WRITES in self.defaulted:
-            # Whoever asks for saves also gets Redis's rule for failed ones.
+            # Setting `save` explicitly also enables Redis's default of rejecting writes after a failed save.
             up_options = {STOP_WRITES: "yes", **up_options}
         up_options = with_other_parts(self.given, with_users(self.given, up_options))
         defaulted = tuple(name for name in self.defaulted if name not in up_options)
@@ -299,9 +308,10 @@ class ClusterConfig:
         return attrs.evolve(self, settings={**self.given, **up_options}, defaulted=defaulted, cache=cache)
 
     def with_own_certificate(self, names: Iterable[str] | None) -> Self:
-        """The cluster whose hosts make their certificates, for these names too; None: for those as before.
+        """Return a copy that generates its own certificates, valid for `names` too. None keeps the current
+        names.
 
-        Clients need none of their own, unless the settings say so.
+        Client certificates are optional unless the settings require them.
         """
         names = self.tls_names if names is None else names
         if self.makes_certificates:
@@ -314,7 +324,7 @@ class ClusterConfig:
         )
 
     def _without_own_certificate(self) -> Self:
-        """The same with no certificate at all."""
+        """Return a copy without the generated certificate and its settings."""
         ended = {*files_in(Path()), *({TLS_AUTH_CLIENTS} & {*self.defaulted})}
         return attrs.evolve(
             self,
@@ -325,14 +335,16 @@ class ClusterConfig:
         )
 
     def in_folder(self, folder: Path) -> Self:
-        """The cluster with its own files for TLS where they are if this is its directory."""
+        """Return a copy whose generated TLS file paths point into the cluster directory `folder`."""
         if not self.makes_certificates:
             return self
         return attrs.evolve(self, settings={**self.given, **files_in(folder / FOLDER_NAME)})
 
     @property
     def certificate_names(self) -> tuple[str, ...]:
-        """By which clients call this host, if it makes its own certificate; otherwise none."""
+        """The names and addresses for this host's generated certificate; empty if it does not generate
+        one.
+        """
         if not self.makes_certificates:
             return ()
         announced = (self.settings.get(f"cluster-announce-{kind}", "") for kind in ("ip", "hostname"))
@@ -341,14 +353,14 @@ class ClusterConfig:
         return tuple(dict.fromkeys(name for name in names if name))
 
     def with_common(self, common: "CommonSettings") -> Self:
-        """The cluster whose charter gives all nodes these settings."""
+        """Return a copy with the cluster-wide settings from the cluster map."""
         entries = common.entries
         return self.with_common_values(
             {each.name: CommonValue(value=each.value, version=each.version) for each in entries}
         )
 
     def with_common_values(self, common: Mapping[str, CommonValue]) -> Self:
-        """The same, in the form that this file has."""
+        """Like `with_common`, but takes the settings in the form stored in `cluster.json`."""
         return attrs.evolve(self, common=common)
 
     def with_common_change(self, given: Mapping[str, str], taken_back: Collection[str] = ()) -> Self:
@@ -358,9 +370,10 @@ class ClusterConfig:
         return self.with_common_values(kept | new)
 
     def with_cache(self, cache: str, *, keeps_policy: bool = False) -> Self:
-        """The cluster whose nodes share so much memory here, in place of what each was given; "0": none.
+        """Return a copy whose nodes share the memory budget `cache`, replacing `maxmemory`. "0" removes the
+        budget.
 
-        A policy that evicts nothing stays only if it ``keeps_policy``.
+        A `noeviction` policy is dropped unless `keeps_policy` is set.
         """
         if cache == "0":
             return attrs.evolve(self, cache="")
@@ -370,7 +383,7 @@ class ClusterConfig:
         return attrs.evolve(self, settings=settings, cache=cache)
 
     def with_port_settings(self, port_settings: Mapping[int, Mapping[str, str]]) -> Self:
-        """The cluster with these settings behind plain ports as well; an empty one is taken back."""
+        """Return a copy with these per-port settings merged in. An empty value removes the override."""
         ports = {**self.port_settings}
         for port, given in port_settings.items():
             own = {**ports.get(port, {}), **given}
@@ -379,24 +392,26 @@ class ClusterConfig:
 
     @property
     def saves_on_stop(self) -> bool:
-        """Whether nodes save their data before they end: they do if there are save points."""
+        """True if nodes save a snapshot on shutdown, which they do if save points are configured."""
         return bool(self.settings.get("save", "").strip())
 
     @property
     def has_files(self) -> bool:
-        """Whether nodes have files with their data, which they load before they serve."""
+        """True if nodes persist their data and load it before serving."""
         return self.saves_on_stop or self.settings.get("appendonly") == "yes"
 
     @property
     def was_made_to_forget(self) -> bool:
-        """Whether nodes save nothing although nobody asked for that: earlier versions made such clusters."""
+        """True if persistence is off although the user did not disable it, which was the default in older
+        versions.
+        """
         return "save" not in self.settings and not self.has_files
 
     def node(self, name: str) -> NodePlan:
-        """Find a node by its port or address, its id, or the beginning of an id.
+        """Find a node by port, address, id or id prefix.
 
         Raises:
-            InputError: no node or more than one is meant.
+            InputError: the name matches no node, or more than one.
         """
         names = {plan: (plan.name, plan.node_id, f"{self.public_host}:{plan.port}") for plan in self.nodes}
         found = [plan for plan in self.nodes if name in names[plan]]
@@ -412,7 +427,7 @@ class ClusterConfig:
 
 
 def to_plain(config: ClusterConfig) -> dict[str, Any]:
-    """The contents of ``cluster.json`` for a cluster."""
+    """Serialize a config for `cluster.json`."""
     nodes = [_without_defaults(attrs.asdict(plan), *_LATER_IN_NODES) for plan in config.nodes]
     fields = attrs.asdict(config)
     fields["settings"] = fields.pop("given")
@@ -441,17 +456,18 @@ _LATER_IN_NODES = ("plain_port", "is_leaving")
 
 
 def _without_defaults(fields: dict[str, Any], *names: str) -> dict[str, Any]:
-    """Leave out fields with default values that earlier versions do not know."""
+    """Omit the named fields if they have default values, because older versions reject them."""
     return {key: value for key, value in fields.items() if key not in names or value}
 
 
 def from_plain(fields: Any) -> ClusterConfig:
-    """Read the contents of ``cluster.json``; raises ValueError, KeyError or TypeError if they are not valid
-    here."""
+    """Parse the contents of `cluster.json`. Raises `ValueError`, `KeyError` or `TypeError` if they are
+    invalid for this version.
+    """
     if not isinstance(fields, dict) or fields.pop("format", None) != FORMAT:
         raise ValueError(f"format {FORMAT} expected")
     if unknown := sorted(fields.keys() - {field.alias for field in attrs.fields(ClusterConfig)}):
-        # Fields at their defaults are left out, so an unknown field is one that the cluster needs.
+        # Fields with default values are omitted, so an unknown field is one that the cluster depends on.
         raise ValueError(f"it has {few(unknown)}, which only a later version knows")
     nodes = tuple(NodePlan(**plan) for plan in fields.pop("nodes"))
     defaulted, relayed_ports = (tuple(fields.pop(name, ())) for name in ("defaulted", "relayed_ports"))

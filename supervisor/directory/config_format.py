@@ -1,3 +1,3 @@
-"""The version of ``cluster.json``, for those who name it in their records and never read the file."""
+"""The format version of `cluster.json`, for processes that report it without reading the file."""
 
 FORMAT = 1

@@ -1,4 +1,4 @@
-"""The version of pycluster in a process's record, and the versions of the file formats that it writes."""
+"""The pycluster version and file format versions that a process stores in its pid record."""
 
 from typing import Any
 
@@ -8,16 +8,16 @@ from pycluster.runtime.release import VERSION
 from pycluster.supervisor.directory.config_format import FORMAT
 
 DUMP_VERSION = 80
-"""The highest version of dump files that nodes write; the same as in the engine's ``rdb/opcode.rs``."""
+"""The highest RDB version that nodes write. Must match the engine's `rdb/opcode.rs`."""
 FORMATS = {
     "cluster.json": FORMAT,
     "bus.state": FORMAT_VERSION,
     "dump.rdb": DUMP_VERSION,
     RESTART_NAME: DUMP_VERSION,
 }
-"""The version of each file that is written. This and earlier ones can be read."""
+"""The format version written for each file. This version and all earlier ones can be read."""
 
 
 def release_record() -> dict[str, Any]:
-    """The fields for a process's record."""
+    """Return the version fields for a pid record."""
     return {"version": VERSION, "formats": FORMATS}

@@ -1,8 +1,8 @@
-"""The files in the directory of a cluster.
+"""The layout of a cluster directory.
 
-``cluster.json`` is written atomically, after everything else in a new directory; a directory without it has
-no cluster. The records of living processes (``node.json``, ``bus.pid``, ``supervisor.lock``) are written by
-those processes themselves, so that later processes find them.
+In a new directory, `cluster.json` is written last and atomically; a directory without it contains no cluster.
+Each running process writes its own pid record (`node.json`, `bus.pid`, `supervisor.lock`), so that later
+processes can find it.
 """
 
 import json
@@ -23,11 +23,11 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePla
 from pycluster.supervisor.directory.records import owner, write_atomically
 from pycluster.supervisor.errors import InputError, file_error
 
-# sun_path of a Unix socket has 108 bytes, and the last one is zero.
+# `sun_path` of a Unix socket holds 108 bytes, including the terminating NUL.
 SOCKET_PATH_BYTES_MAX = 107
 BUS_PID_NAME = "bus.pid"
 _LONGEST_SOCKET_NAME = "supervisor.sock"
-# A first start that failed leaves these files behind; the directory still counts as free.
+# A failed first start leaves these files behind; the directory still counts as empty.
 _OUR_LEFTOVERS = frozenset(
     {
         ".gitignore",
@@ -41,8 +41,9 @@ _OUR_LEFTOVERS = frozenset(
     }
 )
 
-# Files that earlier versions made accessible for others if the directory was. Whoever can write to the lease
-# could let primaries accept writes after it has ended, and whoever can read a lock file could hold the lock.
+# Older versions left these files accessible to other users if the directory was. Write access to the lease
+# would let a user keep primaries writable after it expires, and read access to a lock file would let a user
+# hold the lock.
 _OURS_ALONE = (
     "nodes",
     "bus.log",
@@ -68,23 +69,22 @@ def _absolute(path: Path) -> Path:
 
 @attrs.frozen
 class ClusterDirectory:
-    """The paths of a cluster's files, and the access to ``cluster.json``."""
+    """The paths of a cluster's files, and methods to read and write `cluster.json`."""
 
     path: Path = attrs.field(converter=_absolute)
 
     @property
     def config_file(self) -> Path:
-        """``cluster.json``."""
         return self.path / "cluster.json"
 
     @property
     def lock_file(self) -> Path:
-        """Locked by the living supervisor, and contains its pid."""
+        """Locked by the running supervisor; contains its pid."""
         return self.path / "supervisor.lock"
 
     @property
     def renewal_lock_file(self) -> Path:
-        """Locked by `restart --rolling` while it restarts the processes here, and contains its pid."""
+        """Locked by `restart --rolling` while it restarts this host's processes; contains its pid."""
         return self.path / "rolling.lock"
 
     @property
@@ -94,32 +94,31 @@ class ClusterDirectory:
 
     @property
     def control_socket(self) -> Path:
-        """The socket at which the supervisor answers the command line."""
+        """The socket on which the supervisor accepts CLI requests."""
         return self.path / "supervisor.sock"
 
     @property
     def secret_file(self) -> Path:
-        """What another host needs to join; exists while the bus has a port."""
+        """The secret that another host needs to join. It exists while the bus has a port."""
         return self.path / "secret"
 
     @property
     def supervisor_log(self) -> Path:
-        """The supervisor's own log."""
         return self.path / "supervisor.log"
 
     @property
     def bus_socket(self) -> Path:
-        """The socket at which the bus listens for nodes and the supervisor."""
+        """The socket on which the bus accepts connections from nodes and the supervisor."""
         return self.path / "bus.sock"
 
     @property
     def bus_pid_file(self) -> Path:
-        """The pid and start time of the bus, which has a lock on the file while it lives."""
+        """The pid and start time of the bus, which holds a lock on the file while it runs."""
         return self.path / BUS_PID_NAME
 
     @property
     def relay_pid_file(self) -> Path:
-        """The pid and start time of the relay, which has a lock on the file while it lives."""
+        """The pid and start time of the relay, which holds a lock on the file while it runs."""
         return self.path / "relay.pid"
 
     @property
@@ -129,46 +128,42 @@ class ClusterDirectory:
 
     @property
     def metrics_log(self) -> Path:
-        """The log of that process."""
         return self.path / "metrics.log"
 
     @property
     def relay_log(self) -> Path:
-        """The log of the relay."""
         return self.path / "relay.log"
 
     @property
     def bus_log(self) -> Path:
-        """The log of the bus."""
         return self.path / "bus.log"
 
     @property
     def certificates(self) -> Path:
-        """The folder of the certificate that this host makes itself."""
+        """The folder of this host's generated TLS certificate."""
         return self.path / FOLDER_NAME
 
     def held_sockets(self) -> Iterator[Path]:
-        """The sockets at which processes hand on the sockets of plain ports."""
+        """Yield the Unix sockets over which processes pass on the listening sockets of plain ports."""
         return self.path.glob(HELD_SOCKETS)
 
     def node_directory(self, plan: NodePlan) -> Path:
-        """The node's own folder."""
+        """Return the node's data directory."""
         return self.path / "nodes" / plan.name
 
     def node_file(self, plan: NodePlan) -> Path:
-        """The node's id, and its present process."""
+        """Return the path of the record that holds the node's id and its current process."""
         return self.node_directory(plan) / RECORD_NAME
 
     def node_log(self, plan: NodePlan) -> Path:
-        """The log of the node."""
         return self.node_directory(plan) / "node.log"
 
     def load(self) -> ClusterConfig | None:
-        """Read ``cluster.json``; None if this directory has no cluster (yet).
+        """Read `cluster.json`. Return None if the directory contains no cluster yet.
 
         Raises:
-            InputError: the file exists and is not ours, or of a later format.
-            SupervisorError: it cannot be read.
+            InputError: the file is not a pycluster config, or has a newer format.
+            SupervisorError: the file cannot be read.
         """
         try:
             text = self.config_file.read_text()
@@ -184,7 +179,9 @@ class ClusterDirectory:
         return attrs.evolve(config, supervisor_pid=supervisor.pid if supervisor else None)
 
     def check_vacant(self) -> None:
-        """Raises InputError if the directory contains anything but the remains of a failed start."""
+        """Raise `InputError` if the directory contains anything other than the leftovers of a failed
+        start.
+        """
         try:
             names = sorted(entry.name for entry in self.path.iterdir())
         except FileNotFoundError:
@@ -196,14 +193,14 @@ class ClusterDirectory:
                 raise InputError(f"{self.path} is not empty and holds no cluster (it has {name})")
 
     def make(self) -> None:
-        """Make the directory if it does not exist, for this user alone: it contains the secret and the
+        """Create the directory if necessary, accessible only to this user, as it holds the secret and the
         sockets.
 
-        For the same reason, git ignores the directory if it is inside a repository. In a directory that
-        existed, and that others may read, the files of the cluster are made unreadable for them.
+        For the same reason, a new directory gets a `.gitignore`. In an existing directory, other users'
+        permissions are removed from the cluster's files.
 
         Raises:
-            SupervisorError: it cannot be made.
+            SupervisorError: the directory cannot be created.
         """
         is_new = not self.path.exists()
         try:
@@ -216,20 +213,20 @@ class ClusterDirectory:
             raise file_error(f"cannot make {self.path}", exc) from exc
 
     def create(self, config: ClusterConfig) -> None:
-        """Write the files of a new cluster into the directory of :meth:`make`, ``cluster.json`` as the last.
+        """Write a new cluster's files into the directory created by `make`, with `cluster.json` last.
 
         Raises:
-            InputError: the directory holds something else already.
-            SupervisorError: it cannot be written.
+            InputError: the directory contains other files.
+            SupervisorError: the files cannot be written.
         """
         self.check_vacant()
         self.write(config)
 
     def write(self, config: ClusterConfig) -> None:
-        """Write ``cluster.json``, after making the folders of new nodes; the caller has the lock.
+        """Create the folders of new nodes, then write `cluster.json`. The caller must hold the lock.
 
         Raises:
-            SupervisorError: it cannot be written, and is unchanged.
+            SupervisorError: the file cannot be written; it is left unchanged.
         """
         text = json.dumps(to_plain(config), indent=2) + "\n"
         try:
@@ -245,7 +242,7 @@ class ClusterDirectory:
             raise file_error(f"cannot write to {self.path}", exc) from exc
 
     def check_writable(self, config: ClusterConfig) -> None:
-        """Raises SupervisorError if :meth:`write` would fail now, as on a full disk; changes nothing."""
+        """Raise `SupervisorError` if `write` would fail, for example on a full disk. Changes nothing."""
         trial = self.path / f".trial-{clock.new_node_id()}"
         try:
             write_atomically(trial, " " * len(json.dumps(to_plain(config), indent=2)), mode=0o600)
@@ -256,12 +253,14 @@ class ClusterDirectory:
     def remove_empty_folders(self, plans: Iterable[NodePlan]) -> None:
         """Remove the folders of nodes that never started."""
         for plan in plans:
-            # A folder that existed before may have files.
+            # A folder that already existed may contain files.
             with suppress(OSError):
                 self.node_directory(plan).rmdir()
 
     def check_socket_paths(self) -> None:
-        """Raises InputError if the path is too long for the Unix sockets in it, or not valid text."""
+        """Raise `InputError` if the path is too long for the Unix sockets inside it, or is not valid
+        UTF-8.
+        """
         try:
             str(self.path).encode()
         except UnicodeEncodeError as exc:

@@ -1,4 +1,4 @@
-"""Names of nodes for people: those of this host are called by their port, others by host and port."""
+"""Display names of nodes: the port for local nodes, and `HOST:PORT` for remote ones."""
 
 from pycluster.cluster.charter.charter import Charter, MemberRecord
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -6,16 +6,16 @@ from pycluster.supervisor.errors import InputError
 
 
 def name_of_member(member: MemberRecord, config: ClusterConfig) -> str:
-    """The name of a node, as seen from the host with this ``config``."""
+    """Return a node's display name as seen from the host with this `config`."""
     is_here = any(plan.node_id == member.node_id for plan in config.nodes)
     return member.name if is_here else f"{member.host}:{member.port}"
 
 
 def member_named(name: str, config: ClusterConfig, charter: Charter) -> MemberRecord:
-    """Find a node of this host as :meth:`ClusterConfig.node` does, or another one by ``HOST:PORT``.
+    """Find a local node like `ClusterConfig.node`, or a remote node by `HOST:PORT`.
 
     Raises:
-        InputError: there is none, or it is leaving.
+        InputError: the node does not exist or is being removed.
     """
     for member in charter.members:
         if name == f"{member.host}:{member.port}":

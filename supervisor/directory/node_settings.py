@@ -1,4 +1,6 @@
-"""What each node of a host runs with: the cluster's settings, its share of the memory, its plain port's."""
+"""Computes each node's effective settings from the host's settings, its memory share and its port's
+overrides.
+"""
 
 from collections.abc import Mapping
 
@@ -19,12 +21,12 @@ _MIB = 1 << 20
 
 
 def settings_of(config: ClusterConfig, plan: NodePlan) -> dict[str, str]:
-    """The settings of one node.
+    """Return the effective settings of one node.
 
-    What `config set` has given all hosts counts more than this one's `--cache`. Where nodes share the memory
-    as a cache, those behind a plain port evict nothing unless it says so: jobs are no cache. What memcached's
-    clients have for themselves is always one, whatever other nodes have, and takes writes also when it cannot
-    be saved.
+    Cluster-wide settings (`config set`) override this host's `--cache`. With `--cache`, the nodes of a plain
+    port do not evict unless the port overrides the policy, because they may hold job queues. A memcached-only
+    shard is always a cache, regardless of the other nodes' settings, and accepts writes even when saving
+    fails.
     """
     settings = dict(config.settings)
     if plan.plain_port in config.caches_of_memcached:
@@ -39,30 +41,30 @@ def settings_of(config: ClusterConfig, plan: NodePlan) -> dict[str, str]:
 
 
 def policy_of(config: ClusterConfig, plain_port: int) -> str:
-    """By what the nodes behind a port evict; 0: those with slots."""
+    """Return the eviction policy of a plain port's nodes, or of the sharded nodes if `plain_port` is 0."""
     plan = NodePlan(node_id="", port=0, plain_port=plain_port)
     return settings_of(config, plan).get(POLICY, NOEVICTION).lower()
 
 
 def own_settings(config: ClusterConfig, plan: NodePlan) -> Mapping[str, str]:
-    """What a node has of its plain port."""
+    """Return the overrides of the node's plain port."""
     return config.port_settings.get(plan.plain_port, {})
 
 
 def share_of(config: ClusterConfig) -> str:
-    """The maxmemory that `--cache` gives each node that has none of its own."""
+    """Return the `maxmemory` value that `--cache` assigns to each node without an override."""
     return f"{max(share_bytes(config), SHARE_BYTES_MIN) // _MIB}mb"
 
 
 def share_bytes(config: ClusterConfig) -> int:
-    """What `--cache` leaves to each node that has no maxmemory of its own."""
+    """Return the bytes of the `--cache` budget left for each node without a `maxmemory` override."""
     own = [own_settings(config, plan).get("maxmemory") for plan in config.staying_nodes]
     taken = sum(size_of(maxmemory) for maxmemory in own if maxmemory)
     return (cache_bytes(config.cache, config.supervisor_pid) - taken) // max(own.count(None), 1)
 
 
 def describe_share(before: ClusterConfig, after: ClusterConfig) -> list[str]:
-    """A line if `--cache` gives nodes another part of the memory."""
+    """Return a message if the per-node share of `--cache` has changed."""
     old, new = (
         share_of(each) if each.cache and "maxmemory" not in each.common else "" for each in (before, after)
     )
@@ -74,7 +76,9 @@ def describe_share(before: ClusterConfig, after: ClusterConfig) -> list[str]:
 
 
 def describe_exceptions(config: ClusterConfig, given: Mapping[str, str]) -> list[str]:
-    """What settings for all hosts overrule on this one, and which of its ports keep another value."""
+    """Describe the local options that new cluster-wide settings override, and the ports that keep another
+    value.
+    """
     after = config.with_common_change(given)
     of_ports = {plan.plain_port: settings_of(after, plan) for plan in after.staying_nodes if plan.plain_port}
     lines = [
@@ -89,7 +93,7 @@ def describe_exceptions(config: ClusterConfig, given: Mapping[str, str]) -> list
 
 
 def check_share(config: ClusterConfig) -> None:
-    """Raises InputError if `--cache` leaves too little for a node."""
+    """Raise `InputError` if `--cache` leaves too little memory per node."""
     if config.cache and (share := share_bytes(config)) < SHARE_BYTES_MIN:
         has_own = any(own_settings(config, plan).get("maxmemory") for plan in config.staying_nodes)
         taken = "; the maxmemory that ports have of their own is a part of it" if has_own else ""

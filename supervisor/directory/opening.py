@@ -1,4 +1,4 @@
-"""Opens the cluster in a directory, for commands."""
+"""Loads the cluster in a directory for CLI commands."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 def open_running_cluster(path: Path) -> "tuple[ClusterDirectory, ClusterConfig]":
-    """Open the cluster in a directory; raises SupervisorError if all of its nodes are down."""
+    """Load the cluster in a directory. Raises `SupervisorError` if none of its nodes is running."""
     from pycluster.supervisor.directory import adoption
 
     directory, config = open_cluster(path)
@@ -23,9 +23,9 @@ def open_running_cluster(path: Path) -> "tuple[ClusterDirectory, ClusterConfig]"
 
 
 def open_cluster(path: Path) -> "tuple[ClusterDirectory, ClusterConfig]":
-    """Open the cluster in a directory; raises InputError if there is none.
+    """Load the cluster in a directory. Raises `InputError` if there is none.
 
-    While `restart --rolling` replaces the supervisor, this waits for the new one.
+    If `restart --rolling` is replacing the supervisor, this waits for the new one.
     """
     from pycluster.supervisor.directory.layout import ClusterDirectory
     from pycluster.supervisor.directory.renewal_turn import wait_for_new_supervisor

@@ -1,4 +1,4 @@
-"""Has a host's certificate made before its processes need it. Afterwards, the bus renews it."""
+"""Generates a host's certificate before its processes start. The bus renews it afterwards."""
 
 from pycluster.runtime import clock
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -7,14 +7,14 @@ from pycluster.supervisor.errors import file_error
 
 
 def make_certificate(directory: ClusterDirectory, config: ClusterConfig) -> None:
-    """Make what is missing or should be newer, if the host makes its certificate; blocks.
+    """Create or renew the TLS files if this host generates its own certificate. Blocks.
 
     Raises:
         SupervisorError: the files cannot be written.
     """
     if not config.makes_certificates:
         return
-    # Most clusters have no use for it, and each start waits for its imports.
+    # Imported lazily to keep startup fast; most clusters do not need it.
     from pycluster.runtime.own_certificate import OwnCertificate
 
     certificate = OwnCertificate(

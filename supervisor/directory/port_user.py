@@ -1,4 +1,4 @@
-"""Finds out which process listens on a port."""
+"""Identifies the process that listens on a port."""
 
 from pathlib import Path
 
@@ -7,7 +7,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 
 
 def listens(process: ProcessIdentity, port: int, *, user: int) -> bool:
-    """Whether exactly this process, of this user, listens on a port of this host."""
+    """True if this process runs as `user` and listens on the local `port`."""
     import psutil
 
     try:
@@ -20,8 +20,10 @@ def listens(process: ProcessIdentity, port: int, *, user: int) -> bool:
 
 
 def used_by(port: int) -> str:
-    """`` by WHOM``, the end of an error line about a port in use; empty if that is not known."""
-    # Imported late: most starts find their ports free.
+    """Return the ` by PROCESS` suffix for a "port in use" error, or an empty string if the process is
+    unknown.
+    """
+    # Imported lazily: ports are usually free.
     import psutil
 
     try:

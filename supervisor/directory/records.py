@@ -1,5 +1,4 @@
-"""Records in small files: those of living processes, which lock theirs, and files that are replaced
-atomically."""
+"""Small record files: pid records that their process keeps locked, and atomically replaced files."""
 
 import fcntl
 import json
@@ -10,24 +9,24 @@ from typing import Any
 
 from pycluster.runtime.processes import ProcessIdentity
 
-# After so many attempts, the lock has a real owner.
+# After this many failed attempts, the lock is really held and not just being probed.
 LOCK_ATTEMPTS_MAX = 20
 LOCK_INTERVAL_S = 0.005
 
 
 class FileLock:
-    """An exclusive lock on a file, with a record inside; it ends with this process."""
+    """An exclusive lock on a file that holds a JSON record. It is released when this process exits."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
         self._descriptor: int | None = None
 
     def acquire(self) -> bool:
-        """Take the lock; False if another process has it. Raises OSError."""
+        """Acquire the lock. Return False if another process holds it. Raises `OSError`."""
         descriptor = os.open(self.path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         for _ in range(LOCK_ATTEMPTS_MAX):
             if _lock(descriptor, fcntl.LOCK_EX):
-                # The record of a process that was killed names nobody any more.
+                # Discard the stale record of a killed process.
                 os.ftruncate(descriptor, 0)
                 self._descriptor = descriptor
                 return True
@@ -38,20 +37,20 @@ class FileLock:
 
     @property
     def descriptor(self) -> int:
-        """The file's descriptor, for a program that is to have the lock as well."""
+        """The locked file descriptor, for passing the lock on to another program."""
         if self._descriptor is None:
             raise RuntimeError("the lock is not held")
         return self._descriptor
 
     def write(self, record: dict[str, Any]) -> None:
-        """Replace the file's contents by ``record``; the lock must be held."""
+        """Replace the file's contents with `record`. The lock must be held."""
         if self._descriptor is None:
             raise RuntimeError("the lock is not held")
         os.ftruncate(self._descriptor, 0)
         os.pwrite(self._descriptor, (json.dumps(record) + "\n").encode(), 0)
 
     def release(self) -> None:
-        """Release the lock; the file stays, empty."""
+        """Release the lock and leave the file empty."""
         if self._descriptor is not None:
             os.ftruncate(self._descriptor, 0)
             os.close(self._descriptor)
@@ -59,7 +58,9 @@ class FileLock:
 
 
 def is_locked(path: Path) -> bool:
-    """Whether a living process has locked this very file, rather than a copy of it; raises OSError."""
+    """True if a running process has locked this file. A copy of a locked file is unlocked. Raises
+    `OSError`.
+    """
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     except FileNotFoundError:
@@ -79,7 +80,7 @@ def _lock(descriptor: int, kind: int) -> bool:
 
 
 def read_record(path: Path) -> dict[str, Any]:
-    """The JSON object in a file; empty if the file does not exist or is incomplete."""
+    """Return the JSON object in a file, or an empty dict if the file is missing or incomplete."""
     try:
         record = json.loads(path.read_text())
     except (OSError, ValueError):
@@ -88,13 +89,13 @@ def read_record(path: Path) -> dict[str, Any]:
 
 
 def owner(record: Path) -> ProcessIdentity | None:
-    """The living process that a record names; None if there is none."""
+    """Return the running process that a pid record names, or None."""
     identity = ProcessIdentity.from_record(read_record(record))
     return identity if identity is not None and is_locked(record) else None
 
 
 def write_atomically(path: Path, text: str, *, mode: int = 0o644) -> None:
-    """Replace a file's contents so that a reader, or a crash, sees the old or the new ones, never a part."""
+    """Replace a file atomically: readers and crash recovery see either the old or the new contents."""
     temporary = path.with_name(f".{path.name}.{os.getpid()}")
     descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode)
     try:

@@ -1,4 +1,4 @@
-"""Restarts of all of a host's processes: one at a time, and other commands wait for the new supervisor."""
+"""The lock that allows one rolling restart per host and makes other commands wait for the new supervisor."""
 
 import contextlib
 import os
@@ -10,20 +10,24 @@ from pycluster.supervisor.directory.records import FileLock, is_locked, read_rec
 from pycluster.supervisor.errors import SupervisorError
 
 WAIT_S_MAX = 15.0
-"""A new supervisor takes a second, and more on a busy machine; one that takes longer may not come at all."""
+"""A new supervisor starts in about a second, or longer on a busy machine. After this timeout it may never
+start.
+"""
 LOOK_S = 0.05
 
 
 class RenewalTurn:
-    """The right to restart all processes here."""
+    """Holds the exclusive right to restart this host's processes."""
 
     def __init__(self, lock: FileLock) -> None:
-        """``lock`` is held."""
+        """`lock` must already be held."""
         self._lock = lock
 
     @contextlib.contextmanager
     def replacing_supervisor(self) -> Iterator[None]:
-        """A context in which there may be no supervisor, though nobody has to start one."""
+        """Mark the supervisor as being replaced, so that other commands wait for it instead of starting
+        one.
+        """
         self._lock.write({"pid": os.getpid(), "replaces_supervisor": True})
         try:
             yield
@@ -33,7 +37,7 @@ class RenewalTurn:
 
 @contextlib.contextmanager
 def renewal_turn(directory: ClusterDirectory) -> Iterator[RenewalTurn]:
-    """Have the turn until the context ends; raises SupervisorError if another process has it."""
+    """Hold the rolling restart lock in a context. Raises `SupervisorError` if another process holds it."""
     lock = FileLock(directory.renewal_lock_file)
     if not lock.acquire():
         pid = read_record(lock.path).get("pid")
@@ -47,7 +51,7 @@ def renewal_turn(directory: ClusterDirectory) -> Iterator[RenewalTurn]:
 
 
 def wait_for_new_supervisor(directory: ClusterDirectory) -> None:
-    """Return when no supervisor is being replaced, or that takes too long."""
+    """Block while the supervisor is being replaced, for at most `WAIT_S_MAX`."""
     path, end_s = directory.renewal_lock_file, time.monotonic() + WAIT_S_MAX
     while read_record(path).get("replaces_supervisor") and is_locked(path) and time.monotonic() < end_s:
         time.sleep(LOOK_S)

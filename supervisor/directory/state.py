@@ -1,5 +1,6 @@
-"""The supervisor's access to ``bus.state``, which is written before ``cluster.json`` and never recreated by
-guessing."""
+"""The supervisor's access to `bus.state`. The file is written before `cluster.json` and is never rebuilt
+implicitly.
+"""
 
 from collections.abc import Collection, Iterable
 from typing import TYPE_CHECKING
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def write_first_state(directory: ClusterDirectory, config: ClusterConfig, *, has_slots: bool = True) -> None:
-    """Write the state of a new cluster, which may have no slots yet.
+    """Write the initial state of a new cluster, optionally with no slots assigned.
 
     Raises:
         SupervisorError: the directory cannot be written.
@@ -33,15 +34,16 @@ def write_first_state(directory: ClusterDirectory, config: ClusterConfig, *, has
 
 
 def prepare_state(directory: ClusterDirectory, config: ClusterConfig, *, rebuild: bool = False) -> None:
-    """Make sure that the bus can start from its state.
+    """Ensure that the bus has a valid state file to start from.
 
     Args:
-        directory: The cluster's, whose bus is not alive.
-        config: The cluster's.
-        rebuild: Recreate a lost state from what the nodes' files contain.
+        directory: The cluster directory. Its bus must not be running.
+        config: The cluster's config.
+        rebuild: Rebuild a lost state file from the nodes' files.
+
     Raises:
-        InputError: the state is lost, damaged or an old copy, and ``rebuild`` is not set.
-        SupervisorError: it cannot be written.
+        InputError: the state file is missing, corrupt or stale, and `rebuild` is not set.
+        SupervisorError: the state file cannot be written.
     """
     from pycluster.cluster.charter.common_settings import CommonSetting
     from pycluster.files.first_state import STATE_NAME, NothingKnownError, OtherHostsError, rebuild_state
@@ -80,13 +82,13 @@ def prepare_state(directory: ClusterDirectory, config: ClusterConfig, *, rebuild
 
 
 def problem_of_state(directory: ClusterDirectory, config: ClusterConfig) -> str:
-    """Why a bus must not start from the present state, such as ``is lost``; empty if it may.
+    """Return why the bus must not start from the state file, such as `is missing`, or an empty string.
 
-    An old copy of the file is recognised by what the nodes have heard since. If the bus followed it, slots
-    that have moved since would return to nodes whose copies of them are old, or deleted.
+    A stale file is detected by comparing it with the cluster map versions that the nodes have stored.
+    Starting from it would reassign migrated slots to nodes whose data for them is outdated or deleted.
 
     Raises:
-        OSError: the state cannot be read or written.
+        OSError: the state file cannot be read or written.
     """
     from pycluster.files.first_state import STATE_NAME
     from pycluster.files.state_file import load
@@ -95,16 +97,16 @@ def problem_of_state(directory: ClusterDirectory, config: ClusterConfig) -> str:
     from pycluster.runtime import clock
 
     path = directory.path / STATE_NAME
-    # Read before the state, which is on disk before a node hears of it.
+    # Read the nodes' versions first: the state file is always written before a node receives its version.
     folders = map(directory.node_directory, config.staying_nodes)
     kept = max((kept_version(folder, config.cluster_id) for folder in folders), default=0)
     followed = max((each.version for each in config.common.values()), default=0)
     try:
         _state_file, saved = load(path)
-        # The bus writes to it before it does anything else.
+        # Check write access, because the bus writes the file as soon as it starts.
         path.open("r+b").close()
     except FileNotFoundError:
-        # No bus has run here yet, or one that kept its first state for later.
+        # Without a bus log, either no bus has run here yet, or it deferred writing its initial state.
         return "is lost" if directory.bus_log.exists() else ""
     except StateFileError as exc:
         return f"is damaged ({exc})"
@@ -120,10 +122,10 @@ def problem_of_state(directory: ClusterDirectory, config: ClusterConfig) -> str:
 
 
 def add_members(directory: ClusterDirectory, config: ClusterConfig) -> None:
-    """Add all nodes of the cluster to the state; the bus is not alive.
+    """Add all configured nodes to the state file. The bus must not be running.
 
     Raises:
-        StartError: it cannot be read or written.
+        StartError: the state file cannot be read or written.
     """
     from pycluster.cluster.plan import PlanError
     from pycluster.files import first_state
@@ -136,7 +138,7 @@ def add_members(directory: ClusterDirectory, config: ClusterConfig) -> None:
 
 
 def has_other_hosts(directory: ClusterDirectory) -> bool:
-    """Whether the cluster continues when this host stops, as far as its state can be read."""
+    """True if the state file lists other hosts. False if it cannot be read."""
     from pycluster.cluster.votes.memory import Memory
     from pycluster.files.first_state import STATE_NAME
     from pycluster.files.state_file import load
@@ -150,7 +152,7 @@ def has_other_hosts(directory: ClusterDirectory) -> bool:
 
 
 def replicas_of_all(directory: ClusterDirectory, config: ClusterConfig) -> int:
-    """The smallest number of replicas that a primary has, on all hosts."""
+    """Return the lowest replica count of any shard with slots, across all hosts."""
     if not config.bus_port:
         return config.replicas
     charter = load_charter(directory)
@@ -159,15 +161,16 @@ def replicas_of_all(directory: ClusterDirectory, config: ClusterConfig) -> int:
 
 
 def own_host_id(directory: ClusterDirectory) -> str:
-    """This host's id in the charter; raises SupervisorError."""
+    """Return this host's id in the cluster map. Raises `SupervisorError`."""
     return load_memory(directory).host_id
 
 
 def recover_state(directory: ClusterDirectory, lost: Collection[str]) -> None:
-    """Make this host decide alone, without lost ones; the bus is not alive.
+    """Remove the `lost` hosts from the state, so that this host has a quorum by itself. The bus must not be
+    running.
 
     Raises:
-        StartError: the state cannot be read or written.
+        StartError: the state file cannot be read or written.
     """
     from pycluster.cluster.votes.memory import Memory
     from pycluster.cluster.votes.recovery import without_hosts
@@ -185,7 +188,7 @@ def recover_state(directory: ClusterDirectory, lost: Collection[str]) -> None:
 
 
 def planned(config: ClusterConfig, plans: Iterable[NodePlan]) -> "list[PlannedNode]":
-    """The nodes in the form that the bus takes."""
+    """Convert node plans to the type that the bus expects."""
     from pycluster.cluster.plan import PlannedNode
 
     return [
@@ -202,12 +205,13 @@ def planned(config: ClusterConfig, plans: Iterable[NodePlan]) -> "list[PlannedNo
 
 
 def forgotten_nodes(directory: ClusterDirectory, config: ClusterConfig) -> tuple[NodePlan, ...]:
-    """Nodes of this host that are in the charter but not in ``cluster.json``, which must be an old copy.
+    """Return local nodes that are in the cluster map but not in `cluster.json`, which means that the file is
+    stale.
 
-    A node is in the file before it joins, and until it has left.
+    A node is added to the file before it joins, and removed only after it has left.
 
     Raises:
-        SupervisorError: the state cannot be read.
+        SupervisorError: the state file cannot be read.
     """
     memory = load_memory(directory)
     charter, known = memory.known, {plan.node_id for plan in config.nodes}
@@ -225,12 +229,12 @@ def forgotten_nodes(directory: ClusterDirectory, config: ClusterConfig) -> tuple
 
 
 def load_charter(directory: ClusterDirectory) -> "Charter":
-    """The charter as this host knows it; raises SupervisorError."""
+    """Return this host's latest known cluster map. Raises `SupervisorError`."""
     return load_memory(directory).known
 
 
 def load_memory(directory: ClusterDirectory) -> "Memory":
-    """The memory of this host's bus, from disk; raises SupervisorError."""
+    """Read the persistent state of this host's bus. Raises `SupervisorError`."""
     from pycluster.files.first_state import STATE_NAME
     from pycluster.files.state_file import load
     from pycluster.files.state_format import StateFileError, memory_of

@@ -1,1 +1,1 @@
-"""Connections of the command line and the supervisor: with nodes, with the bus and with each other."""
+"""Connections from the CLI and the supervisor to nodes, to the bus and to each other."""

@@ -1,4 +1,4 @@
-"""Watches the bus, which watches the nodes: a bus that hangs is killed."""
+"""The watchdog for the bus, which itself monitors the nodes. It kills a hung bus."""
 
 import logging
 import os
@@ -21,23 +21,24 @@ log = logging.getLogger(__name__)
 A = TypeVar("A")
 
 LOOK_MS = 500
-"""How often the bus is asked, and how long it has to answer before it is asked again."""
+"""Interval between health checks of the bus, and the timeout of each check."""
 STOPPED_MS_MAX = 1_000
 SILENT_MS_MAX = 5_000
 STARTING_MS_MAX = 30_000
-"""How long a process may be stopped, run in silence, or take until its first answer. Time in which it gets no
-processor does not count."""
+"""How long the bus may be suspended, be unresponsive, or take to send its first reply. Time during which it
+is starved of CPU is excluded.
+"""
 RECONNECT_S = 0.02
 ASK_AGAIN_S = 0.1
 ASKS_MAX = 5
 
 
 class NoStatusError(Exception):
-    """The bus does not answer."""
+    """The bus did not reply."""
 
 
 class BusSilence:
-    """Adds up how long one process of the bus has been silent. No I/O."""
+    """Tracks how long one bus process has been unresponsive. No I/O."""
 
     def __init__(self, *, now_ms: int) -> None:
         self._looked_ms = now_ms
@@ -46,11 +47,11 @@ class BusSilence:
         self._silent_ms_max = STARTING_MS_MAX
 
     def look(self, *, answers: bool, is_stopped: bool, now_ms: int, starved_ms: int = 0) -> str:
-        """Why the process has to be replaced; empty if it need not be.
+        """Record a health check. Return the reason to kill the process, or an empty string.
 
-        For ``starved_ms`` since the last check, other processes kept it or this one from running.
+        `starved_ms` is the time since the last check during which the bus or this process was starved of CPU.
         """
-        # If this check comes late, this process was asleep, and cannot say that the bus was silent.
+        # A late check means that this process was suspended, so the gap is not counted against the bus.
         passed_ms = min(now_ms - self._looked_ms, 2 * LOOK_MS)
         self._looked_ms = now_ms
         if answers:
@@ -64,7 +65,7 @@ class BusSilence:
 
 
 class Starvation:
-    """Measures how long a process could not run, because others had the processors or the disk was slow."""
+    """Measures how long a process could not run because of CPU contention or slow disk I/O."""
 
     def __init__(self, identity: ProcessIdentity, *, now_ms: int) -> None:
         self._identity = identity
@@ -72,10 +73,10 @@ class Starvation:
         self._times_ms = identity.processor_times_ms()
 
     def look(self, *, now_ms: int) -> int:
-        """The time in milliseconds since the last check for which that was so."""
+        """Return the milliseconds of starvation since the last call."""
         passed_ms, self._looked_ms = now_ms - self._looked_ms, now_ms
         before, self._times_ms = self._times_ms, self._identity.processor_times_ms()
-        # What the process waits for is counted when it gets it.
+        # The kernel adds run-queue wait time only once the process is scheduled.
         has_none = self._times_ms == before != (0, 0) and self._identity.wants_processor()
         if has_none or self._identity.waits_for_disk():
             return passed_ms
@@ -83,9 +84,9 @@ class Starvation:
 
 
 async def watch_bus(identity: ProcessIdentity, socket: Path) -> None:
-    """Return when this process of the bus has hung, and was killed."""
+    """Monitor this bus process. If it hangs, kill it and return."""
     silence = BusSilence(now_ms=clock.monotonic_ms())
-    # If this process gets no processor, it reads late what the bus has answered in time.
+    # Monitor this process too: if it is starved, it reads a timely reply too late.
     watched = (identity, ProcessIdentity.of(os.getpid()))
     starvations = [Starvation(each, now_ms=clock.monotonic_ms()) for each in watched if each is not None]
     has_answered = False
@@ -94,8 +95,8 @@ async def watch_bus(identity: ProcessIdentity, socket: Path) -> None:
         try:
             await ask_bus(socket)
         except NoStatusError:
-            # Moving or deleting the directory removes the socket, but does not cut the nodes off from the
-            # bus. If only the socket is gone, the next bus makes another one.
+            # Moving or deleting the directory removes the socket, but the nodes stay connected to the bus. If
+            # only the socket was deleted, the next bus recreates it.
             is_elsewhere = not await trio.Path(socket.with_name(BUS_PID_NAME)).exists()
             answers = has_answered and is_elsewhere
         else:
@@ -115,15 +116,15 @@ async def watch_bus(identity: ProcessIdentity, socket: Path) -> None:
 
 
 async def ask_bus(socket: Path) -> BusStatus:
-    """Ask the bus about the cluster as a whole; raises NoStatusError if it takes too long."""
+    """Query the bus for the overall cluster status. Raises `NoStatusError` on timeout."""
     return await ask(socket, BusStatusRequest(with_nodes=False), BusStatus, timeout_s=LOOK_MS / 1_000)
 
 
 async def ask(socket: Path, question: object, kind: type[A], *, timeout_s: float) -> A:
-    """Ask the bus a question; raises NoStatusError if there is no answer in time, or one of another kind.
+    """Send a request to the bus. Raises `NoStatusError` on timeout or if the reply is not of type `kind`.
 
-    If there is no bus, but a supervisor that starts one, that one is asked, and questions about settings are
-    repeated if the bus ends before it answers: they change nothing.
+    If the bus is down and a supervisor is running, this waits for the restarted bus. Settings queries are
+    read-only, so they are retried if the bus exits before replying.
     """
     asks_max = ASKS_MAX if isinstance(question, SettingsQuestion) else 1
     try:
@@ -143,7 +144,9 @@ async def ask(socket: Path, question: object, kind: type[A], *, timeout_s: float
 
 
 async def _ask_once(socket: Path, question: object) -> dict[str, Any] | None:
-    """The answer's frame; None if the bus hangs up, as it ends or does not know the question."""
+    """Return the reply frame, or None if the bus disconnects because it is exiting or does not support the
+    request.
+    """
     async with FrameStream(await _connect(socket)) as frames:
         try:
             await frames.send(encode(question))
@@ -153,7 +156,7 @@ async def _ask_once(socket: Path, question: object) -> dict[str, Any] | None:
 
 
 async def _connect(socket: Path) -> trio.SocketStream:
-    """Connect to the bus, or to the next one while it is restarted; raises OSError."""
+    """Connect to the bus, retrying while a supervisor restarts it. Raises `OSError`."""
     while True:
         try:
             return await trio.open_unix_socket(socket)

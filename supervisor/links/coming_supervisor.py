@@ -11,10 +11,10 @@ LOOK_S = 0.05
 
 
 def wait_answered(directory: ClusterDirectory) -> bool:
-    """Return when the supervisor answers requests: whether its cluster is still coming up.
+    """Wait until the supervisor responds. Return True if its cluster is still starting.
 
     Raises:
-        SupervisorError: it has ended, or does not answer.
+        SupervisorError: the supervisor has exited or is not responding.
     """
     while True:
         try:
@@ -26,6 +26,6 @@ def wait_answered(directory: ClusterDirectory) -> bool:
 
 
 def wait_up(directory: ClusterDirectory) -> None:
-    """Return when the supervisor has brought its cluster up; raises as :func:`wait_answered`."""
+    """Wait until the supervisor has finished starting the cluster. Raises like `wait_answered`."""
     while wait_answered(directory):
         time.sleep(LOOK_S)

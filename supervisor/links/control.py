@@ -1,10 +1,10 @@
-"""The supervisor's socket for the command line: one request and one reply for each connection.
+"""The supervisor's control socket for the CLI, with one request and one reply per connection.
 
-Requests are frames ``{"v": 2, "t": NAME, ...}`` of the names ``Ping``, ``Status``, ``Restart``,
-``Configure``, ``AddNodes``, ``RemoveNode``, ``Wait``, ``Meet``, ``GuestPassword``, ``Recover`` and ``Down``;
-the reply has ``"t"`` of ``Report``, ``Done`` or ``Refused`` (with a ``reason``). Some take minutes, as nodes
-save and load their data, so the supervisor sends a frame ``Working`` every second until it replies. Silence
-then means that it hangs, whatever was asked.
+A request is a frame `{"v": 2, "t": NAME, ...}`, where NAME is for example `Ping`, `Status`, `Restart`,
+`Configure`, `AddNodes`, `RemoveNode`, `Wait`, `Meet`, `GuestPassword`, `Recover` or `Down`. The reply's `"t"`
+is `Report`, `Done` or `Refused` (with a `reason`). Some requests take minutes while nodes save and load data,
+so the supervisor sends a `Working` heartbeat every second until it replies. Missing heartbeats therefore
+indicate a hung supervisor, regardless of the request.
 """
 
 import contextlib
@@ -35,29 +35,29 @@ log = logging.getLogger(__name__)
 
 VERSION = 2
 RECEIVE_BYTES = 64 * 1024
-# How long the supervisor waits for a connected peer that says nothing.
+# How long the supervisor waits for a connected client to send its request.
 REQUEST_TIMEOUT_S = 5
-# How often a working supervisor sends a sign of life, and after how long without one it counts as hung.
+# The heartbeat interval during a request, and the timeout after which the supervisor is considered hung.
 WORKING_INTERVAL_S = 1
 SILENCE_MAX_S = 10
 # How often the supervisor checks whether its socket still exists.
 KEEP_INTERVAL_S = 1
-# How long a supervisor that ends waits for replies to leave.
+# How long an exiting supervisor waits for pending replies to be sent.
 FINISH_TIMEOUT_S = 1
 
 Handler = Callable[[dict[str, Any]], Awaitable[dict[str, Any]]]
 
 
 class ControlServer:
-    """Listens on the control socket and answers each connection with a handler's reply."""
+    """Listens on the control socket and passes each request to a handler."""
 
     def __init__(self, path: Path, handler: Handler, *, neighbour: Path) -> None:
-        """Prepare to listen.
+        """Create the server without listening yet.
 
         Args:
-            path: The socket's.
-            handler: Turns a request's map into the reply's; a SupervisorError becomes ``Refused``.
-            neighbour: A file beside the socket, which exists as long as the directory does.
+            path: The socket path.
+            handler: Maps a request to its reply. A `SupervisorError` becomes a `Refused` reply.
+            neighbour: A file next to the socket that exists for as long as the directory does.
         """
         import trio
 
@@ -69,13 +69,15 @@ class ControlServer:
         self._answered = trio.Event()
 
     def listen(self) -> "trio.SocketListener":
-        """Make the socket, for this user alone; the caller holds the directory's lock. Raises OSError."""
+        """Create the socket, accessible only to this user. The caller must hold the directory lock. Raises
+        `OSError`.
+        """
         import trio
 
         return trio.SocketListener(trio.socket.from_stdlib_socket(listen_privately(self._path)))
 
     async def serve(self, listener: "trio.SocketListener") -> None:
-        """Answer until cancelled; if somebody has deleted the socket, make a new one."""
+        """Serve requests until cancelled, recreating the socket if it is deleted."""
         import trio
 
         async with trio.open_nursery() as answers:
@@ -90,7 +92,9 @@ class ControlServer:
                     tasks.cancel_scope.cancel()
 
     async def _wait_deleted(self) -> None:
-        """Return when only the socket is gone: if the directory was moved, the socket is still in it."""
+        """Wait until the socket alone is deleted. If the whole directory was moved, the socket still exists
+        there.
+        """
         import trio
 
         while True:
@@ -99,7 +103,7 @@ class ControlServer:
                 return
 
     async def finish(self) -> None:
-        """Return once every requester has a reply, or has waited another second for it."""
+        """Wait up to `FINISH_TIMEOUT_S` for the requests in progress to complete."""
         import trio
 
         self._is_ending = True
@@ -127,11 +131,11 @@ class ControlServer:
             self._answered = trio.Event()
 
     async def _work(self, request: dict[str, Any], stream: FrameStream) -> dict[str, Any]:
-        """Make the reply, and send a sign of life every second until it is there."""
+        """Compute the reply, sending a heartbeat every second in the meantime."""
         import trio
 
         async def say_working() -> None:
-            # The requester may have left; the request is carried out all the same.
+            # The request is completed even if the client has disconnected.
             with contextlib.suppress(trio.BrokenResourceError):
                 while True:
                     await trio.sleep(WORKING_INTERVAL_S)
@@ -151,11 +155,11 @@ class ControlServer:
         except SupervisorError as exc:
             return {"t": "Refused", "reason": str(exc), "input": isinstance(exc, InputError)}
         except OSError as exc:
-            # As for the command line itself: a full disk, or no more descriptors.
+            # Report system errors, such as a full disk or descriptor exhaustion, as the CLI does.
             log.error("request %r failed: %s", request.get("t"), exc)
             return {"t": "Refused", "reason": str(exc), "input": False}
         except Exception as exc:
-            # One request that fails must not end the supervisor.
+            # A failing request must not crash the supervisor.
             log.exception("request %r failed", request.get("t"))
             return {"t": "Refused", "reason": f"{type(exc).__name__}: {exc}", "input": False}
 
@@ -163,14 +167,14 @@ class ControlServer:
 def request(
     path: Path, message: dict[str, Any], *, watcher: Callable[[], None] = lambda: None
 ) -> dict[str, Any]:
-    """Send the supervisor a request and wait for its reply; blocks, and calls ``watcher`` every second.
+    """Send a request to the supervisor and block until it replies. Calls `watcher` on every heartbeat.
 
     Raises:
-        NotRunningError: there is no supervisor.
-        LostSupervisorError: it has ended meanwhile.
-        NoAnswerError: it has been silent for ``SILENCE_MAX_S``.
-        InputError: it refuses the request as wrong.
-        SupervisorError: it could not do what was asked.
+        NotRunningError: no supervisor is running.
+        LostSupervisorError: the supervisor exited before replying.
+        NoAnswerError: the supervisor sent nothing for `SILENCE_MAX_S`.
+        InputError: the supervisor rejected the request as invalid.
+        SupervisorError: the request failed.
     """
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
@@ -179,7 +183,7 @@ def request(
             connection.sendall(encode_frame({"v": VERSION, **message}))
             reply = _receive_reply(connection, watcher)
     except (TimeoutError, BlockingIOError) as exc:
-        # BlockingIOError: so many connections wait to be accepted that there is no room for one more.
+        # `BlockingIOError` means that the listen backlog is full.
         raise NoAnswerError(f"the supervisor has been silent for {SILENCE_MAX_S} s") from exc
     except OSError as exc:
         raise NotRunningError(f"no supervisor answers at {path}") from exc
@@ -207,7 +211,7 @@ def _receive_reply(connection: socket.socket, watcher: Callable[[], None]) -> di
 
 
 def is_answered(path: Path) -> bool:
-    """Whether a supervisor exists, whatever its lock file says; one that hangs counts."""
+    """True if a supervisor is listening, even a hung one, regardless of the lock file."""
     try:
         request(path, {"t": "Ping"})
     except NotRunningError:
@@ -218,14 +222,13 @@ def is_answered(path: Path) -> bool:
 
 
 def request_report(path: Path) -> ClusterReport:
-    """Get the supervisor's report on the cluster; raises as :func:`request`."""
+    """Fetch the supervisor's cluster report. Raises like `request`."""
     return ClusterReport.from_plain(request(path, {"t": "Status"})["report"])
 
 
 @contextlib.contextmanager
 def supervisor_needed(path: Path, consequence: str) -> Iterator[None]:
-    """A context for requests: if there is no supervisor, the error says what that means, and how to start
-    one."""
+    """Translate "no supervisor" errors into a message that states the `consequence` and how to start one."""
     try:
         yield
     except LostSupervisorError as exc:

@@ -1,4 +1,4 @@
-"""A connection to a node that is kept: asking once a second then costs no login."""
+"""A persistent connection to a node, so that frequent polling does not have to authenticate each time."""
 
 import attrs
 import hiredis
@@ -10,12 +10,12 @@ from pycluster.supervisor.links.probe import RECEIVE_BYTES, Target
 from pycluster.supervisor.report.node_replies import ProbeError
 
 REPLIES_BYTES_MAX = 16 * 1024 * 1024
-"""Beyond that it is no node that answers."""
+"""Replies larger than this cannot come from a node."""
 
 
 @attrs.define
 class KeptLink:
-    """Asks one node; connects when that is necessary. Concurrent tasks take turns."""
+    """A persistent connection to one node, opened on demand. Concurrent requests are serialized."""
 
     target: Target
     _stream: trio.abc.Stream | None = attrs.field(default=None, init=False)
@@ -24,16 +24,16 @@ class KeptLink:
     async def ask(
         self, request: bytes, replies_count: int, *, timeout_s: float, text_errors: str = "replace"
     ) -> list[object]:
-        """The replies to commands that were sent at once; errors among them are values.
+        """Send pipelined commands and return their replies. Error replies are returned as values.
 
         Args:
-            request: The commands.
-            replies_count: How many there are.
-            timeout_s: How long all of it may take.
-            text_errors: What becomes of bytes that are no text, as for :func:`codecs.decode`.
+            request: The encoded commands.
+            replies_count: The number of replies to expect.
+            timeout_s: The timeout for the whole call.
+            text_errors: The error handler for invalid UTF-8, as in `codecs.decode`.
 
         Raises:
-            ProbeError: the node cannot be reached, or does not answer in time.
+            ProbeError: the node is unreachable or does not reply in time.
         """
         with trio.move_on_after(timeout_s):
             async with self._lock:
@@ -41,7 +41,7 @@ class KeptLink:
         raise ProbeError("no answer")
 
     async def close(self) -> None:
-        """Let go of the connection; the next question makes another."""
+        """Close the connection. The next request reconnects."""
         async with self._lock:
             await self._disconnect()
 
@@ -51,7 +51,7 @@ class KeptLink:
                 try:
                     return await self._converse(self._stream, request, replies_count, text_errors)
                 except (OSError, trio.BrokenResourceError):
-                    # It has closed the connection since, as it does when it starts again.
+                    # The node has closed the connection, for example because it restarted.
                     await self._disconnect()
             self._stream = await self._connect()
             return await self._converse(self._stream, request, replies_count, text_errors)
@@ -59,7 +59,7 @@ class KeptLink:
             await self._disconnect()
             raise ProbeError(str(exc) or "the connection broke") from exc
         except trio.Cancelled:
-            # What it still has to say would be taken for the next answer.
+            # Otherwise the pending replies would be mistaken for those of the next request.
             await self._disconnect()
             raise
 

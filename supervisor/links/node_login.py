@@ -1,4 +1,4 @@
-"""The login of the command line and the supervisor at a node, which works whatever users the node has."""
+"""Authenticates the CLI and the supervisor to a node, independently of the node's ACL users."""
 
 import socket
 from collections.abc import Generator
@@ -15,7 +15,7 @@ RECEIVE_BYTES = 4_096
 
 
 async def log_in(stream: "trio.abc.Stream", secret: str) -> None:
-    """Log in with the cluster's secret, and check that the node knows it as well; raises OSError if not."""
+    """Authenticate mutually with the cluster secret. Raises `OSError` on failure."""
     steps = _steps(new_login(secret))
     to_send = next(steps)
     try:
@@ -27,7 +27,7 @@ async def log_in(stream: "trio.abc.Stream", secret: str) -> None:
 
 
 def log_in_blocking(connection: socket.socket, secret: str) -> None:
-    """Log in as :func:`log_in` does, without an event loop."""
+    """Blocking version of `log_in`."""
     steps = _steps(new_login(secret))
     to_send = next(steps)
     try:
@@ -39,12 +39,12 @@ def log_in_blocking(connection: socket.socket, secret: str) -> None:
 
 
 def _steps(login: MemberLogin) -> Generator[bytes, bytes, None]:
-    """Yields bytes to send, which may be empty, and gets the bytes that were received."""
+    """The sans-I/O handshake: yields bytes to send (possibly empty) and is sent the received bytes."""
     reader = hiredis.Reader(encoding="utf-8", errors="replace")
     reply: object = None
     words: Words | None = login.question
     while words is not None:
-        # hiredis annotates its argument as a tuple of one.
+        # hiredis annotates its argument as a 1-tuple.
         data = yield hiredis.pack_command(words)  # type: ignore[arg-type]
         try:
             while data:
@@ -58,6 +58,7 @@ def _steps(login: MemberLogin) -> Generator[bytes, bytes, None]:
             raise ConnectionError(f"it does not answer as a node does: {exc}") from exc
         words = login.feed(reply if isinstance(reply, str) else "")
     if not login.is_let_in:
-        # The node may have too many clients; a node with another secret says that the password is wrong.
+        # A node with a different secret replies WRONGPASS. Other errors, such as too many clients, are passed
+        # on.
         is_busy = isinstance(reply, hiredis.ReplyError) and not str(reply).startswith("WRONGPASS")
         raise PermissionError(str(reply) if is_busy else IMPOSTOR)

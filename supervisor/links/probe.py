@@ -1,7 +1,7 @@
-"""Asks a node, at its port for clients, about itself and the cluster.
+"""Queries a node on its client port for its own status and its view of the cluster.
 
-So the supervisor finds out whether a node serves in the way in which a client would. :func:`ask` and
-:func:`ask_blocking` are two shells of the same conversation.
+This lets the supervisor check a node's health the way a client would. `ask` and `ask_blocking` are the async
+and blocking drivers of the same exchange.
 """
 
 import socket
@@ -21,18 +21,18 @@ if TYPE_CHECKING:
     from pycluster.runtime.certificates import TlsFiles
 
 RECEIVE_BYTES = 64 * 1024
-# A node that does not answer within this time is busy or stopped.
+# A node that does not reply within this time is busy or suspended.
 ASK_TIMEOUT_S = 0.5
 ASKED_AT_ONCE_MAX = 32
 
 
 @attrs.frozen
 class Target:
-    """A node's address, and what it takes to log in.
+    """A node's address and credentials.
 
-    Both ends prove that they know the cluster's ``secret``, with which every node lets one in, whatever its
-    users are. Without a secret, the server is not a node of a cluster. A node on another host may need
-    ``tls``.
+    Both sides prove that they know the cluster `secret`, which every node accepts regardless of its ACL
+    users. An empty secret means that the server is not a cluster node. A node on another host may require
+    `tls`.
     """
 
     host: str
@@ -43,24 +43,24 @@ class Target:
 
     @classmethod
     def of(cls, bind: str, port: int) -> Self:
-        """The address of a server on this host that listens on ``bind``."""
+        """Return the target for a local server that listens on `bind`."""
         host = {"0.0.0.0": "127.0.0.1", "*": "127.0.0.1", "::": "::1"}.get(bind, bind)
         return cls(host, port)
 
     @classmethod
     def to(cls, config: ClusterConfig, plan: NodePlan) -> Self:
-        """The address of a cluster's node."""
+        """Return the target for a local node of the cluster."""
         target = cls.of(config.host, plan.port)
         return attrs.evolve(target, is_plain=bool(plan.plain_port), secret=config.secret)
 
     @classmethod
     def anywhere(cls, config: ClusterConfig, host: str, port: int, *, is_plain: bool = False) -> Self:
-        """The address of a cluster's node that may be on another host."""
+        """Return the target for a node of the cluster on any host."""
         target = cls.of(host, port)
         return attrs.evolve(target, is_plain=is_plain, secret=config.secret, tls=_tls_between_hosts(config))
 
     def connect(self) -> socket.socket:
-        """Connect; each step may take ``ASK_TIMEOUT_S``. Raises OSError."""
+        """Open a connection, with a timeout of `ASK_TIMEOUT_S` per operation. Raises `OSError`."""
         connection = socket.create_connection((self.host, self.port), timeout=ASK_TIMEOUT_S)
         if self.tls is None:
             return connection
@@ -74,21 +74,21 @@ class Target:
 def _tls_between_hosts(config: ClusterConfig) -> "TlsFiles | None":
     if not config.settings.get("tls-cert-file"):
         return None
-    # Imported late, as most clusters do not need it, and each start waits for its imports.
+    # Imported lazily to keep startup fast; most clusters do not need it.
     from pycluster.runtime.certificates import TlsFiles
 
     return TlsFiles.between_hosts(config.settings)
 
 
 def client_settings_of(config: ClusterConfig) -> dict[str, Any]:
-    """Options for our client with which all nodes of a cluster accept it, those of other hosts too."""
+    """Return the client options that authenticate to every node of the cluster, including remote ones."""
     tls = _tls_between_hosts(config)
     login = {"username": INTERNAL_USER, "password": config.secret}
     return {**login, **({"ssl_context": tls.context(server_side=False)} if tls else {})}
 
 
 async def ask(target: Target) -> NodeReply:
-    """Ask a node; raises ProbeError if it gives no valid answer within ``ASK_TIMEOUT_S``."""
+    """Probe a node. Raises `ProbeError` if there is no valid reply within `ASK_TIMEOUT_S`."""
     import trio
 
     try:
@@ -109,7 +109,7 @@ async def ask(target: Target) -> NodeReply:
 
 
 def ask_blocking(target: Target) -> NodeReply:
-    """Ask a node as :func:`ask` does, without an event loop."""
+    """Blocking version of `ask`."""
     try:
         with target.connect() as connection:
             if target.secret:
@@ -126,7 +126,7 @@ def ask_blocking(target: Target) -> NodeReply:
 def execute(
     target: Target, commands: Sequence[tuple[str, ...]], *, timeout_s: float = ASK_TIMEOUT_S
 ) -> list[object]:
-    """Send a node commands and return its replies, errors as values; blocks. Raises OSError."""
+    """Send commands to a node and return the replies, with errors as values. Blocks. Raises `OSError`."""
     reader = hiredis.Reader(encoding="utf-8", errors="replace")
     replies: list[object] = []
     with target.connect() as connection:
@@ -147,13 +147,15 @@ def execute(
 
 
 def fields_of(reply: object) -> dict[str, object]:
-    """The map in a node's reply."""
+    """Convert a flat field-value reply to a dict."""
     items = reply if isinstance(reply, list) else []
     return dict(zip(map(str, items[::2]), items[1::2], strict=True))
 
 
 def ask_all(targets: Sequence[Target]) -> list[NodeReply | None]:
-    """Ask all nodes side by side, as some may hang; None for each that gives no answer."""
+    """Probe the nodes concurrently, because some may hang. The result is None for a node that does not
+    reply.
+    """
     if not targets:
         return []
     with ThreadPoolExecutor(min(len(targets), ASKED_AT_ONCE_MAX)) as pool:

@@ -1,1 +1,1 @@
-"""The process that serves `/metrics`: all nodes of a host, as Prometheus reads them."""
+"""The metrics process, which serves `/metrics` for all nodes of a host in Prometheus format."""

@@ -1,4 +1,4 @@
-"""How long the certificate lasts that nodes show their clients."""
+"""Tracks the expiry of the certificate that nodes present to clients."""
 
 from collections.abc import Mapping
 
@@ -10,12 +10,14 @@ from pycluster.runtime.certificates import CertificateError, TlsFiles
 
 @attrs.define
 class CertificateWatch:
-    """Looks at the files only when they have changed."""
+    """Caches the certificate's expiry time, and rereads the files only when they change."""
 
     _known: tuple[object, float] | None = None
 
     def seconds_left(self, settings: Mapping[str, str]) -> int:
-        """Until it expires; 0 if it has, if it cannot be used, or if there is none."""
+        """Return the seconds until the certificate expires, or 0 if it is expired, unusable or not
+        configured.
+        """
         files = TlsFiles.of(settings)
         if files is None:
             return 0
@@ -24,7 +26,7 @@ class CertificateWatch:
             try:
                 ends_s = files.examine(between_hosts=False).ends_s
             except CertificateError:
-                # `status` and `doctor` say why.
+                # `status` and `doctor` report the cause.
                 ends_s = 0.0
             self._known = (facts, ends_s)
         return max(int(self._known[1] - clock.unix_ms() / 1_000), 0)

@@ -1,4 +1,4 @@
-"""What only this cluster has: who leads what, what waits, and how often another took over."""
+"""Cluster-level metrics: roles, slot ownership, unavailable data and failover counts."""
 
 import socket
 from collections import Counter
@@ -15,14 +15,16 @@ from pycluster.supervisor.look.tail import Tail
 from pycluster.supervisor.metrics.page import Page, labels_of
 
 REASONS = ("exited", "handed over", "hung", "not heard", "stopped", "unreachable")
-"""Why a primary is replaced. All are there from the start: a counter that begins with 1 has not grown."""
+"""The reasons for a failover. Each counter is exported from 0, because Prometheus sees no increase in a
+series that first appears at 1.
+"""
 WAITS_MAX = 100
 WAIT_CHARS_MAX = 200
 
 
 @attrs.define
 class Failovers:
-    """Counts the changes of owner that this host has made; each host notes its own."""
+    """Counts the primary changes that this host performed. Each host records only its own."""
 
     _tail: Tail
     _counts: Counter[str] = attrs.field(factory=lambda: Counter(dict.fromkeys(REASONS, 0)), init=False)
@@ -31,9 +33,10 @@ class Failovers:
 
     @classmethod
     def of(cls, directory: ClusterDirectory) -> "Failovers":
-        """Those of a cluster, with all that the history has."""
+        """Create the counters for a cluster, initialized from its history file."""
         path = directory.path / HISTORY_NAME
-        # In this order: what comes meanwhile is read twice rather than not at all.
+        # Start tailing before reading the history, so that a concurrent entry is counted twice rather than
+        # missed.
         tail = Tail(HISTORY_NAME, path)
         tail.last_lines(0)
         failovers = cls(tail)
@@ -41,7 +44,7 @@ class Failovers:
         return failovers
 
     def add_to(self, page: Page) -> None:
-        """Add how many there have been, as of now."""
+        """Add the current failover counters to `page`."""
         self._count(passages_of(self._tail.new_lines()))
         name, meaning = "pycluster_failovers_total", "Changes of a primary that this host has made, by reason"
         for reason, count in sorted(self._counts.items()):
@@ -61,7 +64,7 @@ class Failovers:
 
 
 def add_cluster(page: Page, gathered: Gathered[NodeFigures]) -> None:
-    """Add what the bus knows."""
+    """Add the metrics that come from the bus."""
     config, bus = gathered.config, gathered.bus
     about = labels_of(cluster_id=config.cluster_id, version=VERSION)
     page.add("pycluster_info", "gauge", "Which cluster this host is part of", 1, about)
@@ -85,7 +88,9 @@ def add_cluster(page: Page, gathered: Gathered[NodeFigures]) -> None:
 
 
 def instance_of(host: str, port: int) -> str:
-    """A node's ``instance`` label. A wildcard address is replaced by the host name, to keep it unique."""
+    """Return a node's `instance` label. A wildcard address is replaced by the host name, to keep it
+    unique.
+    """
     return f"{socket.gethostname() if host in WILDCARD_HOSTS else host}:{port}"
 
 

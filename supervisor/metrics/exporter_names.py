@@ -1,4 +1,4 @@
-"""What redis_exporter calls the fields of INFO, so that boards and alerts made for it work here."""
+"""redis_exporter's metric names for INFO fields, so that existing dashboards and alerts work unchanged."""
 
 GAUGES = {
     "uptime_in_seconds": "uptime_in_seconds",
@@ -114,7 +114,7 @@ GAUGES = {
     "replicas_repl_buffer_peak": "replicas_repl_buffer_peak_bytes",
     "replicas_waiting_psync": "replicas_waiting_psync",
 }
-"""By field, without ``redis_`` in front."""
+"""Gauge names by INFO field, without the `redis_` prefix."""
 
 COUNTERS = {
     "total_connections_received": "connections_received_total",
@@ -161,4 +161,4 @@ COUNTERS = {
     "acl_access_denied_tls_cert": "acl_access_denied_tls_cert_total",
     "acl_access_denied_db": "acl_access_denied_db_total",
 }
-"""The same for what only grows."""
+"""Counter names by INFO field, without the `redis_` prefix."""

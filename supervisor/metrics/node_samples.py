@@ -1,4 +1,4 @@
-"""A node's figures under the names and labels that redis_exporter gives them."""
+"""Exports a node's stats with the metric names and labels of redis_exporter."""
 
 import heapq
 from collections.abc import Mapping
@@ -11,14 +11,15 @@ from pycluster.supervisor.metrics.exporter_names import COUNTERS, GAUGES
 from pycluster.supervisor.metrics.page import Page, escape, is_number, labels_of
 
 COMMANDS_MAX = 150
-"""Of a node's commands, those that are called most often are shown."""
+"""Limit on the commands exported per node; the most frequently called ones are kept."""
 ERRORS_MAX = 50
 DATABASES_MAX = 100
 REPLICAS_MAX = 100
 
 BOUNDS_US = tuple(((1 << bits) + (1 << (bits - 7)) - 1) // 1_000 for bits in range(10, 31))
-"""Up to a second, the times that LATENCY HISTOGRAM names. It leaves out those that add nothing, but
-nobody can calculate with a bucket that comes and goes."""
+"""The bucket bounds of LATENCY HISTOGRAM, up to one second. The command omits empty buckets, but Prometheus
+queries need a stable set.
+"""
 
 _WORDS = {"ok": "1", "true": "1", "err": "0", "fail": "0", "false": "0"}
 _FIELDS = {
@@ -42,10 +43,10 @@ _IDENTITY = (
 
 
 def add_node(page: Page, figures: NodeFigures, instance: str) -> list[str]:
-    """Add all that is known of a node, whose samples have the label ``instance``.
+    """Add all metrics of a node, labelled with `instance`.
 
     Returns:
-        What could not be read. Such a field costs the rest of its group of samples, and no others.
+        The parse errors. A malformed field drops the rest of its group of samples, but no other group.
     """
     node = labels_of(instance=instance)
     groups = (
@@ -79,12 +80,12 @@ def _add_cluster(page: Page, figures: NodeFigures, node: str) -> None:
 
 @lru_cache(maxsize=1_000)
 def _beginnings(node: str) -> dict[str, tuple[tuple[str, str, str], str]]:
-    """By field of INFO, its metric, and the line of this node up to the value."""
+    """Map each INFO field to its metric and to this node's sample line up to the value."""
     return {field: (metric, f"{metric[0]}{{{node}}} ") for field, metric in _FIELDS.items()}
 
 
 def _add_fields(page: Page, info: Mapping[str, str], node: str) -> None:
-    """Most of INFO: one field, one sample."""
+    """Add the INFO fields that map directly to one sample each."""
     known = _beginnings(node)
     for field, value in info.items():
         if field in known:
@@ -188,7 +189,9 @@ _OF_COMMANDS = (
 
 @lru_cache(maxsize=10_000)
 def _lines_of(labels: str, stats: str, percentiles: str, histogram: Histogram | None) -> tuple[str, ...]:
-    """What is said of a command in each of these metrics; most have not been called since the last look."""
+    """Render a command's lines for each per-command metric. Cached, as most commands are idle between
+    scrapes.
+    """
     counts = _parts(stats)
     calls, usec = int(counts["calls"]), int(counts["usec"])
     values = (calls, usec / 1e6, int(counts["rejected_calls"]), int(counts["failed_calls"]))
@@ -212,7 +215,7 @@ def _histogram(histogram: Histogram, usec: int, labels: str) -> str:
 
 @lru_cache(maxsize=10_000)
 def _histogram_text(labels: str, bounds: tuple[int, ...]) -> str:
-    """A command's histogram with ``%s`` in place of each number."""
+    """Return a template for a command's histogram, with `%s` for each value."""
     name, labels = "redis_commands_latencies_usec", labels.replace("%", "%%")
     buckets = [f'{name}_bucket{{{labels},le="{bound}"}} %s' for bound in (*bounds, "+Inf")]
     return "\n".join([*buckets, f"{name}_sum{{{labels}}} %s", f"{name}_count{{{labels}}} %s"])

@@ -1,4 +1,4 @@
-"""The text that Prometheus reads: each metric with its samples behind it."""
+"""The Prometheus text exposition format."""
 
 import re
 
@@ -11,35 +11,37 @@ CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 
 def labels_of(**labels: str) -> str:
-    """Labels as they stand in braces, whatever is in their values."""
+    """Format labels as `name="value"` pairs, escaping the values."""
     return ",".join(f'{name}="{escape(value)}"' for name, value in labels.items())
 
 
 def escape(value: str) -> str:
-    """A label's value as it stands in quotation marks."""
+    """Escape a label value."""
     return _SPECIAL.sub(lambda found: _ESCAPES[found[0]], value)
 
 
 def is_number(text: str) -> bool:
-    """Whether Prometheus can read it as a value."""
+    """True if `text` is a valid Prometheus sample value."""
     return _NUMBER.fullmatch(text) is not None
 
 
 class Page:
-    """Collects samples in any order. Those of a metric have to stand together."""
+    """Collects samples in any order and groups them by metric, as the format requires."""
 
     def __init__(self) -> None:
         self._metrics: dict[str, list[str]] = {}
 
     def metric(self, name: str, kind: str, meaning: str) -> list[str]:
-        """The lines of a metric, to which samples are added; ``kind`` is ``counter``, ``gauge`` and so on."""
+        """Return a metric's list of lines, to append samples to. `kind` is its type, such as `counter` or
+        `gauge`.
+        """
         lines = self._metrics.get(name)
         if lines is None:
             lines = self._metrics[name] = [f"# HELP {name} {meaning}\n# TYPE {name} {kind}"]
         return lines
 
     def add(self, name: str, kind: str, meaning: str, value: float | str, labels: str = "") -> None:
-        """Add a sample; one with an invalid ``name`` or a non-numeric ``value`` is left out."""
+        """Add a sample. It is skipped if `name` is invalid or `value` is not numeric."""
         if isinstance(value, str) and not is_number(value):
             return
         if name not in self._metrics and not _NAME.fullmatch(name):
@@ -49,6 +51,6 @@ class Page:
         )
 
     def encode(self) -> bytes:
-        """The whole text."""
+        """Render the page, omitting metrics without samples."""
         text = "\n".join("\n".join(lines) for lines in self._metrics.values() if len(lines) > 1)
         return f"{text}\n".encode()

@@ -1,4 +1,4 @@
-"""The process that serves ``/metrics`` and the console. Nothing depends on it, and it may end at any time."""
+"""The process that serves `/metrics` and the console. Nothing depends on it, so it may exit at any time."""
 
 import logging
 import signal
@@ -31,17 +31,17 @@ from pycluster.supervisor.web.reception import Reception
 log = logging.getLogger(__name__)
 
 NODE_TIMEOUT_S = 2.0
-"""How long a node may take; Prometheus waits ten seconds by default."""
+"""Timeout for querying a node. Prometheus's default scrape timeout is ten seconds."""
 FRESH_MS = 100
-"""Who asks again within this time gets the same page."""
+"""The rendered page is cached for this long."""
 UP = ("redis_up", "gauge", "Whether the node answers")
 
 
 @attrs.frozen(kw_only=True)
 class MetricsSpec:
-    """How the process is started; what the cluster is like, its directory says.
+    """Startup parameters of the metrics process. It reads the cluster config from `directory`.
 
-    A port is 0 where its page is not served.
+    A port of 0 disables that endpoint.
     """
 
     directory: Path
@@ -54,7 +54,7 @@ class MetricsSpec:
 
 
 def run(spec: MetricsSpec) -> None:
-    """Serve until SIGTERM; blocks. If that cannot be, log one line and exit with 1."""
+    """Serve until SIGTERM. If serving fails, log one line and exit with status 1."""
     logs.setup("metrics", log_format=spec.log_format, file=spec.log_file, output=logs.OUTPUT)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     try:
@@ -75,7 +75,7 @@ async def _serve(spec: MetricsSpec) -> None:
                 tasks.start_soon(partial(trio.serve_listeners, reception.serve, listeners))
                 log.info("serving /metrics on port %d", spec.port)
             if spec.console_port:
-                # Most clusters have none, and start sooner without it.
+                # Imported lazily to keep startup fast; most clusters have no console.
                 from pycluster.supervisor.console.site import Site
                 from pycluster.supervisor.console.watch import Watch
 
@@ -90,7 +90,7 @@ async def _serve(spec: MetricsSpec) -> None:
 
 
 class Metrics:
-    """Makes the page."""
+    """Serves `/metrics` and `/ready`."""
 
     def __init__(self, directory: ClusterDirectory) -> None:
         self._directory = directory
@@ -104,11 +104,11 @@ class Metrics:
         self._page, self._made_ms = b"", -FRESH_MS
 
     def config(self) -> ClusterConfig:
-        """The cluster as it is now; raises SupervisorError."""
+        """Return the current cluster config. Raises `SupervisorError`."""
         return self._gatherer.config
 
     async def respond(self, request: Request) -> Response:
-        """The answer to a request."""
+        """Handle one request."""
         if request.path == "/ready":
             return await self._say_ready(is_local=request.is_local)
         if request.path not in ("/", "/metrics"):
@@ -128,7 +128,7 @@ class Metrics:
         return Response(body=await self._fresh_page(), content_type=CONTENT_TYPE)
 
     async def _say_ready(self, *, is_local: bool) -> Response:
-        """Whether this host can be given clients. Everybody may know that, and programs here the reason."""
+        """Serve `/ready`. It needs no authentication, but only local clients get the reason for a failure."""
         problems = await self._readiness.problems([plan.node_id for plan in self.config().staying_nodes])
         if not problems:
             return Response(body=b"ready\n")
@@ -136,14 +136,14 @@ class Metrics:
         return Response(status=HTTPStatus.SERVICE_UNAVAILABLE, body=f"{text}\n".encode())
 
     def _outage_page(self) -> bytes:
-        """Only ``redis_up 0``: no node can authenticate the request, but alerts must still fire."""
+        """Render only `redis_up 0`: no node can authenticate the request, but alerts must still fire."""
         config, page = self.config(), Page()
         for plan in config.staying_nodes:
             page.add(*UP, 0, labels_of(instance=instance_of(config.public_host, plan.port)))
         return page.encode()
 
     async def _fresh_page(self) -> bytes:
-        """What is known now; who asks at the same time gets the same."""
+        """Return an up-to-date page. Concurrent requests share one scrape."""
         asked_ms = clock.monotonic_ms()
         async with self._looking:
             if self._made_ms + FRESH_MS <= asked_ms:

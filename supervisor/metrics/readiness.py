@@ -1,4 +1,6 @@
-"""Whether a host can be given clients, and the next one be stopped: what load balancers ask."""
+"""The readiness check for load balancers: whether this host can take clients, so that the next one can be
+stopped.
+"""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
@@ -14,11 +16,11 @@ from pycluster.supervisor.links.bus_watch import NoStatusError, ask
 
 BUS_TIMEOUT_S = 1.0
 FRESH_MS = 200
-"""Anybody may ask, so the bus is not asked more often."""
+"""How long a result is cached. The endpoint is unauthenticated, so this limits the load on the bus."""
 
 
 class Readiness:
-    """Asks the host's bus, which knows its nodes without asking them."""
+    """Checks readiness by querying the host's bus, which already tracks the state of its nodes."""
 
     def __init__(self, directory: ClusterDirectory) -> None:
         self._directory = directory
@@ -27,7 +29,8 @@ class Readiness:
         self._asked_ms = -FRESH_MS
 
     async def problems(self, here: Collection[NodeId]) -> Sequence[str]:
-        """Why clients had better go elsewhere; empty if they can come. ``here`` are the host's nodes.
+        """Return the reasons why the host is not ready; empty if it is. `here` holds the ids of the host's
+        nodes.
 
         Raises:
             SupervisorError: the directory cannot be read.
@@ -55,7 +58,9 @@ class Readiness:
 
 
 def lacks(nodes: Mapping[NodeId, NodeRecord], here: Collection[NodeId]) -> Iterator[str]:
-    """What a host lacks: it should have the owner of each of its shards, or a copy that counts."""
+    """Yield a problem for each local shard that has neither its primary nor an up-to-date replica on this
+    host.
+    """
     shards: dict[ShardId, list[NodeRecord]] = {}
     for node_id in here:
         if node_id in nodes:

@@ -1,1 +1,1 @@
-"""From options to a cluster: what the user asks of `up` becomes nodes, ports, hosts and secrets."""
+"""Turns the options of `up` into a cluster configuration: nodes, ports, hosts, settings and secrets."""

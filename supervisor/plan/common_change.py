@@ -1,4 +1,4 @@
-"""Finds out whether the nodes of a host could follow settings that all are to get, before any does."""
+"""Validates a cluster-wide settings change against this host's nodes before any node applies it."""
 
 import resource
 from collections.abc import Mapping, Sequence
@@ -29,7 +29,7 @@ from pycluster.supervisor.wording import by_reason
 
 MAXCLIENTS = "maxclients"
 FILES_OF_NODE = 128
-"""How many files a node keeps for all that is no client, as the engine does."""
+"""File descriptors that a node reserves for purposes other than clients. Must match the engine."""
 OF_ONE_HOST = (
     "bind",
     "cluster-announce-",
@@ -38,22 +38,22 @@ OF_ONE_HOST = (
     "tls-",
     "availability-zone",
 )
-"""How the names of settings begin that differ from host to host."""
+"""Name prefixes of the settings that are specific to one host."""
 _OF_CLUSTER = {
     "dir": "each node has a folder of its own in that of the cluster",
     "port": "a cluster keeps the ports that it was made with",
     "replicaof": "who replicates whom is up to the cluster: CLUSTER REPLICATE moves a replica",
     "unixsocket": "all nodes would listen on the same one",
 }
-"""Settings that no command changes, and why."""
+"""Settings that no command can change, with the reason."""
 
 
 def check_change(
     directory: ClusterDirectory, config: ClusterConfig, given: Mapping[str, str], taken_back: Sequence[str]
 ) -> None:
-    """Raises InputError if the cluster cannot give all nodes these settings; asks the living nodes here.
+    """Raise `InputError` if these settings cannot be applied cluster-wide. Queries the running local nodes.
 
-    Raises SupervisorError if this host could not store them.
+    Raises `SupervisorError` if this host would be unable to store them.
     """
     settings = {name: value for name, value in given.items() if not name.startswith(COMMON_USER)}
     check_names(settings.keys())
@@ -79,7 +79,7 @@ def check_change(
         _check_limit(after, given.get("maxmemory"))
     names = [each for each in (*given, *taken_back) if not each.startswith(COMMON_USER)]
     check_nodes(directory, after, names)
-    # Not for users: a full disk must not keep anybody from shutting one out.
+    # Skip the check for user changes: a full disk must not prevent revoking access.
     if names:
         directory.check_writable(after)
 
@@ -93,7 +93,7 @@ def _check_limit(after: ClusterConfig, maxmemory: str | None) -> None:
         return
     if after.cache:
         check_node_limit(maxmemory)
-    # CONFIG SET may be stricter than a start, and a node's refusal would come after the commit.
+    # CONFIG SET can be stricter than startup, and a node would only reject the value after the commit.
     engine = Engine()
     try:
         engine.config_set({"maxmemory": maxmemory})
@@ -110,9 +110,9 @@ def check_nodes(
     *,
     only: Sequence[NodePlan] | None = None,
 ) -> None:
-    """Raises InputError if a living node of this host could not follow a change of these settings.
+    """Raise `InputError` if a running local node cannot apply a change of the named settings.
 
-    ``only`` are the nodes that are asked, if not all.
+    `only` restricts the check to these nodes.
     """
     alive = adoption.living_nodes(directory, after)
     found = (
@@ -126,7 +126,7 @@ def check_nodes(
 
 
 def check_shares(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> None:
-    """Raises InputError if `--cache` leaves less than it uses to a living node that evicts nothing."""
+    """Raise `InputError` if `--cache` would give a running `noeviction` node less memory than it uses."""
     if not (before.cache or after.cache):
         return
     plans = [
@@ -144,7 +144,7 @@ def _is_tighter(before: ClusterConfig, after: ClusterConfig, plan: NodePlan) -> 
 
 
 def why_not_common(name: str) -> str:
-    """Why a setting cannot be given to all nodes of all hosts while they serve; empty if it can."""
+    """Return why a setting cannot be changed cluster-wide at runtime, or an empty string if it can."""
     from pycluster.node.setting_facts import facts_by_name
 
     if name == "aclfile":
@@ -163,12 +163,12 @@ def why_not_common(name: str) -> str:
 
 
 def _problem_of_node(after: ClusterConfig, plan: NodePlan, pid: int, names: Sequence[str]) -> str:
-    """What a living node has against its new settings; empty if it can follow them."""
+    """Return why a running node cannot apply its new settings, or an empty string if it can."""
     commands = [("INFO", "memory"), *(("CONFIG", "GET", name) for name in names)]
     try:
         info, *known = execute(Target.to(after, plan), commands)
     except OSError:
-        # It is busy, and gets them as soon as it answers.
+        # The node is busy; it receives the settings once it responds.
         return ""
     if isinstance(info, hiredis.ReplyError) or not isinstance(info, str):
         return ""
@@ -183,7 +183,7 @@ def _problem_of_node(after: ClusterConfig, plan: NodePlan, pid: int, names: Sequ
     settings, memory = settings_of(after, plan), info_fields(info)
     used_bytes = int(memory.get("used_memory", "0")) - int(memory.get("mem_not_counted_for_evict", "0"))
     limit_bytes = size_of(settings.get("maxmemory", "0"))
-    # A node that is full already must not block a change that leaves it no worse off.
+    # A node that is already full must not block a change that leaves it no worse off.
     is_unharmed = (
         memory.get("maxmemory_policy") == "noeviction" and 0 < int(memory["maxmemory"]) <= limit_bytes
     )
@@ -198,13 +198,14 @@ def _problem_of_node(after: ClusterConfig, plan: NodePlan, pid: int, names: Sequ
 
 
 def room_for_clients(pid: int, wanted: int) -> int:
-    """How many clients a process can serve, at most as many as wanted: each needs an open file."""
+    """Return how many clients the process's open file limit allows, up to `wanted`."""
     limits = resource.prlimit(pid, resource.RLIMIT_NOFILE)
     hard = limits[1]
     if hard == resource.RLIM_INFINITY or hard >= wanted + FILES_OF_NODE:
         return wanted
     try:
-        # Only the privileged may raise it, up to what the system allows: nobody else can tell how far.
+        # Raising the hard limit needs privileges and has a system maximum, so the only reliable test is to
+        # try.
         resource.prlimit(pid, resource.RLIMIT_NOFILE, (limits[0], wanted + FILES_OF_NODE))
     except (OSError, ValueError):
         return max(hard - FILES_OF_NODE, 1)

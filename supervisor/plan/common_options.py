@@ -1,7 +1,8 @@
-"""Gives all hosts what a later `up` changes, in the same way as `config set` and `acl set`.
+"""Applies the options of `up` on a running cluster to all hosts, like `config set` and `acl set`.
 
-What names files or addresses stays with this host, and what the bus follows too. So does a setting that hosts
-have with different values, as where one has more memory than another: somebody wants it so.
+Settings that name files or addresses stay local, as do those that the bus also uses. So does a setting that
+already differs between hosts (for example because one has more memory), as the difference is presumably
+intended.
 """
 
 from collections import Counter
@@ -27,18 +28,17 @@ from pycluster.supervisor.settings.user_rules import changed_user
 from pycluster.supervisor.wording import listed
 
 FOR_THE_BUS = frozenset({*SAME_EVERYWHERE, "cluster-migration-barrier", "cluster-allow-replica-migration"})
-"""What the bus may have to follow as well, which it does at its start."""
+"""Settings that may also affect the bus, which only reads them at startup."""
 
 
 def give_all(directory: ClusterDirectory, config: ClusterConfig, given: Mapping[str, str]) -> list[str]:
-    """Change on all hosts what they can have in common, of the settings that an `up` gives a cluster that is
-    up.
+    """Apply the eligible settings of an `up` on a running cluster to all hosts. Blocks.
 
-    Blocks. Returns lines for the user. What is not changed here is this host's own affair.
+    Returns messages for the user. Settings that are not applied here remain local to this host.
 
     Raises:
-        SupervisorError: a value that all hosts have in common cannot be changed, or users while a host is
-            silent; nothing has.
+        SupervisorError: an existing cluster-wide value cannot be changed, or users would change while a host
+            is unresponsive. Nothing has been changed.
     """
     charter = load_charter(directory)
     others = {name: value for name, value in given.items() if name not in (USERS, "requirepass")}
@@ -56,7 +56,8 @@ def give_all(directory: ClusterDirectory, config: ClusterConfig, given: Mapping[
     except HalfWayError:
         raise
     except SupervisorError as exc:
-        # A host that comes back would never hear of the change, and accept what it revokes for ever.
+        # Do not fall back to a local change: a returning host would never receive it and would accept revoked
+        # credentials indefinitely.
         if config.common.keys() & {*settings, *users} or (users and isinstance(exc, SilentHostsError)):
             raise
         reason = str(exc).removesuffix(". Nothing has changed")
@@ -69,13 +70,14 @@ def give_all(directory: ClusterDirectory, config: ClusterConfig, given: Mapping[
 
 
 def _changed_users(config: ClusterConfig, given: Mapping[str, str], *, has_hosts: bool) -> dict[str, str]:
-    """The rules of users who are to be the same on all hosts, by the names that these have in the charter;
-    none for those who are to go."""
+    """Return the rules of the users to change cluster-wide, keyed by their names in the cluster map. Empty
+    rules delete the user.
+    """
     rules = {name: ["reset", *each] for name, *each in _users_in(given.get(USERS, ""))}
     if given.get(USERS) == "":
         login = f">{usual}" if (usual := config.settings.get("requirepass")) else "nopass"
         rules[DEFAULT_USER] = ["reset", "on", login, "allkeys", "allchannels", "allcommands"]
-    # Nodes that meet others have to know their password itself, and users have only its hash.
+    # Nodes that join by password need it in plaintext, but ACL users store only its hash.
     if "requirepass" in given and not (
         config.takes_guests and COMMON_USER + DEFAULT_USER not in config.common
     ):
@@ -91,14 +93,15 @@ def _changed_users(config: ClusterConfig, given: Mapping[str, str], *, has_hosts
         if name not in {*present, DEFAULT_USER} or each != _rules_of(config, name, [])
     }
     if USERS in given and has_hosts:
-        # `up --user` names all users that `up` knows; the default user stays as it is until it is named.
+        # `up --user` lists all users that `up` manages, so omitted ones are deleted. The default user changes
+        # only if it is listed.
         before = {name for name, *_rules in _users_in(config.given.get(USERS, ""))}
         changed |= dict.fromkeys(before & present - users.keys() - {DEFAULT_USER}, "")
     return {COMMON_USER + name: each for name, each in changed.items()}
 
 
 def _rules_of(config: ClusterConfig, name: str, rules: Sequence[str]) -> str:
-    """All rules that a user has when these are added."""
+    """Return a user's complete rules after applying `rules`."""
     return changed_user(config.settings, name, rules).partition(" ")[2]
 
 
@@ -107,7 +110,7 @@ def _users_in(lines: str) -> Iterable[list[str]]:
 
 
 def names_for_all(config: ClusterConfig, charter: Charter, given: Mapping[str, str]) -> set[str]:
-    """Those settings that change, and that all hosts are to have in common."""
+    """Return the names of the changed settings that should be applied cluster-wide."""
     changed = {name for name, value in given.items() if config.settings.get(name) != value}
     common = changed & config.common.keys()
     if len(charter.hosts) == 1:
@@ -124,7 +127,7 @@ def _reach_the_bus(config: ClusterConfig, settings: Mapping[str, str]) -> bool:
 
 
 def _set_apart(config: ClusterConfig, charter: Charter, names: Collection[str]) -> set[str]:
-    """Settings that not all hosts have with the same value."""
+    """Return the settings whose values differ between hosts."""
     if not names:
         return set()
     seen, _silent = look_at_settings(config, charter, sorted(names))

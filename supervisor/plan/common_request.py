@@ -1,4 +1,4 @@
-"""Changes settings of all nodes of all hosts: each host is asked first whether its nodes can follow."""
+"""Changes cluster-wide settings in two phases: every host validates the change, then it is committed."""
 
 import time
 from collections.abc import Callable, Collection, Mapping
@@ -27,34 +27,34 @@ from pycluster.supervisor.wording import by_reason, listed
 
 ATTEMPTS_MAX = 5
 ATTEMPT_INTERVAL_S = 0.1
-"""A change that somebody else was faster than is thought out and tried anew, so often."""
+"""Retry limits for a change that loses the race against a concurrent one and has to be recomputed."""
 ANSWER_S = 10.0
-"""How long to wait for this host's bus, which waits less for another host."""
+"""Timeout for this host's bus, which uses a shorter timeout for other hosts."""
 
 
 class HalfWayError(SupervisorError):
-    """The cluster has decided for the change, or may yet do so, and not all nodes follow."""
+    """The change was committed, or may still be, but not all nodes have applied it."""
 
 
 class SilentHostsError(SupervisorError):
-    """Hosts do not answer, and do not count as away either; nothing has changed."""
+    """Some hosts are not responding and are not fenced yet. Nothing was changed."""
 
 
 class _OvertakenError(SupervisorError):
-    """Somebody else has changed settings since the change was thought out."""
+    """The settings were changed concurrently after this change was computed."""
 
 
 def change_all(
     directory: ClusterDirectory, change_of: Callable[[CommonSettings], ChangeSettings]
 ) -> list[str]:
-    """Change the settings that all nodes have in common; blocks until they follow.
+    """Change the cluster-wide settings, and block until the nodes have applied them.
 
-    ``change_of`` makes the change from the present settings. Returns a line for each host whose nodes do not
-    follow yet.
+    `change_of` computes the change from the current settings. Returns a message for each host whose nodes
+    have not applied it yet.
 
     Raises:
-        InputError: a node cannot follow, or its host cannot say; nothing has changed.
-        SupervisorError: the cluster could not decide, or nodes refuse what it has decided.
+        InputError: a node cannot apply the change, or its host cannot validate it. Nothing was changed.
+        SupervisorError: the cluster could not commit the change, or nodes rejected it after the commit.
     """
     for left in reversed(range(ATTEMPTS_MAX)):
         charter = load_charter(directory)
@@ -100,7 +100,7 @@ async def _change(directory: ClusterDirectory, charter: Charter, change: ChangeS
     except NoStatusError as exc:
         raise SupervisorError(f"this host's bus does not answer: {exc}") from exc
     if answer.problem.startswith(COULD_NOT_DECIDE):
-        # The coordinator goes on trying.
+        # The coordinator keeps trying to commit it.
         raise HalfWayError(f"{answer.problem}. It may do so later: look before you try again")
     if answer.problem == OVERTAKEN:
         raise _OvertakenError(answer.problem)
@@ -119,7 +119,7 @@ async def _change(directory: ClusterDirectory, charter: Charter, change: ChangeS
 
 
 def error_of_trial(charter: Charter, tried: Mapping[HostId, SettingsAnswer]) -> SupervisorError | None:
-    """Why a change can't be made after hosts have answered whether they could follow; None: it can."""
+    """Return the error that the hosts' validation replies imply, or None if the change can proceed."""
     if refusals := {host: each for host, each in tried.items() if each.problem and not each.is_silent}:
         is_failure = all(each.is_failure for each in refusals.values())
         text = "; ".join(_lines(charter, refusals))
@@ -145,7 +145,7 @@ async def _ask_all(
     hosts: Collection[HostRecord],
     question_of: Callable[[HostRecord], SettingsQuestion],
 ) -> dict[HostId, SettingsAnswer]:
-    """Ask hosts side by side."""
+    """Query the hosts concurrently."""
     answers: dict[HostId, SettingsAnswer] = {}
 
     async def ask_one(host: HostRecord) -> None:
@@ -163,7 +163,7 @@ async def _ask_all(
 
 
 def _lines(charter: Charter, answers: Mapping[HostId, SettingsAnswer]) -> list[str]:
-    """A line for each problem, with the hosts that have it."""
+    """Return one line per distinct problem, naming the affected hosts."""
     found = [
         (name_of(host), answers[host.host_id].problem)
         for host in charter.hosts

@@ -91,7 +91,7 @@ def predict_impact(
             if is_lower and (unknown := [node.name for node, each in of_port.items() if each is None]):
                 evictions.append(f"cannot measure {few(unknown)}: any data above the limit will be evicted")
         losses += evictions
-        # With `--cache`, a lower limit is a side effect that the user has not typed.
+        # With `--cache`, a lower limit is a side effect that the user did not specify.
         if is_lower and (evictions or after.cache):
             notes.append(f"{label}: maxmemory will be {describe_limit(limit)}, was {describe_limit(old)}")
     return Impact(notes=notes, losses=losses)
@@ -125,7 +125,7 @@ def _local_node(directory: ClusterDirectory, config: ClusterConfig, plan: NodePl
 
 
 def _remote_nodes(config: ClusterConfig, charter: Charter) -> list[_Node]:
-    """The primaries on other hosts that follow the cluster-wide `maxmemory`."""
+    """Return the primaries on other hosts to which the cluster-wide `maxmemory` applies."""
     local = {plan.node_id for plan in config.nodes}
     nodes = []
     for shard in charter.shards:
@@ -141,7 +141,9 @@ def _remote_nodes(config: ClusterConfig, charter: Charter) -> list[_Node]:
 
 
 def _usage(directory: ClusterDirectory, config: ClusterConfig, node: _Node) -> _Usage | None:
-    """Measure a node; None if that is not possible, as while the node is busy or loading."""
+    """Measure a node's memory use. Return None if that is not possible, for example while it is busy or
+    loading.
+    """
     if node.target is None:
         return _saved_usage(directory, config, node.plan)
     command = ("INFO", "memory", "persistence", "replication", "keyspace")

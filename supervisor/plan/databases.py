@@ -1,4 +1,4 @@
-"""Checks that the number of databases can be reduced: no key may be in those that go."""
+"""Checks that `databases` can be lowered, which requires the removed databases to be empty."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -9,23 +9,23 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, file_error
 from pycluster.supervisor.links.probe import Target, ask_all
 
-# The engine's own default, which is Redis's.
+# The engine's default, which matches Redis.
 DATABASES_DEFAULT = 16
 
 
 def check_databases(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> None:
-    """Check that no node has keys in databases that ``after`` lacks.
+    """Check that no node has keys in a database that `after` removes.
 
-    The node could not load them, nor follow a primary that has them. For nodes that are not alive, their
-    dumps are read, however long that takes.
+    Such a node could neither load its data nor replicate from a primary that has it. For stopped nodes, the
+    RDB files are scanned, with no time limit.
 
     Raises:
-        InputError: a node has such keys, or does not say whether it has.
+        InputError: a node has such keys, or cannot be checked.
     """
     count = databases_count(after.settings)
     if count >= databases_count(before.settings):
         return
-    # Nodes with slots have database 0 only.
+    # Sharded nodes only have database 0.
     plans = [plan for plan in before.nodes if plan.plain_port]
     alive = adoption.living_nodes(directory, before) if plans else {}
     asked = [plan for plan in plans if plan.node_id in alive]
@@ -40,7 +40,7 @@ def check_databases(directory: ClusterDirectory, before: ClusterConfig, after: C
 
 
 def databases_count(settings: Mapping[str, str]) -> int:
-    """How many databases nodes with these settings have."""
+    """Return the number of databases under these settings."""
     return int(settings.get("databases", DATABASES_DEFAULT))
 
 

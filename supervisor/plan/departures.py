@@ -1,4 +1,4 @@
-"""Plans which nodes go when one is removed, and where its replicas are useful."""
+"""Plans a node removal: which nodes are removed, and which replicas move to other shards."""
 
 from collections.abc import Sequence
 
@@ -13,11 +13,11 @@ from pycluster.supervisor.errors import InputError
 
 @attrs.frozen
 class Departure:
-    """The plan for a removal.
+    """The plan for removing a node.
 
     Attributes:
-        leaving: Nodes that go, the one that was named first.
-        moves: Replicas of an ending shard, each with the primary that it will replicate.
+        leaving: The nodes to remove, starting with the requested one.
+        moves: The replicas of a removed shard, each paired with its new primary.
     """
 
     leaving: tuple[NodePlan, ...]
@@ -27,22 +27,23 @@ class Departure:
 def plan_departure(
     config: ClusterConfig, charter: Charter, plan: NodePlan, *, is_forced: bool = False
 ) -> Departure:
-    """Plan the removal of a node, once it has no slots any more.
+    """Plan the removal of a node, assuming that its slots have been migrated away.
 
-    A replica of a removed primary goes to the shard with the fewest, if one has fewer than the cluster was
-    made with; otherwise it leaves too. Replicas on other hosts always stay.
+    A replica of a removed primary moves to the shard with the fewest replicas, if that shard has fewer than
+    the configured count. Otherwise it is removed too. Replicas on other hosts are always kept.
 
     Args:
-        config: The cluster, with the nodes of this host.
-        charter: The whole cluster.
-        plan: The node.
-        is_forced: Do without the last copy of a primary's data.
+        config: This host's cluster config.
+        charter: The cluster map.
+        plan: The node to remove.
+        is_forced: Allow removing a primary's last replica.
+
     Raises:
-        InputError: the cluster cannot do without the node; the text says what would help.
+        InputError: the cluster needs the node. The message suggests a fix.
     """
     shard = charter.shard_of(plan.node_id)
     if shard is None:
-        # The node is not in the charter any more, as another command has removed it.
+        # Another command has already removed the node from the cluster map.
         return Departure((plan,))
     members = charter.members_by_shard[shard.shard_id]
     if shard.owner != plan.node_id:
@@ -75,7 +76,7 @@ def plan_departure(
 def _check_copies(
     config: ClusterConfig, shard: ShardRecord, owner: str, plan: NodePlan, left: int, is_forced: bool
 ) -> None:
-    """Raises InputError if too few replicas are left when this one goes."""
+    """Raise `InputError` if removing this replica would leave too few."""
     wanted = rules_of(config.settings)["ack_replicas"]
     if left < wanted:
         raise InputError(
@@ -90,5 +91,5 @@ def _check_copies(
 
 
 def names(plans: Sequence[NodePlan]) -> list[str]:
-    """The names of nodes for people."""
+    """Return the display names of the nodes."""
     return [plan.name for plan in plans]

@@ -1,4 +1,4 @@
-"""Warns of nodes that anybody on the network can use."""
+"""Security warnings, such as for nodes that are open to the network without a password."""
 
 from contextlib import suppress
 
@@ -21,14 +21,14 @@ from pycluster.supervisor.wording import few, listed
 
 
 def notes_on_password(config: ClusterConfig) -> list[str]:
-    """Note on a password for the default user, if that user can't log in."""
+    """Return a warning if a password is set for a disabled default user."""
     words = [words_of(line) for line in lines_of_users(config.settings) if user_name(line) == DEFAULT_USER]
     states = [word for line in words for word in line if word in ("on", "off")]
     return ["the default user is off, so this password lets nobody in"] if states[-1:] == ["off"] else []
 
 
 def notes_on_memcached(config: ClusterConfig) -> list[str]:
-    """Note on ports whose clients may not know that they need a password."""
+    """Return a note on how memcached clients authenticate, if they have to."""
     ports = [str(each.port) for each in config.open_to_memcached]
     if not ports or DEFAULT_USER in open_users({**config.settings, "protected-mode": "no"}):
         return []
@@ -39,7 +39,7 @@ def notes_on_memcached(config: ClusterConfig) -> list[str]:
 
 
 def notes_on_exposure(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
-    """Notes on nodes that let others in than they should; blocks."""
+    """Return warnings about unintended access to the nodes or the console. Blocks."""
     notes = [*_notes_on_strangers(directory, config), *_notes_on_console(directory, config)]
     if len(secrets_of(config.secret)) > 1:
         notes.append(
@@ -75,7 +75,7 @@ def _notes_on_console(directory: ClusterDirectory, config: ClusterConfig) -> lis
 
 
 def _password_command(directory: ClusterDirectory, config: ClusterConfig) -> str:
-    """The command that sets the default user's password, in backticks."""
+    """Return the command that sets the default user's password, in backticks."""
     if COMMON_USER + DEFAULT_USER in config.common:
         return "`" + command_words("acl set default resetpass '>PASSWORD'", directory.path) + "`"
     return f"`{command_words('up', directory.path)} --requirepass-file FILE`"
@@ -88,7 +88,7 @@ def _wants_certificate(config: ClusterConfig) -> bool:
 
 
 def _open_users(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
-    """The users without a password, according to a living node, or else to the settings."""
+    """Return the users without a password, according to a running node or, failing that, the settings."""
     living = next((plan for plan in config.nodes if adoption.living_node(directory, plan)), None)
     if living is not None:
         try:

@@ -1,4 +1,4 @@
-"""Files that new settings require: nodes write them while they serve, and `up` waits for them."""
+"""Writes the initial AOF or RDB file when persistence is enabled on running nodes. `up` waits for it."""
 
 import abc
 import time
@@ -18,8 +18,8 @@ from pycluster.supervisor.progress import make_progress
 from pycluster.supervisor.report.node_replies import info_fields
 
 LOOK_INTERVAL_S = 0.05
-# How long a node may be silent, as it may be busy with a script, or restart. A node that writes may take any
-# time.
+# How long a node may be unresponsive, for example while it runs a script or restarts. There is no timeout
+# while it is writing.
 PATIENCE_MS = 15_000
 
 
@@ -31,11 +31,12 @@ def write_first_files(
     given: Collection[str] = (),
     dropped: Collection[str] = (),
 ) -> list[str] | None:
-    """Have the living nodes write the files that ``after`` requires and ``before`` did not; blocks.
+    """Make the running nodes write the persistence files that `after` requires and `before` did not. Blocks.
 
-    ``given`` are settings that were asked for, though they may be as before: then nodes that could not write
-    their files the last time try again. ``dropped`` are settings for which nodes had values of their own.
-    Returns a line for each node without a complete file; None if no node had to write one.
+    `given` names the settings that were passed, even if unchanged; passing one again retries a failed write.
+    `dropped` names the settings whose per-node overrides were removed.
+
+    Returns a message for each node without a complete file, or None if no node had to write one.
     """
     files = begin_first_files(directory, before, after, dropped=dropped)
     if not files:
@@ -47,7 +48,7 @@ def write_first_files(
 
 
 def problems_of(directory: ClusterDirectory, files: Mapping[NodePlan, "FirstFile"]) -> list[str]:
-    """A line for each node that has not written its file."""
+    """Return a message for each node that failed to write its file."""
     return [
         f"{plan.name} {file.problem}: "
         f"{disk_problem(directory.node_directory(plan)) or f'see {directory.node_log(plan)}'}"
@@ -63,7 +64,7 @@ def begin_first_files(
     *,
     dropped: Collection[str] = (),
 ) -> Mapping[NodePlan, "FirstFile"]:
-    """Have the nodes begin to write the files; blocks until each node has answered or not."""
+    """Start the writes. Blocks until each node has replied or timed out."""
     kind = _wanted(after)
     if kind is None or (kind is _wanted(before) and not {"appendonly", "save"}.intersection(dropped)):
         return {}
@@ -75,7 +76,7 @@ def begin_first_files(
 def _begin_again(
     directory: ClusterDirectory, config: ClusterConfig, given: Collection[str]
 ) -> Mapping[NodePlan, "FirstFile"]:
-    """Have the nodes whose files are not complete write them; blocks until each node has answered or not."""
+    """Retry on the nodes whose files are incomplete. Blocks until each node has replied or timed out."""
     kind = _wanted(config)
     if kind is None or kind.SETTING not in given:
         return {}
@@ -97,7 +98,7 @@ def _files_of_living(
 
 
 def _wanted(config: ClusterConfig) -> "type[FirstFile] | None":
-    """The kind of file that the next start after a crash would load."""
+    """Return the kind of file that a node would load after a crash."""
     if config.settings.get("appendonly") == "yes":
         return FirstLog
     return FirstDump if config.saves_on_stop else None
@@ -105,16 +106,16 @@ def _wanted(config: ClusterConfig) -> "type[FirstFile] | None":
 
 @attrs.define(kw_only=True)
 class FirstFile(abc.ABC):
-    """A file that a node writes for the first time.
+    """Tracks a persistence file that a node writes for the first time.
 
-    ``heard_ms`` is when the node last said that it writes. ``keys`` are how many it has written, and of how
-    many.
+    `heard_ms` is when the node last reported that it is writing. `keys` holds the written and total key
+    counts.
     """
 
     SETTING: ClassVar[str]
-    """The setting that asks for such files."""
+    """The setting that enables this kind of file."""
     COMMANDS: ClassVar[Sequence[tuple[str, ...]]] = ()
-    """Have the node write the file once more, if asking how far it is does not."""
+    """Commands that retry the write, if polling the progress does not trigger it."""
 
     target: Target
     heard_ms: int
@@ -123,7 +124,7 @@ class FirstFile(abc.ABC):
     problem: str = ""
 
     def look(self) -> None:
-        """Ask the node how far it is; blocks for a moment."""
+        """Poll the node's progress. Blocks briefly."""
         now_ms = clock.monotonic_ms()
         try:
             is_at_work = self._ask()
@@ -135,7 +136,7 @@ class FirstFile(abc.ABC):
             self.problem = "has not begun to write its data"
 
     def begin_again(self) -> bool:
-        """Have the node write the file if it is not complete; returns whether that is so. Blocks."""
+        """Retry the write if the file is incomplete. Return True if it has to be waited for. Blocks."""
         try:
             [info] = execute(self.target, [("INFO", "persistence")])
             if not isinstance(info, str) or not self.is_missing(info_fields(info)):
@@ -143,26 +144,28 @@ class FirstFile(abc.ABC):
             if self.COMMANDS:
                 execute(self.target, self.COMMANDS)
         except OSError:
-            # It is asked again when it is waited for, and has its time to answer.
+            # The wait loop polls the node again and applies the usual timeout.
             return True
         return True
 
     @staticmethod
     @abc.abstractmethod
     def is_missing(fields: Mapping[str, str]) -> bool:
-        """Whether the node has no complete file, according to INFO persistence."""
+        """True if INFO persistence shows that the node has no complete file."""
 
     def _ask(self) -> bool:
-        """Whether the node is writing the file, or has finished; raises OSError."""
+        """True if the node is writing the file or has finished. Raises `OSError`."""
         [info] = execute(self.target, [("INFO", "persistence")])
         return isinstance(info, str) and self.handle_info(info_fields(info))
 
     @abc.abstractmethod
     def handle_info(self, fields: Mapping[str, str]) -> bool:
-        """Read INFO persistence; returns whether the node is writing the file, or has finished."""
+        """Update the state from INFO persistence. Return True if the node is writing the file or has
+        finished.
+        """
 
     def _count(self, fields: Mapping[str, str]) -> None:
-        """Record how far the node is."""
+        """Record the node's progress."""
         written, total = (
             int(fields.get(f"current_save_keys_{name}", "0")) for name in ("processed", "total")
         )
@@ -174,21 +177,19 @@ class FirstFile(abc.ABC):
 
 
 class FirstLog(FirstFile):
-    """An append-only file, which is useless before its first base is complete."""
+    """An AOF, which is unusable until its first base file is complete."""
 
     SETTING = "appendonly"
     COMMANDS = (("BGREWRITEAOF",),)
 
     @staticmethod
     def is_missing(fields: Mapping[str, str]) -> bool:
-        """See :class:`FirstFile`."""
         if fields.get("aof_enabled") != "1":
             return False
         is_first = fields.get("aof_base_size") == "0" and fields.get("aof_rewrite_in_progress") == "1"
         return is_first or fields.get("aof_last_bgrewrite_status") == "err"
 
     def handle_info(self, fields: Mapping[str, str]) -> bool:
-        """See :class:`FirstFile`."""
         if fields.get("loading") == "1":
             return True
         if fields.get("aof_enabled") != "1":
@@ -206,9 +207,9 @@ class FirstLog(FirstFile):
 
 @attrs.define(kw_only=True)
 class FirstDump(FirstFile):
-    """A dump. Save points count only changes, and the node has had its data for long.
+    """An RDB snapshot. It must be triggered explicitly, because save points only count new changes.
 
-    ``number`` is that of the save that is waited for, 0 before the node was asked for one.
+    `number` is the `rdb_saves` value of the awaited save, or 0 before the save is requested.
     """
 
     SETTING = "save"
@@ -217,7 +218,6 @@ class FirstDump(FirstFile):
 
     @staticmethod
     def is_missing(fields: Mapping[str, str]) -> bool:
-        """See :class:`FirstFile`."""
         return fields.get("rdb_last_bgsave_status") == "err"
 
     def _ask(self) -> bool:
@@ -227,13 +227,12 @@ class FirstDump(FirstFile):
         fields = info_fields(info) if isinstance(info, str) else {}
         if not fields or fields.get("loading") == "1":
             return bool(fields)
-        # A dump that is being written already will do. Any other save has to end first.
+        # An RDB save that is already running is sufficient. Any other kind of save has to finish first.
         is_later = isinstance(reply, str) and "scheduled" in reply
         self.number = int(fields["rdb_saves"]) + is_later
         return self.handle_info(fields)
 
     def handle_info(self, fields: Mapping[str, str]) -> bool:
-        """See :class:`FirstFile`."""
         if fields.get("rdb_bgsave_in_progress") == "1":
             self._count(fields)
         elif int(fields["rdb_saves"]) < self.number:
@@ -246,7 +245,7 @@ class FirstDump(FirstFile):
 
 
 def _wait(files: Sequence[FirstFile]) -> None:
-    """Return when each file is complete, or has a problem."""
+    """Wait until every file is complete or has failed."""
     with make_progress("writing") as progress:
         while left := unwritten(files):
             look(left)
@@ -256,11 +255,11 @@ def _wait(files: Sequence[FirstFile]) -> None:
 
 
 def unwritten(files: Iterable[FirstFile]) -> list[FirstFile]:
-    """Those that are neither complete nor given up."""
+    """Return the files that are still being written."""
     return [file for file in files if not (file.is_whole or file.problem)]
 
 
 def look(files: Sequence[FirstFile]) -> None:
-    """Ask all nodes side by side, as some may hang; blocks for a moment."""
+    """Poll all nodes concurrently, because some may hang. Blocks briefly."""
     with ThreadPoolExecutor(ASKED_AT_ONCE_MAX) as pool:
         list(pool.map(FirstFile.look, files))

@@ -1,4 +1,4 @@
-"""The options of `up` about other hosts."""
+"""The multi-host options of `up`."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -16,21 +16,21 @@ if TYPE_CHECKING:
     from pycluster.supervisor.plan.joining import Guest
 
 BUS_PORT_ABOVE = 10_000
-"""The bus port of a host that joins is this much above the port of its first node, as in Redis."""
+"""Default offset of a joining host's bus port from its first node's port, as in Redis."""
 SECRET_CHARS_MIN = 16
 
 
 @attrs.frozen(kw_only=True)
 class HostOptions:
-    """The options about other hosts; None or empty where they were not given.
+    """The multi-host options. An omitted option is None or empty.
 
     Attributes:
-        join: ``HOST:BUSPORT`` of the cluster that this host should join.
-        secret: The secret by which the cluster's buses know each other.
-        bus_port: The port of this host's bus for other hosts.
-        announce_host: The address of this host for other hosts and clients; empty: that of ``--bind``.
-        primaries: How many of the nodes of a host that joins are new primaries without slots.
-        takes_guests: Nodes that know the password of those here may join them.
+        join: `HOST:BUSPORT` of the cluster to join.
+        secret: The shared secret that authenticates the cluster's buses.
+        bus_port: The port on which this host's bus listens for other hosts.
+        announce_host: The address advertised to other hosts and clients. Empty means the `--bind` address.
+        primaries: How many of a joining host's nodes become new primaries without slots.
+        takes_guests: Allow nodes to join by authenticating with the password of this host's nodes.
     """
 
     join: str = ""
@@ -43,12 +43,13 @@ class HostOptions:
     def arrive(
         self, bind_host: str, port: int, settings: Mapping[str, str], *, makes_certificate: bool = False
     ) -> "Guest | None":
-        """Ask the cluster that this host should join about itself; None if it should join none.
+        """Contact the cluster given by `--join` and fetch its description. Return None without `--join`.
 
-        ``settings`` are those that were given for this host, which ``makes_certificate`` files of its own.
+        `settings` are this host's settings. `makes_certificate` means that it generates its own TLS files.
 
         Raises:
-            InputError: the cluster does not answer, or an option was given that is only for joining.
+            InputError: the cluster does not respond, or an option that requires `--join` was given without
+                it.
         """
         if not self.join:
             if self.primaries:
@@ -70,15 +71,15 @@ class HostOptions:
         )
 
     def applied_to(self, config: ClusterConfig) -> ClusterConfig:
-        """The cluster with these options.
+        """Return `config` with these options applied.
 
         Raises:
-            InputError: they do not fit it.
+            InputError: the options conflict with the cluster.
         """
         if self.secret and config.bus_secret not in ("", self.secret):
             raise InputError("--secret-file has another secret than this cluster: it keeps the one it has")
         bus_port = config.bus_port if self.bus_port is None else self.bus_port
-        # Hosts that come later have to have the same authority.
+        # The certificate authority is derived from the secret, and hosts that join later must share it.
         needs_secret = bool(bus_port) or config.makes_certificates
         config = attrs.evolve(
             config,
@@ -91,13 +92,13 @@ class HostOptions:
 
 
 def check_port_of_bus(config: ClusterConfig) -> None:
-    """Raises InputError if other hosts would find a node at the port that they expect the bus at."""
+    """Raise `InputError` if the bus port is also a node port or a client port."""
     if config.bus_port in {*(plan.port for plan in config.nodes), *config.shared_ports} - {0}:
         raise InputError(f"port {config.bus_port} is a node's: --bus-port has to be another")
 
 
 def read_secret(path: Path | None) -> str:
-    """Read the secret in a file; empty if no file was given. Raises InputError."""
+    """Read the secret from a file, or return an empty string if `path` is None. Raises `InputError`."""
     if path is None:
         return ""
     try:

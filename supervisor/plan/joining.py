@@ -1,4 +1,4 @@
-"""Makes this host part of a cluster that runs on others, for `up --join`."""
+"""Adds this host to a cluster that runs on other hosts, for `up --join`."""
 
 import time
 from collections.abc import Iterable, Mapping
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 ANSWER_S = 10
 TAKEOVER_MS, LOOK_S = 15_000, 0.5
-"""How long another coordinator may take to be there when the present one is lost, and how often to look."""
+"""How long to wait for a new coordinator after the current one is lost, and how often to poll."""
 SAME_EVERYWHERE = {
     "consistency": "eventual",
     "ack-replicas": "1",
@@ -32,27 +32,28 @@ SAME_EVERYWHERE = {
     "appendonly": "no",
     "appendfsync": "everysec",
 }
-"""Settings by which the coordinator decides about all nodes, and their defaults."""
+"""Settings that must match on all hosts because the coordinator relies on them, with their defaults."""
 OF_ONE_HOST = ("aclfile", "unixsocket", "dir", *tls_settings.OF_ONE_HOST)
-"""Settings that name files, which other hosts do not have."""
+"""Settings that name local files, and so are not copied from other hosts."""
 
 T = TypeVar("T")
 
 
 class TlsNeededError(InputError):
-    """The other hosts speak TLS alone."""
+    """The other hosts only accept TLS connections."""
 
 
 class UnreachableError(InputError):
-    """No connection was made, so nothing was asked."""
+    """The connection failed, so no request was sent."""
 
 
 @attrs.frozen(kw_only=True)
 class Invitation:
-    """What the user knows of the cluster: the address of one of its buses, and its secret.
+    """The address of one of the cluster's buses, and the secret needed to join.
 
-    A guest has the password of its nodes instead of the secret. ``settings`` are this host's own; those for
-    TLS decide how the cluster is reached. If it ``makes_certificate``, they name none.
+    With `is_guest`, `secret` is the nodes' password instead. `settings` are this host's own; their TLS
+    settings determine how to connect. With `makes_certificate`, the certificate is generated instead of
+    configured.
     """
 
     host: str
@@ -66,7 +67,7 @@ class Invitation:
     def read(
         cls, address: str, secret: str, settings: Mapping[str, str], *, makes_certificate: bool = False
     ) -> Self:
-        """Read the value of ``--join``; raises InputError."""
+        """Parse the value of `--join`. Raises `InputError`."""
         host, _, port = address.rpartition(":")
         host = host.removeprefix("[").removesuffix("]")
         if not host or not port.isdecimal() or not 0 < int(port) <= PORT_MAX:
@@ -85,7 +86,7 @@ class Invitation:
 
 @attrs.define
 class Guest:
-    """This host while it joins the cluster."""
+    """The state of this host while it joins a cluster."""
 
     invitation: Invitation
     identity: "PeerIdentity"
@@ -93,10 +94,11 @@ class Guest:
 
     @classmethod
     def arrive(cls, invitation: Invitation, *, bind_host: str, announce_host: str, bus_port: int) -> Self:
-        """Ask the cluster about itself.
+        """Contact the cluster and fetch its description.
 
         Raises:
-            InputError: nobody answers there, the secret is wrong, or its hosts could not reach this one.
+            InputError: the cluster does not respond, the secret is wrong, or its hosts could not reach this
+                one.
         """
         from pycluster.bus.peers.handshake import PeerIdentity
         from pycluster.cluster.messages.hosts import ClusterAnswer, ClusterQuestion
@@ -107,7 +109,8 @@ class Guest:
         try:
             cluster, told, local_host = ask(invitation)
         except TlsNeededError as refusal:
-            # Nobody has to know beforehand that the cluster's hosts make their certificates.
+            # Retry with a generated certificate, so that the user need not know that the cluster uses
+            # `--tls`.
             if invitation.settings.get("tls-cert-file") or invitation.is_guest:
                 raise
             invitation = attrs.evolve(invitation, makes_certificate=True)
@@ -126,7 +129,7 @@ class Guest:
         return cls(invitation, attrs.evolve(stranger, bus_host=host, bus_port=bus_port), cluster)
 
     def settings(self, up_options: Mapping[str, str]) -> dict[str, str]:
-        """The cluster's settings with this host's own; raises InputError if they conflict."""
+        """Merge the cluster's settings with this host's options. Raises `InputError` if they conflict."""
         shared = self.cluster.settings
         for name, default in SAME_EVERYWHERE.items():
             there = shared.get(name, default)
@@ -136,7 +139,7 @@ class Guest:
                 )
         settings = {name: value for name, value in shared.items() if name not in OF_ONE_HOST} | {**up_options}
         if USERS in up_options:
-            # The cluster's users are there on each host, whichever this one names.
+            # Keep the cluster's users in addition to those that this host defines.
             named = each_line(up_options[USERS])
             names = {user_name(line) for line in named}
             kept = [line for line in each_line(shared.get(USERS, "")) if user_name(line) not in names]
@@ -147,15 +150,15 @@ class Guest:
         return settings
 
     def with_certificate(self, config: ClusterConfig) -> ClusterConfig:
-        """This host's part of the cluster, with a certificate of its own if the others have made theirs."""
+        """Return `config` with a generated certificate enabled if the other hosts generate theirs."""
         if not self.cluster.makes_certificates or config.settings.get("tls-cert-file"):
             return config
         return config.with_own_certificate(self.cluster.tls_names)
 
     def plan(self, *, port: int, nodes: int | None, primaries: int) -> tuple[NodePlan, ...]:
-        """Plan the nodes of this host: new primaries without slots first, then replicas of others.
+        """Plan this host's nodes: new primaries without slots first, then replicas of existing primaries.
 
-        ``nodes`` is None for as many as there are shards to copy.
+        If `nodes` is None, there is one replica for each shard that can be replicated.
         """
         from pycluster.cluster.care.spreading_copies import owners_to_copy, shards_to_copy_count
 
@@ -176,19 +179,18 @@ class Guest:
 
     @property
     def plain_ports(self) -> tuple[int, ...]:
-        """The plain ports of the cluster, at which each of its hosts listens."""
+        """The cluster's plain ports, on which every host listens."""
         return tuple(shard.plain_port for shard in self.cluster.charter.shards if shard.plain_port)
 
     def join(
         self, config: ClusterConfig, slots: Iterable["NodeSlots"] = ()
     ) -> tuple["Charter", ClusterConfig]:
-        """Become a host of the cluster, with the nodes of ``config`` and the slots that they have.
+        """Join the cluster with the nodes of `config` and the slots that they own.
 
-        Returns the first charter with this host in it, and its configuration as a part of that cluster. Call
-        :func:`move_in` next.
+        Returns the first cluster map that includes this host, and the updated config. Call `move_in` next.
 
         Raises:
-            InputError: the cluster refuses this host; nothing has changed.
+            InputError: the cluster rejected this host. Nothing was changed.
         """
         from pycluster.bus.runner.runner import COULD_NOT_DECIDE
         from pycluster.cluster.messages.hosts import JoinAnswer, JoinRequest
@@ -204,11 +206,12 @@ class Guest:
             except UnreachableError:
                 if there == self.invitation or clock.monotonic_ms() > end_ms:
                     raise
-                # It may be the very host that this one replaces, and the others are about to notice.
+                # The coordinator may be the dead host that this one replaces; the other hosts will soon elect
+                # a new one.
                 time.sleep(LOOK_S)
                 self._learn_coordinator()
                 continue
-            # Hosts that had just started, or lost their coordinator, may have chosen another meanwhile.
+            # Hosts that have just started or lost their coordinator may have elected another in the meantime.
             is_undecided = answer.problem.startswith(COULD_NOT_DECIDE) and clock.monotonic_ms() <= end_ms
             if not (is_undecided and self._learn_coordinator()):
                 break
@@ -219,7 +222,7 @@ class Guest:
         return answer.charter, attrs.evolve(config, cluster_id=answer.charter.cluster_id)
 
     def _learn_coordinator(self) -> bool:
-        """Ask who the coordinator is by now; whether it is another host than before."""
+        """Look up the current coordinator. Return True if it has changed."""
         from pycluster.cluster.messages.hosts import ClusterAnswer, ClusterQuestion
 
         newer, _, _ = _ask(self.invitation, self.identity, ClusterQuestion(), ClusterAnswer)
@@ -227,7 +230,9 @@ class Guest:
         return newer.coordinator != before.coordinator
 
     def _coordinator(self) -> Invitation:
-        """Whom to ask for a change: the coordinator, if it has an address, or else who was asked first."""
+        """Return where to send the join request: the coordinator if it has an address, otherwise the `--join`
+        host.
+        """
         record = self.cluster.charter.hosts_by_id.get(self.cluster.coordinator)
         if record is None or not record.bus_port:
             return self.invitation
@@ -235,7 +240,7 @@ class Guest:
 
 
 def move_in(directory: ClusterDirectory, config: ClusterConfig, charter: "Charter", host_id: str) -> None:
-    """Write the files that make this host part of a cluster; its bus is not alive.
+    """Write the state and config files of a host that has joined. Its bus must not be running.
 
     Raises:
         SupervisorError: the directory cannot be written.
@@ -252,7 +257,7 @@ def move_in(directory: ClusterDirectory, config: ClusterConfig, charter: "Charte
 
 
 def ask_secrets(there: Invitation) -> "Confidences | None":
-    """Ask another host of this cluster for its secrets; None if it does not answer, or can't change them."""
+    """Fetch another host's secrets. Return None if it does not respond or does not support rotating them."""
     from pycluster.bus.peers.handshake import PeerIdentity
     from pycluster.cluster.messages.hosts import ClusterAnswer, ClusterQuestion
 
@@ -267,10 +272,10 @@ def ask_secrets(there: Invitation) -> "Confidences | None":
 def _ask(
     there: Invitation, me: "PeerIdentity", request: object, kind: type[T]
 ) -> tuple[T, "Confidences | None", str]:
-    """Ask a bus; returns the answer, the secrets in it, and this host's own address on that connection.
+    """Send a request to a bus. Return the reply, the secrets in it, and the connection's local address.
 
     Raises:
-        InputError: it does not answer, or not as a bus of a cluster does.
+        InputError: the peer does not respond, or is not a cluster bus.
     """
     import trio
 
@@ -312,7 +317,7 @@ def _ask(
 
 
 def _tls_settings(there: Invitation) -> AbstractContextManager[Mapping[str, str]]:
-    """The settings by which this host calls."""
+    """Return a context manager that yields the TLS settings for the outgoing connection."""
     if not there.makes_certificate:
         return nullcontext(there.settings)
     from pycluster.runtime.own_certificate import passing_certificate

@@ -1,4 +1,4 @@
-"""Changes settings of running nodes: by CONFIG SET, and by a restart where that is refused."""
+"""Changes the settings of running nodes with CONFIG SET, or with a restart for immutable settings."""
 
 from collections.abc import Callable, Collection, Mapping
 
@@ -17,19 +17,21 @@ from pycluster.supervisor.links.probe import Target, execute
 from pycluster.supervisor.settings.user_rules import changed_user
 from pycluster.supervisor.wording import by_reason
 
-# What a node answers for a setting that is only read at the start.
+# The error text for a setting that is only read at startup.
 _IMMUTABLE = "can't set immutable config"
-# What a node answers while it runs a script.
+# The error prefix of a node that is running a script.
 _BUSY = "BUSY"
 
 
 @attrs.frozen
 class Outcome:
-    """The result of a change.
+    """The result of changing the settings of running nodes.
 
-    ``to_restart`` are nodes that need a restart to follow all of it; ``problems`` are lines about nodes that
-    keep their old settings for another reason. ``missed`` are the names of settings that nodes still lack, as
-    they did not answer, by node id. ``is_refused``: a node has answered that it can't follow.
+    Attributes:
+        to_restart: Nodes that need a restart to apply the whole change.
+        problems: Messages about nodes that keep their old settings for another reason.
+        missed: By node id, the settings that were not applied because the node did not respond.
+        is_refused: True if a node rejected a setting.
     """
 
     to_restart: tuple[NodePlan, ...] = ()
@@ -39,10 +41,10 @@ class Outcome:
 
 
 def added_copies(before: ClusterConfig, after: ClusterConfig) -> int:
-    """How many more copies each write has when nodes follow ``after``; negative for fewer.
+    """Return the change in the number of replicas that must acknowledge each write.
 
-    The coordinator must not count on more copies than writes have. So if there will be more, the nodes are
-    told first, and if there will be fewer, the bus is.
+    The coordinator must never assume more acknowledgements than writes really get. So an increase is applied
+    to the nodes first, and a decrease to the bus first.
     """
     return int(rules_of(after.settings)["ack_replicas"] - rules_of(before.settings)["ack_replicas"])
 
@@ -55,20 +57,20 @@ def change_running(
     dropped: Collection[str] = (),
     only: Collection[NodePlan] = (),
 ) -> Outcome:
-    """Change the settings that differ in all living nodes; blocks until each has answered or not.
+    """Apply the changed settings to all running nodes. Blocks until each has replied or timed out.
 
-    ``only`` are the nodes that are told, if not all. ``dropped`` are settings for which nodes had values of
-    their own (:func:`drop_kept`), or that name files with another content. If there are single users among
-    them (``user NAME``), nodes keep all others as they have them.
+    `only` restricts the change to these nodes. `dropped` names settings to apply even if unchanged: those
+    whose per-node overrides were removed (`drop_kept`), or whose files have new contents. If it names
+    individual users (`user NAME`), all other users are left untouched.
     """
-    # A node tells its bus its address only once, when it joins.
+    # A node reports its address to the bus only once, when it joins.
     has_moved = before.public_host != after.public_host
     to_restart: list[NodePlan] = []
     problems: list[tuple[str, str]] = []
     missed: dict[str, Collection[str]] = {}
     is_refused = False
     single = users_among(dropped)
-    # Sockets are handed to a node when it starts.
+    # A node receives its listening sockets only at startup.
     other_ports = {
         plan
         for plan in before.nodes
@@ -108,7 +110,7 @@ def change_running(
 def changed_settings(
     before: ClusterConfig, after: ClusterConfig, plan: NodePlan, dropped: Collection[str] = ()
 ) -> dict[str, str]:
-    """The settings of one node that differ in the second configuration, or that are ``dropped``."""
+    """Return the settings of one node that differ between the two configs or are in `dropped`."""
     from pycluster.node.opening import member_settings
 
     old, new = (member_settings(settings_of(config, plan)) for config in (before, after))
@@ -120,7 +122,7 @@ def changed_settings(
 
 
 def default_of(name: str) -> str:
-    """What a node has for a setting that it was not given."""
+    """Return the engine's default value for a setting."""
     from pycluster.node._engine import Engine
 
     engine = Engine()
@@ -133,9 +135,9 @@ def default_of(name: str) -> str:
 def drop_kept(
     directory: ClusterDirectory, config: ClusterConfig, given_to: Callable[[NodePlan], Mapping[str, str]]
 ) -> dict[str, str]:
-    """Drop settings that CONFIG REWRITE has kept for nodes, and that the cluster gives them now.
+    """Remove the per-node overrides, saved by CONFIG REWRITE, of settings that are now set for the cluster.
 
-    Returns the names of those that existed, each with its nodes. Raises SupervisorError.
+    Returns the removed setting names, each with the affected nodes. Raises `SupervisorError`.
     """
     if not any((directory.node_directory(plan) / KEPT_NAME).exists() for plan in config.nodes):
         return {}
@@ -144,7 +146,7 @@ def drop_kept(
     dropped: dict[str, str] = {}
     for plan in config.nodes:
         given = given_to(plan)
-        # An ACL file takes the place of all users that were kept.
+        # An ACL file replaces all users saved by CONFIG REWRITE.
         for name in [*given, *([USERS] if given.get("aclfile") else [])]:
             folder = directory.node_directory(plan)
             try:
@@ -161,8 +163,9 @@ def drop_kept(
 
 
 def user_commands(lines: str, password: str) -> list[tuple[str, ...]]:
-    """The commands that set the users to these lines; without a line for it, the default user becomes as
-    usual."""
+    """Return the ACL commands that define these users. The default user is reset to its defaults unless it is
+    listed.
+    """
     login = f">{password}" if password else "nopass"
     rules = {"default": ["on", login, "allkeys", "allchannels", "allcommands"]}
     rules |= {name: given for name, *given in map(split_words, each_line(lines))}
@@ -172,12 +175,12 @@ def user_commands(lines: str, password: str) -> list[tuple[str, ...]]:
 def _change_users(
     target: Target, lines: str | None, settings: Mapping[str, str], single: Collection[str]
 ) -> list[str]:
-    """Give one node the users in these lines and no others; returns the errors. Raises OSError.
+    """Replace a node's users with those in `lines`, and return the errors. Raises `OSError`.
 
-    If some are ``single``, only these change.
+    If `single` is not empty, only the users in it are changed.
     """
     if lines is None or settings.get("aclfile"):
-        # The users of an ACL file come with the restart that the file needs.
+        # Users from an ACL file are loaded by the restart that `aclfile` requires.
         return []
     try:
         commands = [
@@ -208,8 +211,8 @@ def _with_stored_rules(command: tuple[str, ...], settings: Mapping[str, str]) ->
 
 
 def _config_set(target: Target, changes: Mapping[str, str]) -> list[str]:
-    """Change settings of one node, each by itself; returns the errors. Raises OSError."""
-    # A certificate is changed together with its key.
+    """Apply settings to a node with one CONFIG SET each, and return the errors. Raises `OSError`."""
+    # TLS settings go in one command, because a certificate and its key must change together.
     tls = [word for item in changes.items() if item[0].startswith("tls-") for word in item]
     pairs = [item for item in changes.items() if not item[0].startswith("tls-")]
     replies = execute(target, [("CONFIG", "SET", *words) for words in (*pairs, tls) if words])

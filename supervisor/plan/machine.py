@@ -1,4 +1,4 @@
-"""The resources of the machine or container: memory, open files, and the owners of files."""
+"""Checks on the machine or container: memory, the open file limit and file ownership."""
 
 import os
 import pwd
@@ -19,18 +19,20 @@ from pycluster.supervisor.settings.memory import (
 )
 
 OPEN_FILES_MIN = 256
-"""With fewer, a node has hardly any left for clients."""
+"""Below this limit, a node has almost no descriptors left for clients."""
 
 
 def check_open_files() -> None:
-    """Raises InputError if processes may open so few files that no node could serve."""
+    """Raise `InputError` if the open file limit is too low to run a node."""
     _soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard != resource.RLIM_INFINITY and hard < OPEN_FILES_MIN:
         raise InputError(f"only {hard} files may be open here, which is too few for a node: see `ulimit -Hn`")
 
 
 def check_socket_group(settings: Mapping[str, str]) -> None:
-    """Raises InputError if nodes could not give their Unix sockets to the group, and so would have none."""
+    """Raise `InputError` if nodes cannot assign their Unix sockets to `unixsocketgroup`, and so would have
+    none.
+    """
     if group := settings.get("unixsocketgroup"):
         try:
             check_group(group)
@@ -39,7 +41,7 @@ def check_socket_group(settings: Mapping[str, str]) -> None:
 
 
 def owner_of(path: Path) -> str:
-    """The name of the user who owns the file or directory."""
+    """Return the name of the user who owns a file or directory."""
     owner = path.stat().st_uid
     try:
         return pwd.getpwuid(owner).pw_name
@@ -48,7 +50,7 @@ def owner_of(path: Path) -> str:
 
 
 def notes_on_owner(path: Path) -> list[str]:
-    """Note for root in the directory of another user, who could not use files that are made there."""
+    """Warn if root runs in another user's directory, because that user could not access the new files."""
     if os.geteuid() or not path.exists() or not path.stat().st_uid:
         return []
     name = owner_of(path)
@@ -58,7 +60,7 @@ def notes_on_owner(path: Path) -> list[str]:
 
 
 def notes_on_memory(config: ClusterConfig) -> list[str]:
-    """Notes on nodes that may use more memory together than there is, or have too little for data."""
+    """Warn if the nodes' memory limits exceed the available memory, or leave too little for data."""
     settings = [settings_of(config, plan) for plan in config.staying_nodes]
     limits = [each.get("maxmemory", "") for each in settings]
     return [
@@ -68,7 +70,7 @@ def notes_on_memory(config: ClusterConfig) -> list[str]:
 
 
 def _notes_on_backlog(settings: Sequence[Mapping[str, str]]) -> list[str]:
-    """Notes on limits that leave too little for data after the replication backlog is subtracted."""
+    """Warn about limits that leave too little for data after the replication backlog is subtracted."""
     pairs = {
         (limit, each.get("repl-backlog-size", BACKLOG_DEFAULT))
         for each in settings

@@ -1,4 +1,4 @@
-"""Plans the nodes that `add-node` asks for."""
+"""Plans the nodes requested by `add-node`."""
 
 from typing import Any, Self
 
@@ -19,12 +19,14 @@ from pycluster.supervisor.wording import few
 
 @attrs.frozen(kw_only=True)
 class NewNodes:
-    """A request for more nodes.
+    """A request to add nodes.
 
     Attributes:
-        count: The number of primaries; or of replicas, if ``replica_of`` names the node that they replicate.
-        replicas: Of each new primary; None: as many as this host was created with, or as a write needs.
-        port: Of the first node; the others take the next ones. None: free ones above the cluster's.
+        count: The number of new primaries, or of new replicas if `replica_of` is set.
+        replicas: Replicas per new primary. None means the count that this host was created with, or
+            `ack-replicas` if that is higher.
+        port: The first node's port; the other nodes use consecutive ports. None picks free ports above the
+            cluster's.
     """
 
     count: int = 1
@@ -34,7 +36,7 @@ class NewNodes:
 
     @classmethod
     def from_plain(cls, fields: dict[str, Any]) -> Self:
-        """Read the request from the fields of a message; raises InputError."""
+        """Parse the request from a control message. Raises `InputError`."""
         count = fields.get("count")
         if not isinstance(count, int) or count < 1:
             raise InputError("count has to be a number of nodes")
@@ -45,10 +47,11 @@ class NewNodes:
         """Plan the nodes, primaries first.
 
         Args:
-            config: This host's part of the cluster.
-            charter: All of it.
+            config: This host's cluster config.
+            charter: The cluster map.
+
         Raises:
-            InputError: they do not fit the cluster, or there are no ports for them.
+            InputError: the request is invalid for this cluster, or the ports are unavailable.
         """
         if self.replica_of is not None:
             if self.replicas is not None:

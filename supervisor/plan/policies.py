@@ -1,7 +1,8 @@
-"""Keeps plain ports that refuse writes from evicting as a side effect, and names policies that change as one.
+"""Keeps `noeviction` plain ports from starting to evict as a side effect, and reports implicit policy
+changes.
 
-Beside `--cache`, the policy of all nodes is not that of plain ports. So a host without `--cache` would evict
-jobs by a policy that was meant for a cache, unless the port gets ``noeviction`` as a setting of its own.
+With `--cache`, plain ports do not inherit the general eviction policy. Without `--cache` they do, so a host
+would evict queued jobs under a policy meant for the cache, unless the port has its own `noeviction` override.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -14,19 +15,20 @@ from pycluster.supervisor.links.probe import Target, execute, fields_of
 
 
 def ports_to_keep(before: ClusterConfig, after: ClusterConfig) -> list[int]:
-    """Plain ports that need ``noeviction`` of their own, as `--cache` ends."""
+    """Return the plain ports that need a `noeviction` override because `--cache` is being removed."""
     if after.cache or not before.cache:
         return []
-    # Another host may still have `--cache`, and give all a policy later that is meant for its cache.
+    # Another host may still use `--cache`, and later set a cluster-wide policy that is meant for its cache.
     ports = _following_all(before, after)
     return [port for port in ports if after.bus_port or policy_of(after, port) != NOEVICTION]
 
 
 def copies_to_keep(after: ClusterConfig, primaries: Mapping[int, MemberRecord]) -> list[int]:
-    """New plain ports that would evict here, although their ``primaries`` on other hosts do not; blocks.
+    """Return the new plain ports that would evict on this host although their remote `primaries` do not.
+    Blocks.
 
     Raises:
-        InputError: one of those does not say.
+        InputError: a primary does not report its policy.
     """
     ports = (port for port in _following_all(after, after) if port in primaries)
     return [
@@ -37,14 +39,14 @@ def copies_to_keep(after: ClusterConfig, primaries: Mapping[int, MemberRecord]) 
 
 
 def with_kept(own: Mapping[int, Mapping[str, str]], ports: Iterable[int]) -> dict[int, Mapping[str, str]]:
-    """Settings of ports, with ``noeviction`` for these."""
+    """Return the per-port settings with a `noeviction` override added for `ports`."""
     return {**own, **{port: {**own.get(port, {}), POLICY: NOEVICTION} for port in ports}}
 
 
 def check_none_begins_to_evict(
     before: ClusterConfig, after: ClusterConfig, *, but: Collection[int] = ()
 ) -> None:
-    """Raises InputError if a plain port that refuses writes would evict, ``but`` for these."""
+    """Raise `InputError` if a `noeviction` plain port that is not in `but` would start to evict."""
     for port in _following_all(before, after):
         if port not in but and policy_of(before, port) == NOEVICTION != policy_of(after, port):
             raise InputError(
@@ -54,7 +56,7 @@ def check_none_begins_to_evict(
 
 
 def describe_policies(before: ClusterConfig, after: ClusterConfig) -> list[str]:
-    """A line for each policy that changes as a consequence of other settings."""
+    """Return a message for each eviction policy that changes as a side effect of other settings."""
     named = after.settings.get(POLICY)
     is_told = named is not None and named != before.settings.get(POLICY)
     places = {port: f"port {port}" for port in _following_all(before, after)}
@@ -68,7 +70,7 @@ def describe_policies(before: ClusterConfig, after: ClusterConfig) -> list[str]:
 
 
 def describe_kept(ports: Iterable[int]) -> list[str]:
-    """A line for each port that has got ``noeviction`` of its own."""
+    """Return a message for each port that was given a `noeviction` override."""
     return [
         f"port {port} keeps {NOEVICTION}, as a setting of its own: `--plain-port {port},{POLICY}=` ends that"
         for port in ports
@@ -76,7 +78,7 @@ def describe_kept(ports: Iterable[int]) -> list[str]:
 
 
 def _following_all(before: ClusterConfig, after: ClusterConfig) -> list[int]:
-    """Plain ports of both that have no policy of their own in either."""
+    """Return the plain ports that are open in both configs and have a policy override in neither."""
     return [
         port
         for port in after.open_plain_ports

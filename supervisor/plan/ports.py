@@ -1,4 +1,4 @@
-"""Finds out which of the host's ports are in use, and which are free."""
+"""Checks which of the host's ports are in use, and finds free ones."""
 
 import errno
 import os
@@ -19,22 +19,21 @@ from pycluster.supervisor.errors import InputError, StartError, SupervisorError,
 from pycluster.supervisor.links.probe import Target
 from pycluster.supervisor.wording import few
 
-# Below the range from which Linux takes ports for outgoing connections (32768 and up), above the usual
-# services.
+# Above the common service ports and below Linux's ephemeral range, which starts at 32768.
 FREE_PORTS = range(20_000, 32_000)
 
 
 class _Turn:
-    """Goes through the free ports, range by range."""
+    """A cursor that cycles through `FREE_PORTS`, one range at a time."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._next: int | None = None
 
     def next_start(self, count: int) -> int:
-        """The start of the next range of ``count`` ports: after the last one, and at first a random one."""
+        """Return the start of the next range of `count` ports. The first range is chosen at random."""
         with self._lock:
-            # Processes that start at the same moment try different ports.
+            # A random start makes concurrent processes try different ports.
             row = clock.new_rng().randrange(len(FREE_PORTS)) if self._next is None else self._next
             if row + count > len(FREE_PORTS):
                 row = 0
@@ -53,11 +52,11 @@ def check_ports(
     advice: str = "",
     plain_advice: str = "",
 ) -> None:
-    """Raises InputError if nodes that are still to be started could not listen on their ports.
+    """Raise `InputError` if the nodes that still have to start cannot listen on their ports.
 
-    ``advice`` ends the line about ports that are in use, and ``plain_advice`` that about one in front of a
-    shard, with ``{option}`` for the option that names it.
-    ``holder`` says which process has them, if the caller knows: `` by WHOM``.
+    `advice` is appended to the error for node ports in use. `plain_advice` is appended to the error for a
+    plain or memcached port, with `{option}` replaced by the option's name. `holder` names the process that
+    holds the ports, as ` by PROCESS`, if the caller knows it.
     """
     alive = adoption.living_nodes(directory, config)
     taken = []
@@ -73,7 +72,7 @@ def check_ports(
         raise InputError(f"{what} in use{holder or used_by(int(taken[0]))}{advice}")
     if not alive and adoption.living_bus(directory) is None:
         check_bus_port(config)
-        # If the ports are held by our own processes, these hand the sockets over.
+        # Only checked if nothing is running: the cluster's own processes would pass these sockets on.
         for plain_port in config.shared_ports:
             if bind_problem(config.bind, plain_port) == errno.EADDRINUSE:
                 is_plain = all(plain_port != each.port for each in config.memcached_ports)
@@ -82,7 +81,7 @@ def check_ports(
 
 
 def check_bus_port(config: ClusterConfig) -> None:
-    """Raises InputError if the bus that is still to be started could not listen for other hosts."""
+    """Raise `InputError` if a new bus cannot listen on its port for other hosts."""
     problem = bind_problem(config.bind, config.bus_port) if config.bus_port else None
     if problem == errno.EADDRINUSE:
         raise InputError(
@@ -95,10 +94,10 @@ def check_bus_port(config: ClusterConfig) -> None:
 def with_pages(
     config: ClusterConfig, metrics_port: int | None, console: tuple[str, int] | None
 ) -> ClusterConfig:
-    """The cluster with `/metrics` and the console served there; a port of 0: nowhere, None: as it is.
+    """Return `config` with the metrics and console ports set. 0 disables one, and None leaves it unchanged.
 
     Raises:
-        InputError: something else of the cluster listens there.
+        InputError: the cluster already uses the port for something else.
     """
     if metrics_port is not None:
         config = attrs.evolve(config, metrics_port=metrics_port)
@@ -113,7 +112,7 @@ def with_pages(
 
 
 def read_console_port(text: str) -> tuple[str, int]:
-    """The value of `--console-port`, ``[ADDRESS:]PORT``; raises InputError."""
+    """Parse the value of `--console-port`, `[ADDRESS:]PORT`. Raises `InputError`."""
     address, _, port = text.rpartition(":")
     if not port.isdecimal() or int(port) > PORT_MAX:
         raise InputError(f"--console-port {text!r}: it has to be PORT or ADDRESS:PORT")
@@ -121,14 +120,14 @@ def read_console_port(text: str) -> tuple[str, int]:
 
 
 def console_url(config: ClusterConfig) -> str:
-    """Where a browser on this host finds the console; empty if it is not served."""
+    """Return the console's URL for a browser on this host, or an empty string if the console is disabled."""
     host = Target.of(config.console_bind or BIND_DEFAULT, 0).host
     shown = f"[{host}]" if ":" in host else host
     return f"http://{shown}:{config.console_port}/" if config.console_port else ""
 
 
 def check_page_ports(before: ClusterConfig | None, config: ClusterConfig) -> None:
-    """Raises InputError if nobody could listen at a port that is new for `/metrics` or the console."""
+    """Raise `InputError` if a newly configured metrics or console port cannot be bound."""
     places = [
         ("--metrics-port", config.bind, config.metrics_port, before and before.metrics_port),
         (
@@ -158,7 +157,7 @@ def _no_listening(config: ClusterConfig, port: int, problem: int) -> SupervisorE
 
 
 def free_ports(count: int, bind: str, *, after: int, taken: Collection[int]) -> list[int]:
-    """The next ports above ``after`` that are free now and not among ``taken``; raises InputError."""
+    """Return the next `count` free ports above `after`, skipping `taken`. Raises `InputError`."""
     free: list[int] = []
     for port in range(after + 1, PORT_MAX + 1):
         if port not in taken and bind_problem(bind, port) is None:
@@ -169,10 +168,10 @@ def free_ports(count: int, bind: str, *, after: int, taken: Collection[int]) -> 
 
 
 def free_port_range(count: int, host: str = "127.0.0.1") -> int:
-    """The first of ``count`` consecutive ports that are free now.
+    """Return the first of `count` consecutive free ports.
 
-    The same process gets a port again only after all others, so that two servers that it is about to start do
-    not take each other's port.
+    A port is reused only after this process has cycled through all others, so that two servers that are about
+    to start do not get the same port.
 
     Raises:
         StartError: there is no such range.
@@ -185,7 +184,7 @@ def free_port_range(count: int, host: str = "127.0.0.1") -> int:
 
 
 def bind_problem(bind: str, port: int) -> int | None:
-    """The error number of an attempt to listen at the addresses of ``--bind``; None if it works."""
+    """Try to listen on the `--bind` addresses. Return the errno on failure, or None."""
     try:
         addresses = resolve_bind(bind)
     except OSError:
@@ -202,7 +201,7 @@ def _problem_at(host: str, port: int) -> int | None:
     family, kind, protocol, _name, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
     try:
         with socket.socket(family, kind, protocol) as attempt:
-            # As the node does: connections of an earlier run that linger in TIME_WAIT do not matter.
+            # Like the node, ignore connections of an earlier process that linger in TIME_WAIT.
             attempt.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             if family == socket.AF_INET6:
                 attempt.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)

@@ -1,4 +1,4 @@
-"""Makes and replaces the secrets of a cluster, on which all hosts have to agree."""
+"""Generates and rotates the cluster's secrets, on which all hosts must agree."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from hashlib import sha256
@@ -19,7 +19,7 @@ from pycluster.supervisor.plan.joining import Invitation, ask_secrets
 
 
 class Secrets(NamedTuple):
-    """The secrets between buses and between nodes; they have an order that is the same for all hosts."""
+    """The bus secret and the node secret. Tuple ordering gives all hosts the same total order."""
 
     bus: str
     node: str
@@ -28,10 +28,10 @@ class Secrets(NamedTuple):
 def without_weak_secrets(
     directory: ClusterDirectory, before: ClusterConfig, config: ClusterConfig, *, takes_guests: bool
 ) -> ClusterConfig:
-    """``config`` with new secrets if those of ``before`` were made by an earlier version, and are weak.
+    """Return `config` with new secrets if an older version derived weak ones for `before`.
 
-    If other hosts have them too, the cluster is only marked, and all running hosts change them together.
-    ``takes_guests``: it was started as a node that takes them.
+    If other hosts share the secrets, the config is only marked for rotation, and the running hosts rotate
+    them together. `takes_guests` means that the host was started as a node that accepts joins by password.
     """
     if not config.takes_guests and (takes_guests or before.secret == _made_from_password(before.settings)):
         secrets = Secrets(config.bus_secret, config.secret)
@@ -44,7 +44,9 @@ def without_weak_secrets(
 
 
 def next_secrets(directory: ClusterDirectory, config: ClusterConfig) -> ClusterConfig | None:
-    """The next step of a change of secrets; None while other hosts have to be waited for. Blocks."""
+    """Return the config for the next step of a secret rotation, or None while waiting for other hosts.
+    Blocks.
+    """
     own, before = map(Secrets, secrets_of(config.bus_secret), secrets_of(config.secret))
     others: list[Secrets] = []
     for invitation in _others(directory, config):
@@ -59,11 +61,11 @@ def next_secrets(directory: ClusterDirectory, config: ClusterConfig) -> ClusterC
 
 
 def agree(own: Secrets, before: Secrets, others: Sequence[Secrets], new: Secrets) -> tuple[Secrets, bool]:
-    """The secrets to follow, and whether those ``before`` can be given up.
+    """Return the secrets to adopt, and whether the old secrets `before` can be dropped.
 
-    ``others`` are the secrets that the other hosts follow. A host that follows anything but ``before`` never
-    makes new ones, and changes only to lower ones. So when all hosts have been seen with the same, none will
-    follow any others.
+    `others` are the current secrets of the other hosts. A host that has adopted anything other than `before`
+    never generates new secrets and only switches to lower ones. So once all hosts have been observed with the
+    same secrets, none will switch again.
     """
     known = {own, *others} - {before}
     best = min(known, default=new)
@@ -71,10 +73,10 @@ def agree(own: Secrets, before: Secrets, others: Sequence[Secrets], new: Secrets
 
 
 def give_secret(directory: ClusterDirectory, config: ClusterConfig, secret: str) -> None:
-    """Change the secret of the living nodes, so that they accept this one and no others; blocks.
+    """Set the secret of the running nodes, so that they accept no other. Blocks.
 
     Raises:
-        StartError: a node does not answer, or is of an earlier version.
+        StartError: a node does not respond or runs an older version.
     """
     for plan in config.nodes:
         if adoption.living_node(directory, plan) is None:
@@ -107,6 +109,6 @@ def _new_secrets() -> Secrets:
 
 
 def _made_from_password(settings: Mapping[str, str]) -> str:
-    """The secret that an earlier version made from the password of nodes that were started one by one."""
+    """Return the secret that older versions derived from the password of individually started nodes."""
     password = settings.get("primaryauth") or settings.get("masterauth") or settings.get("requirepass") or ""
     return sha256(f"pycluster node {password}".encode()).hexdigest()

@@ -1,4 +1,4 @@
-"""Adds ports in front of shards without slots: plain ports, and those for memcached's clients."""
+"""Adds and removes the client ports of shards without slots: plain ports and memcached ports."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from types import MappingProxyType
@@ -14,19 +14,19 @@ from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 from pycluster.supervisor.wording import listed
 
 PORTS_MAX = 15
-"""Each port listens at up to 16 addresses, and all those sockets are handed to a process at once."""
+"""Each port listens on up to 16 addresses, and all sockets are passed to a process in one message."""
 OPTION = "--memcached-port"
 
 
 def with_plain_ports(
     config: ClusterConfig, plain_ports: Sequence[int], owners: Mapping[int, str] = MappingProxyType({})
 ) -> ClusterConfig:
-    """The cluster with a shard behind each of these ports, with as many nodes as the others have.
+    """Return `config` with a shard for each of these plain ports, with the configured number of replicas.
 
-    If another host has one of the ``owners`` already, this one gets a replica of it.
+    If `owners` has a primary on another host for a port, this host gets a replica of it instead.
 
     Raises:
-        InputError: one is a node's own port, or there is no room for the nodes.
+        InputError: a port is already assigned, or the node limit is reached.
     """
     for plain_port in plain_ports:
         if plain_port in config.plain_ports and plain_port not in config.caches_of_memcached:
@@ -37,10 +37,10 @@ def with_plain_ports(
 
 
 def without_plain_ports(config: ClusterConfig, ports: Collection[int]) -> ClusterConfig:
-    """The cluster in which the nodes behind these plain ports leave with their data, if there are any.
+    """Return `config` with the nodes of these plain ports marked for removal, which deletes their data.
 
     Raises:
-        InputError: a port is memcached's, or one of memcached's ports leads to the data.
+        InputError: a port is a memcached port, or a memcached port serves its data.
     """
     for port in ports:
         if doors := [str(door) for door in config.memcached_databases(port)]:
@@ -54,14 +54,14 @@ def with_memcached_ports(
     ports: Sequence[MemcachedPort] | None,
     owners: Mapping[int, str] = MappingProxyType({}),
 ) -> ClusterConfig:
-    """The cluster with these ports for memcached's clients as well; None: as it is.
+    """Return `config` with these memcached ports added. None leaves it unchanged.
 
-    Without any, all of them close: nodes that nobody else uses are leaving then. A port that leads to a plain
-    port's database can lead elsewhere later, and one that is to be closed may be closed already. Shards are
-    made, and found on other hosts, as with :func:`with_plain_ports`.
+    An empty sequence closes all memcached ports and marks the nodes of memcached-only shards for removal. A
+    port that serves a plain port's database can be pointed elsewhere later. Closing a port is idempotent.
+    Shards are created, or found on other hosts, as in `with_plain_ports`.
 
     Raises:
-        InputError: a port is taken, or leads nowhere.
+        InputError: a port is already assigned, or its target does not exist.
     """
     if ports is not None and not ports:
         return _without_memcached(config, [each.port for each in config.memcached_ports])
@@ -89,14 +89,14 @@ def with_memcached_ports(
 
 
 def _without_memcached(config: ClusterConfig, ports: Collection[int]) -> ClusterConfig:
-    """The cluster in which these ports of memcached's clients close; nodes of their own leave."""
+    """Return `config` with these memcached ports closed and their dedicated nodes marked for removal."""
     doors = [each for each in config.memcached_ports if each.is_own or each.port not in ports]
     config = attrs.evolve(config, memcached_ports=tuple(doors))
     return _without_shards(config, [port for port in config.caches_of_memcached if port in ports])
 
 
 def _without_shards(config: ClusterConfig, plain_ports: Collection[int]) -> ClusterConfig:
-    """The cluster in which all nodes behind these ports are leaving."""
+    """Return `config` with all nodes of these ports marked for removal."""
     leaving = [attrs.evolve(plan, is_leaving=True) for plan in config.nodes if plan.plain_port in plain_ports]
     return attrs.evolve(
         config.with_nodes(leaving),
@@ -105,12 +105,14 @@ def _without_shards(config: ClusterConfig, plain_ports: Collection[int]) -> Clus
 
 
 def ports_of_shards(ports: Iterable[MemcachedPort], config: ClusterConfig) -> tuple[MemcachedPort, ...]:
-    """Those of the ports whose data the cluster has already."""
+    """Return the memcached ports whose shard already exists."""
     return tuple(each for each in ports if each.plain_port in config.plain_ports)
 
 
 def _check_doors(config: ClusterConfig) -> None:
-    """Raises InputError if a port leads to data that does not exist, or is not for Redis's clients too."""
+    """Raise `InputError` if a memcached port targets a missing port or database, or another memcached-only
+    port.
+    """
     count = databases_count(config.settings)
     plain_ports = [port for port in config.plain_ports if port not in config.caches_of_memcached]
     for each in config.memcached_ports:
@@ -124,7 +126,7 @@ def _check_doors(config: ClusterConfig) -> None:
 
 
 def _check_free(config: ClusterConfig, port: int, option: str) -> None:
-    """Raises InputError if a port is the cluster's already, or one too many."""
+    """Raise `InputError` if the port is already assigned in the cluster, or would exceed `PORTS_MAX`."""
     if port in config.shared_ports:
         kind = "plain" if port not in (each.port for each in config.memcached_ports) else "memcached's"
         raise InputError(f"port {port} is {kind} already: {option} has to be another")
@@ -135,7 +137,7 @@ def _check_free(config: ClusterConfig, port: int, option: str) -> None:
 
 
 def _with_shard(config: ClusterConfig, plain_port: int, owner: str | None) -> ClusterConfig:
-    """The cluster with nodes behind a port, or with a replica of its ``owner`` on another host."""
+    """Return `config` with a new shard for a port, or with a replica of its remote primary `owner`."""
     count = 1 if owner else 1 + config.replicas
     if len(config.nodes) + count > NODE_COUNT_MAX:
         raise InputError(f"a cluster has {NODE_COUNT_MAX} nodes at most")

@@ -1,4 +1,4 @@
-"""What `up` adds to its options, so that no plain port begins to evict: see :mod:`.policies`."""
+"""The overrides that `up` adds to its options so that no plain port starts evicting. See `ports_to_keep`."""
 
 from typing import TYPE_CHECKING
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 def primaries_elsewhere(
     directory: ClusterDirectory, before: ClusterConfig, up_options: UpOptions
 ) -> dict[int, MemberRecord]:
-    """The primaries of ports that the options add to this host, and that other hosts have already."""
+    """Return the remote primaries of the ports that the options add to this host."""
     ports = {*up_options.plain_ports, *(each.port for each in up_options.memcached_ports or ())}
     ports -= {*before.shared_ports}
     if not ports or not has_other_hosts(directory):
@@ -41,9 +41,9 @@ def primaries_elsewhere(
 def keeping_jobs(
     directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig, up_options: UpOptions
 ) -> tuple[UpOptions, list[int]]:
-    """The options that lead to ``after``, with ``noeviction`` for ports that need it; and these ports.
+    """Return the options with `noeviction` overrides added where `after` needs them, and the affected ports.
 
-    Raises InputError if that is not known of a port of other hosts.
+    Raises `InputError` if the policy of a port on another host cannot be determined.
     """
     needing = [
         *ports_to_keep(before, after),
@@ -54,7 +54,9 @@ def keeping_jobs(
 
 
 def keeping_jobs_of_hosts(config: ClusterConfig, cluster: "ClusterAnswer") -> tuple[ClusterConfig, list[str]]:
-    """A host that joins, whose copies evict nothing where the others' `--cache` says so; and lines on it."""
+    """Add `noeviction` overrides to a joining host where the cluster's `--cache` implies them. Return the
+    config and messages.
+    """
     common = cluster.charter.common
     there = attrs.evolve(config, settings=cluster.settings, cache=cluster.cache).with_common(common)
     kept = ports_to_keep(there, config.with_common(common))

@@ -1,4 +1,4 @@
-"""The users that an `up` does not change though its options differ, and what it says of them."""
+"""Handles user options that `up` ignores at startup, and the messages about them."""
 
 import shlex
 from collections.abc import Mapping, Sequence
@@ -14,9 +14,10 @@ from pycluster.supervisor.wording import listed
 def without_changes_of_users(
     path: Path, before: ClusterConfig, given: Mapping[str, str]
 ) -> tuple[dict[str, str], list[str]]:
-    """The settings for the start of one of several hosts, and lines for the user.
+    """Return the settings for starting one host of a multi-host cluster, and messages for the user.
 
-    A start cannot ask the other hosts. So the users that there are stay as they are; new ones are added here.
+    A starting host cannot coordinate with the others, so existing users are left unchanged and new users are
+    added locally.
     """
     if USERS not in given or before.settings.get("aclfile"):
         return dict(given), []
@@ -36,20 +37,20 @@ def without_changes_of_users(
         notes.append(
             f"only this host gets {listed(new)}: `{_acl(path, 'set', new[:1])}` gives all hosts a user"
         )
-        # The default user's line is kept in any case, with the password that these options may have.
+        # The default user's line is always preserved, with the password from these options if there is one.
         kept = [line for name, line in _lines_by_name(before.given).items() if name != DEFAULT_USER]
         settings[USERS] = "\n".join([*kept, *(own[name] for name in new)])
     return settings, notes
 
 
 def notes_on_file(path: Path, config: ClusterConfig, given: Mapping[str, str]) -> list[str]:
-    """A line if settings from a configuration file name no users, while an earlier `up` has given some."""
+    """Return a note if a config file defines no users although an earlier `up` defined some."""
     names = [] if USERS in given else _named_before(config)
     return [f"a file without `user` lines removes no user: {_staying(path, names)}"] if names else []
 
 
 def _named_before(config: ClusterConfig) -> list[str]:
-    """The users that `up` has given and that are still there, but for the default one."""
+    """Return the users, other than the default user, that an earlier `up` defined and that still exist."""
     present = _lines_by_name(config.settings)
     return [name for name in _lines_by_name(config.given) if name in present and name != DEFAULT_USER]
 

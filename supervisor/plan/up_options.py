@@ -1,4 +1,4 @@
-"""The options of `up`, and the cluster that they describe."""
+"""The options of `up`, and how they create or change a cluster config."""
 
 from collections.abc import Mapping
 from types import MappingProxyType
@@ -38,12 +38,16 @@ LOG_FORMAT_DEFAULT: logs.LogFormat = "text"
 
 @attrs.frozen(kw_only=True)
 class UpOptions:
-    """The options that the user has given; None where one was not given.
+    """The options that the user passed. An omitted option is None.
 
-    A new cluster that ``has_slots`` has all of them from the beginning. ``cache`` is memory that nodes are to
-    share, and ``port_settings`` are what those behind plain ports get of their own. ``closed_ports`` are
-    plain ports that are to end with their data. ``memcached_ports`` are empty if there are to be none.
-    With ``makes_certificates``, hosts make what they need for TLS, also for ``tls_names``.
+    Attributes:
+        closed_ports: Plain ports to close, deleting their data.
+        memcached_ports: Memcached ports to add. An empty tuple closes all of them.
+        port_settings: Setting overrides for the nodes of each plain port.
+        cache: The memory budget that the nodes share.
+        has_slots: Whether a new cluster starts with all slots assigned.
+        makes_certificates: Whether hosts generate their own TLS certificates.
+        tls_names: Additional names for the generated certificates.
     """
 
     nodes: int | None = None
@@ -65,8 +69,9 @@ class UpOptions:
     tls_names: tuple[str, ...] | None = None
 
     def new_config(self) -> ClusterConfig:
-        """Make a new cluster with these options and our defaults; raises InputError if they are not
-        possible."""
+        """Build the config of a new cluster from these options and the defaults. Raises `InputError` if they
+        are invalid.
+        """
         nodes = NODES_DEFAULT if self.nodes is None else self.nodes
         replicas = REPLICAS_DEFAULT if self.replicas is None else self.replicas
         port = PORT_DEFAULT if self.port is None else self.port
@@ -93,7 +98,7 @@ class UpOptions:
         return with_pages(config, self.metrics_port, self.console)
 
     def arrive(self) -> Guest | None:
-        """Ask a cluster on other hosts about itself, if this host should join one; raises InputError."""
+        """Contact the cluster given by `--join`, if any. Raises `InputError`."""
         port = PORT_DEFAULT if self.port is None else self.port
         return self.hosts.arrive(
             main_host(self.bind or BIND_DEFAULT),
@@ -103,7 +108,7 @@ class UpOptions:
         )
 
     def config_of(self, guest: Guest) -> ClusterConfig:
-        """Make this host's part of a cluster that it joins; raises InputError."""
+        """Build the config of a host that is joining a cluster. Raises `InputError`."""
         if self.replicas is not None or self.plain_ports or self.memcached_ports:
             raise InputError(
                 "--replicas, --plain-port and --memcached-port are for new clusters, not for --join"
@@ -149,13 +154,13 @@ class UpOptions:
     def applied_to(
         self, directory: ClusterDirectory, config: ClusterConfig, owners: Mapping[int, str] = NO_OWNERS
     ) -> ClusterConfig:
-        """Change the directory's cluster as these options say; ``owners`` as in :meth:`with_ports`.
+        """Return the directory's config with these options applied. For `owners`, see `with_ports`.
 
         Raises:
-            InputError: a setting is wrong, or a value was fixed when the cluster was made.
+            InputError: a setting is invalid, or an option differs from a value that was fixed at creation.
         """
         count = len(config.sharded_nodes)
-        # A user who starts it with the same words as always means the cluster as it is now.
+        # Accept the original node count too, so that the original command line still works after a resize.
         if self.nodes not in (None, count, config.nodes_first):
             command = "add-node" if (self.nodes or 0) > count else "remove-node"
             raise InputError(
@@ -185,19 +190,21 @@ class UpOptions:
         return with_pages(changed, self.metrics_port, self.console)
 
     def with_ports(self, config: ClusterConfig, owners: Mapping[int, str] = NO_OWNERS) -> ClusterConfig:
-        """The cluster with these ports in front of shards, whose ``owners`` may be on other hosts."""
+        """Return `config` with these plain and memcached ports. `owners` maps ports to primaries on other
+        hosts.
+        """
         config = with_plain_ports(config, self.plain_ports, owners)
         config = with_memcached_ports(config, self.memcached_ports, owners)
         return without_plain_ports(config, self.closed_ports)
 
     def with_memory(self, config: ClusterConfig) -> ClusterConfig:
-        """The cluster with these options about memory, but without the settings that all nodes get."""
+        """Return `config` with `--cache` and the per-port settings applied, but not the general settings."""
         if self.cache is not None:
             config = config.with_cache(self.cache, keeps_policy="maxmemory-policy" in self.settings)
         return config.with_port_settings(self.port_settings)
 
     def with_certificate(self, config: ClusterConfig) -> ClusterConfig:
-        """The cluster that makes its certificates, if these options say so; raises InputError."""
+        """Return `config` with `--tls` and `--tls-name` applied. Raises `InputError`."""
         if self.makes_certificates:
             if any(self.settings.get(name) for name in FILES):
                 raise InputError("--tls makes a certificate: leave it out where --tls-cert-file names one")
@@ -212,22 +219,22 @@ class UpOptions:
 
     @property
     def gives_settings(self) -> bool:
-        """Whether the options contain settings for any node."""
+        """True if the options contain settings for any node."""
         return bool(self.settings or self.port_settings) or self.cache is not None
 
     @property
     def concerns_memory(self) -> bool:
-        """Whether the options name a memory limit, an eviction policy or a port to open."""
+        """True if the options include a memory limit, an eviction policy or a port to open."""
         names_limit = self.cache is not None or bool(self.settings.keys() & {"maxmemory", "maxmemory-policy"})
         return names_limit or bool(self.plain_ports or self.memcached_ports)
 
     def given_to(self, plan: NodePlan) -> Mapping[str, str]:
-        """The settings that the options contain for one node."""
+        """Return the settings in these options that apply to one node."""
         shared = {} if self.cache is None else {"maxmemory": self.cache}
         return {**shared, **self.settings, **self.port_settings.get(plan.plain_port, {})}
 
     def _check_settings(self) -> None:
-        """Raises InputError for a setting that is invalid, or that nodes cannot share."""
+        """Raise `InputError` for a setting that is invalid or cannot be shared by several nodes."""
         if self.cache is not None and "maxmemory" in self.settings:
             raise InputError(
                 "--cache is what all nodes share, and --maxmemory what each one has: give one of them"
@@ -240,7 +247,7 @@ class UpOptions:
 
 
 def _what_fits(nodes: int, replicas: int) -> str:
-    """Possible options near those that are not: suitable numbers of nodes, or a cluster without replicas."""
+    """Suggest valid alternatives: the nearest valid node counts, or no replicas."""
     shard = 1 + replicas
     fewer = nodes - nodes % shard
     counts = [count for count in (fewer, fewer + shard) if 0 < count <= NODE_COUNT_MAX]
@@ -250,9 +257,9 @@ def _what_fits(nodes: int, replicas: int) -> str:
 def _check_consistency(
     settings: Mapping[str, str], replicas: int | None, *, up_options: Mapping[str, str]
 ) -> None:
-    """Raises InputError if no write could ever be answered, or an option would have no effect.
+    """Raise `InputError` if writes could never be acknowledged, or if an option would have no effect.
 
-    ``replicas`` is None if other hosts may have more of them.
+    `replicas` is None if other hosts may add more replicas.
     """
     acknowledged = settings.get("consistency") == "acknowledged"
     if "ack-replicas" in up_options and not acknowledged:

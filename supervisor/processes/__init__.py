@@ -1,1 +1,1 @@
-"""Starts and ends processes, and finds out why one has ended."""
+"""Starts and stops processes, and diagnoses why they exited."""

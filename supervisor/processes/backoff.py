@@ -1,9 +1,8 @@
-"""The delay before a process that died is started again."""
+"""Exponential backoff for restarting crashed processes."""
 
 import attrs
 
-# The first death after a period of service costs no delay; a process that keeps dying is tried less and less
-# often.
+# The first crash after a stable period is restarted immediately. Repeated crashes double the delay.
 DELAY_FIRST_MS = 100
 DELAY_MAX_MS = 10_000
 SERVED_MS = 3_000
@@ -11,23 +10,23 @@ SERVED_MS = 3_000
 
 @attrs.define
 class Backoff:
-    """Exponential delays between restarts of one process; ``failures`` counts deaths since it last served for
-    a while."""
+    """The restart backoff of one process. `failures` counts the crashes since it was last stable."""
 
     failures: int = 0
 
     def next_delay_ms(self, *, served_ms: int) -> int:
-        """The delay before the next start, after a run that served for this long; at most
-        ``DELAY_MAX_MS``."""
+        """Return the delay before restarting a process that served for `served_ms`, capped at
+        `DELAY_MAX_MS`.
+        """
         if served_ms >= SERVED_MS:
             self.failures = 0
         self.failures += 1
         if self.failures == 1:
             return 0
-        # The exponent is bounded, as the number of failures is not.
+        # Cap the exponent, because the failure count is unbounded.
         doublings = min(self.failures - 2, 32)
         return min(DELAY_FIRST_MS << doublings, DELAY_MAX_MS)
 
     def reset(self) -> None:
-        """Forget the failures: a restart was asked for, or the process is known to be well."""
+        """Reset the backoff, after a requested restart or when the process is known to be healthy."""
         self.failures = 0

@@ -1,4 +1,4 @@
-"""What a child of the nursery does to become a node, the bus or another process of its host."""
+"""Sets up a child of the fork server and runs it as a node, the bus or a helper process."""
 
 import contextlib
 import os
@@ -14,20 +14,20 @@ from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.processes.placement import settle
 
-# The exit status of a child whose record a living process has locked (EX_TEMPFAIL of sysexits.h).
+# The exit status of a child whose pid record is locked by a running process (EX_TEMPFAIL in sysexits.h).
 STATUS_RECORD_LOCKED = 75
 
 Entries = Mapping[str, Callable[[dict[str, Any], Path, int | None], None]]
-"""What runs each kind of process, given its spec, its log file and its core."""
+"""The entry point for each kind of process, called with its spec, log file and CPU core."""
 
 
 def become(request: dict[str, Any], sockets: list[int], entries: Entries) -> int:
-    """Run the process that ``request`` describes, with these sockets of plain ports; returns its status."""
+    """Run the process that `request` describes, with the given plain port sockets. Return its exit status."""
     from pycluster.supervisor.directory.formats import release_record
 
     os.setsid()
     _redirect_output(Path(request["log"]))
-    # A living process of this kind has the lock already: two processes never share a directory or a port.
+    # The lock ensures that two processes never share a directory or a port.
     lock = FileLock(Path(request["record"]))
     if not lock.acquire():
         print(f"{lock.path} belongs to a living process", file=sys.stderr)
@@ -53,23 +53,23 @@ def _redirect_output(log: Path) -> None:
 
 
 def _forgo_core_dumps() -> None:
-    """Disable core dumps: until a dump is written, a process counts as alive, and gigabytes would delay its
-    successor.
+    """Disable core dumps. A process counts as alive until its dump is written, so gigabytes would delay its
+    replacement.
 
-    The limit is one byte: 0 only prevents dumps to files, not to a program that the system passes them to.
+    The limit is one byte, because 0 only prevents dumps to files, not dumps piped to a handler program.
     """
     _, hard = resource.getrlimit(resource.RLIMIT_CORE)
     resource.setrlimit(resource.RLIMIT_CORE, (0 if hard == 0 else 1, hard))
 
 
 def _set_name(name: str) -> None:
-    # The 15 characters that ps and top show for a process.
+    # The name shown by ps and top is limited to 15 characters.
     with contextlib.suppress(OSError):
         Path("/proc/self/comm").write_text(name[:15])
 
 
 def _become_relay(spec: dict[str, Any], descriptors: list[int]) -> NoReturn:
-    """Replace this process by the relay, which gets the lock on its record and the sockets of plain ports."""
+    """Exec the relay, which inherits the lock on its pid record and the plain port sockets."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as control:
         control.setblocking(False)
         bind_privately(control, Path(spec["control"]))

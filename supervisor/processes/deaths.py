@@ -1,4 +1,4 @@
-"""Finds out why a node has ended without having been asked to, as far as that can be seen from outside."""
+"""Diagnoses why a node exited unexpectedly, as far as that is visible from outside."""
 
 import signal
 from pathlib import Path
@@ -8,22 +8,22 @@ from pycluster.supervisor.processes.process import describe_status
 
 VMSTAT = Path("/proc/vmstat")
 KEEPS_ENDING = 3
-"""After this many ends in a row without a period of service, something is wrong with the node."""
+"""This many consecutive crashes without a stable period count as a crash loop."""
 
 
 class Deaths:
-    """Recognises processes that the system killed for lack of memory, which it counts without names."""
+    """Detects OOM kills from the kernel's counter, which does not identify the killed process."""
 
     def __init__(self) -> None:
         self._kills = memory_kills()
 
     def reason(self, exit_status: int | None, failures: int, log: Path) -> str:
-        """What people should know about an end; empty if the next start may well succeed.
+        """Return a diagnosis of a crash for the user, or an empty string if a restart is likely to succeed.
 
         Args:
-            exit_status: Of the process; negative for a signal, None if unknown.
-            failures: Ends in a row, this one included.
-            log: The node's.
+            exit_status: The exit status; negative for a signal, None if unknown.
+            failures: The number of consecutive crashes, including this one.
+            log: The node's log file.
         """
         before, self._kills = self._kills, memory_kills()
         if exit_status == -signal.SIGKILL and self._kills > before:
@@ -34,7 +34,7 @@ class Deaths:
 
 
 def memory_kills() -> int:
-    """How many processes the system has killed for lack of memory since it started; 0 if it does not say."""
+    """Return the number of OOM kills since boot, or 0 if the kernel does not report it."""
     try:
         lines = VMSTAT.read_text().splitlines()
     except OSError:

@@ -1,4 +1,4 @@
-"""The requests to the nursery, with the specifications of the processes that it should start."""
+"""Builds the fork server requests that specify the processes to start."""
 
 import os
 from typing import Any
@@ -15,7 +15,7 @@ from pycluster.supervisor.processes.placement import cores_for, sees_others_clai
 def node_request(
     directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan, run_id: str, *, nodes_count: int
 ) -> dict[str, Any]:
-    """The request for a run of a node, on a host with this many nodes."""
+    """Build the request to start a node incarnation on a host with `nodes_count` nodes."""
     return {
         "kind": "node",
         "name": f"node:{plan.name}",
@@ -45,7 +45,7 @@ def node_request(
 
 
 def bus_request(directory: ClusterDirectory, config: ClusterConfig) -> dict[str, Any]:
-    """The request for the host's bus."""
+    """Build the request to start the host's bus."""
     return {
         "kind": "bus",
         "name": "pycluster-bus",

@@ -1,4 +1,4 @@
-"""The supervisor's side of the nursery: starts it, sends it requests, and receives deaths."""
+"""The supervisor's client of the fork server: starts it, sends fork requests and receives exit statuses."""
 
 import logging
 import os
@@ -20,20 +20,21 @@ from pycluster.supervisor.processes.orphans import reap_orphans
 
 log = logging.getLogger(__name__)
 
-# How many exit statuses are kept until somebody asks for them; the oldest are dropped.
+# Limit on uncollected exit statuses; the oldest are dropped.
 STATUSES_KEPT_MAX = 4_096
-# How often a nursery is started that does not even become ready.
+# Give up after this many consecutive fork servers exit before becoming ready.
 NURSERY_FAILURES_MAX = 5
-# A child's pidfd and the nursery's report announce the same end; the report may come this much later.
+# The fork server's exit report may arrive this long after the child's pidfd has signalled the exit.
 STATUS_WAIT_S = 0.2
 
 
 class NurseryProcess:
-    """A started nursery and the socket to it. It can be started before trio runs, so that both load at the
-    same time."""
+    """A fork server process and its socket. It can be started before trio runs, so that both load in
+    parallel.
+    """
 
     def __init__(self, log_file: Path) -> None:
-        """Start the process; its own output goes to ``log_file``. Raises OSError."""
+        """Start the process with its output going to `log_file`. Raises `OSError`."""
         self.channel, theirs = socket.socketpair()
         with theirs, log_file.open("ab") as output:
             self._process = subprocess.Popen(
@@ -42,12 +43,13 @@ class NurseryProcess:
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
-                # In a session of its own: Ctrl-C is for the supervisor alone, which then stops the rest.
+                # Use a separate session, so that Ctrl-C only reaches the supervisor, which then stops the
+                # other processes.
                 start_new_session=True,
             )
 
     def close(self) -> None:
-        """Close the socket, which ends the nursery (its children stay), and collect its exit status."""
+        """Close the socket, which makes the fork server exit, and reap it. Its children keep running."""
         self.channel.close()
         try:
             self._process.wait(timeout=1)
@@ -57,7 +59,7 @@ class NurseryProcess:
 
 
 class Forker:
-    """Forks processes through a nursery, and replaces the nursery when it dies."""
+    """Forks processes through a fork server, and restarts the fork server when it dies."""
 
     def __init__(self, log_file: Path, nursery: NurseryProcess) -> None:
         self._log_file = log_file
@@ -68,13 +70,14 @@ class Forker:
         self._failure: str | None = None
         self._changed = trio.Event()
         self._pending: deque[trio.MemorySendChannel[ProcessIdentity]] = deque()
-        # Children of the living nursery whose ends have not been reported; it does not report on others.
+        # Children of the current fork server whose exit is not reported yet. It cannot report on other
+        # processes.
         self._children: set[int] = set()
         self._statuses: dict[int, int] = {}
         self._reported = trio.Condition()
 
     async def run(self) -> None:
-        """Keep a nursery alive and read its reports, until cancelled. As PID 1, also reap orphans."""
+        """Keep a fork server running and read its reports until cancelled. As PID 1, also reap orphans."""
         async with trio.open_nursery() as tasks:
             if os.getpid() == 1:
                 tasks.start_soon(reap_orphans)
@@ -93,8 +96,9 @@ class Forker:
             self._nursery.close()
 
     async def wait_ready(self) -> FrameStream:
-        """Return the connection to a nursery that can fork at once; raises StartError if there will be
-        none."""
+        """Wait until a fork server is ready and return its connection. Raises `StartError` if none can be
+        started.
+        """
         while self._stream is None:
             if self._failure is not None:
                 raise StartError(self._failure)
@@ -102,10 +106,10 @@ class Forker:
         return self._stream
 
     async def fork(self, request: dict[str, Any], descriptors: Sequence[int] = ()) -> ProcessIdentity:
-        """Fork a child as the nursery's ``Fork`` request says, with these descriptors.
+        """Send a `Fork` request with these descriptors, and return the new child.
 
         Raises:
-            StartError: the nursery is broken, or ended before it answered.
+            StartError: the fork server cannot start, or exited before replying.
         """
         stream = await self.wait_ready()
         sender, receiver = trio.open_memory_channel[ProcessIdentity](1)
@@ -120,7 +124,7 @@ class Forker:
             raise StartError("the nursery ended before it forked") from exc
 
     async def _send_with(self, frame: bytes, descriptors: Sequence[int]) -> int:
-        """Send the beginning of a frame together with the descriptors; returns how much was sent."""
+        """Send the start of a frame with the descriptors attached. Return the number of bytes sent."""
         passed = (socket.SOL_SOCKET, socket.SCM_RIGHTS, array("i", descriptors))
         try:
             return await self._connection.sendmsg([frame], [passed])
@@ -128,8 +132,9 @@ class Forker:
             raise trio.BrokenResourceError(str(exc)) from exc
 
     async def exit_status(self, pid: int) -> int | None:
-        """Status of a child that has ended, negative for a signal; None if no nursery of this process
-        knows."""
+        """Return an exited child's status, negative for a signal. None if no fork server of this process
+        reported it.
+        """
         with trio.move_on_after(STATUS_WAIT_S):
             async with self._reported:
                 while pid in self._children:

@@ -1,4 +1,4 @@
-"""The nursery's loop: forks children on request, and reports their ends."""
+"""The fork server's main loop: forks children on request and reports their exits."""
 
 import contextlib
 import gc
@@ -20,7 +20,7 @@ RECEIVE_BYTES = 64 * 1024
 
 
 class Nursery:
-    """Forks children and collects their exit statuses; one thread, no event loop."""
+    """Forks children and collects their exit statuses. Single-threaded, with no event loop."""
 
     def __init__(self, channel: socket.socket, entries: Entries) -> None:
         self._entries = entries
@@ -30,13 +30,13 @@ class Nursery:
         self._wakeup_read, self._wakeup_write = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
 
     def serve(self) -> None:
-        """Answer requests and report deaths until the supervisor is gone."""
+        """Serve fork requests and report exits until the supervisor disconnects."""
         signal.signal(signal.SIGCHLD, lambda _signum, _frame: None)
         signal.set_wakeup_fd(self._wakeup_write, warn_on_full_buffer=False)
         poll = select.poll()
         poll.register(self._channel, select.POLLIN)
         poll.register(self._wakeup_read, select.POLLIN)
-        # If the supervisor is gone, that shows as an error on sending as well as on receiving.
+        # A dead supervisor can show up as an error on send as well as on receive.
         with contextlib.suppress(BrokenPipeError, ConnectionResetError):
             self._send({"t": "Ready"})
             while True:
@@ -52,7 +52,7 @@ class Nursery:
         self._passed += passed
         self._decoder.feed(data)
         while (request := self._decoder.next_frame()) is not None:
-            # The descriptors came with the frame's first bytes, in the order of the frames.
+            # Descriptors arrive with the first bytes of their frame, in frame order.
             count = request.get("descriptors", 0)
             sockets, self._passed = self._passed[:count], self._passed[count:]
             pid = os.fork()
@@ -78,7 +78,7 @@ class Nursery:
         self._channel.sendall(encode_frame({"v": 1, **message}))
 
     def _become(self, request: dict[str, Any], sockets: list[int]) -> NoReturn:
-        """In the child: become the process that ``request`` describes; never returns."""
+        """In the child: run the process that `request` describes, then exit."""
         status = 1
         try:
             signal.set_wakeup_fd(-1)
@@ -87,7 +87,8 @@ class Nursery:
             signal.signal(signal.SIGINT, signal.default_int_handler)
             self._channel.close()
             for descriptor in self._passed:
-                # A port that is closed later would stay open here: they are another child's.
+                # These belong to another child. Left open here, they would keep a port open after it is
+                # closed.
                 os.close(descriptor)
             os.close(self._wakeup_read)
             os.close(self._wakeup_write)

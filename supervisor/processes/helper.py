@@ -1,4 +1,4 @@
-"""A process beside bus and nodes that is kept alive as long as the cluster's configuration wants it."""
+"""Supervises a helper process (relay or metrics) for as long as the cluster config requires it."""
 
 import logging
 from abc import ABC, abstractmethod
@@ -23,12 +23,12 @@ log = logging.getLogger(__name__)
 
 
 class HelperKeeper(ABC):
-    """Starts, adopts, replaces and ends one process.
+    """Starts, adopts, restarts and stops one helper process.
 
     Args:
-        name: How people call it.
-        record_file: What the living process has locked.
-        forker: Starts it.
+        name: The process's display name.
+        record_file: The pid record that the running process keeps locked.
+        forker: Starts the process.
     """
 
     def __init__(self, name: str, record_file: Path, forker: Forker) -> None:
@@ -39,16 +39,16 @@ class HelperKeeper(ABC):
         self._changed = trio.Event()
         self._is_stopping = False
         self.identity: ProcessIdentity | None = None
-        """Its process; None while there is none."""
+        """The running process, or None."""
 
     def follow(self, config: ClusterConfig) -> None:
-        """Do what this wants from now on."""
+        """Apply a new cluster config."""
         self._config = config
         self._changed.set()
         self._changed = trio.Event()
 
     async def run(self) -> None:
-        """Keep it alive, until cancelled; then it is left as it is."""
+        """Keep the process running until cancelled. Cancellation does not stop the process."""
         backoff = Backoff()
         while not self._is_stopping:
             changed, request = self._changed, self._config and self._request(self._config)
@@ -56,7 +56,7 @@ class HelperKeeper(ABC):
             record = read_record(self._record_file)
             wanted = {**request["fields"], "version": VERSION} if request else {}
             if self.identity and (not wanted or any(record.get(key) != wanted[key] for key in wanted)):
-                # What it was started with can only be changed in a new one.
+                # Changing its startup parameters requires a restart.
                 await self._end(self.identity)
                 self.identity = None
             if not request:
@@ -75,24 +75,26 @@ class HelperKeeper(ABC):
                 await trio.sleep(delay_ms / 1000)
 
     async def stop(self) -> None:
-        """End it for good."""
+        """Stop the process and do not restart it."""
         self._is_stopping = True
         if self.identity is not None:
             await self._end(self.identity)
 
     @abstractmethod
     def _request(self, config: ClusterConfig) -> dict[str, Any] | None:
-        """What the nursery is told to start; None if it is not wanted."""
+        """Return the fork request, or None if `config` does not need the process."""
 
     def _descriptors(self) -> Sequence[int]:
-        """Of sockets that it gets; raises StartError if it cannot run here."""
+        """Return the socket descriptors to pass to the process. Raises `StartError` if it cannot run on this
+        host.
+        """
         return ()
 
     async def _end(self, identity: ProcessIdentity) -> None:
         await trio.to_thread.run_sync(stop_all, [identity])
 
     async def _watch(self, identity: ProcessIdentity, changed: trio.Event) -> None:
-        """Return when it has ended, or when something else may be wanted."""
+        """Wait until the process exits or the config changes."""
         async with trio.open_nursery() as tasks:
 
             async def end_with_news() -> None:

@@ -1,4 +1,4 @@
-"""Keeps out of the nursery's memory what libraries load or keep for cases that few processes have."""
+"""Reduces the fork server's memory by deferring or dropping what libraries load for rare cases."""
 
 import contextlib
 import importlib
@@ -9,24 +9,25 @@ from collections.abc import Iterator
 from types import ModuleType
 
 LOADED_WHEN_USED = (
-    # Trio imports it. Only buses with TLS between hosts use it: a node's TLS is the engine's.
+    # Imported by trio, but only used by a bus with TLS between hosts. Nodes use the engine's TLS.
     "ssl",
-    # Trio's, for names of hosts that are not ASCII.
+    # Imported by trio for non-ASCII host names.
     "idna",
-    # ctypes.util imports them for systems without ldconfig, and they import bz2 and lzma.
+    # Imported by ctypes.util for systems without ldconfig; they import bz2 and lzma in turn.
     "shutil",
     "tempfile",
 )
-"""None of them is pycluster's own, whose files may be another version's by the time of their use."""
+"""No pycluster module is listed, because an upgrade may replace its files before the first use."""
 
 _making_room = threading.Lock()
 
 
 @contextlib.contextmanager
 def lean_imports() -> Iterator[None]:
-    """For the imports of a process that forks many others.
+    """Wrap the imports of a process that forks many children.
 
-    From here on, ``import ssl`` and its like load nothing until a name in the module is used.
+    From here on, importing a module in `LOADED_WHEN_USED` loads nothing until one of its attributes is
+    accessed.
     """
     for name in LOADED_WHEN_USED:
         sys.modules.setdefault(name, _LateModule(name))
@@ -39,14 +40,14 @@ def lean_imports() -> Iterator[None]:
 
 
 class _LateModule(ModuleType):
-    """Stands for a module, and loads it at the first use.
+    """A proxy that loads a module on first attribute access.
 
-    importlib's LazyLoader won't do: the second ``import`` statement that names its module loads it.
+    importlib's `LazyLoader` is not enough, because a second `import` statement for the module loads it.
     """
 
     def __getattr__(self, name: str) -> object:
         if name.startswith("__"):
-            # Imports and inspection ask any module for ``__path__`` or ``__file__``.
+            # The import system and introspection probe every module for `__path__` or `__file__`.
             raise AttributeError(name)
         with _making_room:
             if sys.modules.get(self.__name__) is self:
@@ -55,10 +56,11 @@ class _LateModule(ModuleType):
 
 
 class _SourceForgetter:
-    """A finder of no module, which drops the source text that attrs keeps of the methods that it writes.
+    """A meta path finder that finds nothing, but drops the source text that attrs caches for its generated
+    methods.
 
-    That is 0.8 MB, for tracebacks through an ``__init__``. It is dropped before each import, which then uses
-    the room: at the end it would only leave holes.
+    That text takes 0.8 MB and is only used for tracebacks through `__init__`. It is dropped before each
+    import, so that the import reuses the memory. Dropping it at the end would only fragment the heap.
     """
 
     def find_spec(self, _name: str, _path: object, _target: object = None, /) -> None:

@@ -1,4 +1,4 @@
-"""The process that serves `/metrics` and the console, kept alive where a port for either was given."""
+"""Supervises the process that serves `/metrics` and the console, if a port is configured for either."""
 
 from typing import Any
 
@@ -10,7 +10,7 @@ from pycluster.supervisor.processes.helper import HelperKeeper
 
 
 class MetricsKeeper(HelperKeeper):
-    """Has it listen where the cluster's configuration says."""
+    """Runs the metrics process on the configured ports."""
 
     def __init__(self, directory: ClusterDirectory, forker: Forker) -> None:
         super().__init__("server of metrics", directory.metrics_pid_file, forker)

@@ -28,7 +28,7 @@ async def reap_orphans() -> None:
 
 
 def _first_zombie() -> int | None:
-    """The pid of a child that has exited, without reaping it; None if there is none."""
+    """Return the pid of an exited child without reaping it, or None."""
     try:
         child = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
     except ChildProcessError:

@@ -1,4 +1,4 @@
-"""Chooses the core that a node runs on: one that no other node of this machine has, or any."""
+"""Pins each node to a CPU core that no other node on this machine uses, or leaves it unpinned."""
 
 import contextlib
 import os
@@ -12,31 +12,32 @@ from pycluster.runtime import clock
 
 PROCESSES = Path("/proc")
 FIRST_PID_NAMESPACE = Path("pid:[4026531836]")
-"""The PID namespace of the machine itself, whose number is fixed in Linux."""
+"""The initial PID namespace, whose inode number is fixed in Linux."""
 
 
 def cores_for(node_count: int, cores: Sequence[int]) -> tuple[int, ...]:
-    """The cores from which the nodes of a cluster choose one each; none leaves that to the system.
+    """Return the cores from which each node claims one. Empty leaves the scheduling to the kernel.
 
-    With fewer cores than nodes, nodes that share a core would wait for each other while another core is idle.
+    With fewer cores than nodes, pinned nodes that share a core would wait for each other while another core
+    is idle.
 
     Args:
-        node_count: Nodes of this host.
-        cores: Numbers of the cores that our processes may use.
+        node_count: The number of nodes on this host.
+        cores: The cores that the cluster's processes may use.
     """
     return tuple(cores) if 2 <= len(cores) >= node_count else ()
 
 
 def sees_others_claims() -> bool:
-    """Whether all nodes of this machine see a claim that is made here.
+    """True if a core claim made here is visible to all nodes on this machine.
 
-    Claims are names within a network namespace, so nodes in two containers would take the same core while
-    another one is idle.
+    Claims are scoped to a network namespace, so nodes in two containers could claim the same core while
+    another is idle.
     """
     try:
         if PROCESSES.joinpath("self/ns/pid").readlink() != FIRST_PID_NAMESPACE:
             return False
-        # Only root may ask about the first process. Outside of containers, the network is shared anyway.
+        # Only root may inspect PID 1. Outside a container, the network namespace is shared anyway.
         first, own = (PROCESSES.joinpath(process, "ns/net") for process in ("1", "self"))
         return first.readlink() == own.readlink()
     except PermissionError:
@@ -47,7 +48,7 @@ def sees_others_claims() -> bool:
 
 @attrs.frozen
 class CoreClaim:
-    """A core that no other node of this machine gets while the claim is open."""
+    """An exclusive claim on a CPU core among this machine's nodes, held until it is closed."""
 
     core: int
     _socket: socket.socket
@@ -58,12 +59,12 @@ class CoreClaim:
 
 
 def claim_core(cores: Sequence[int]) -> CoreClaim | None:
-    """Claim one of the cores that no node of any cluster has; None if there is none.
+    """Claim one of `cores` that no node of any cluster has claimed. Return None if all are taken.
 
-    The claim is the name of a Unix socket without a file: the system gives it to one process, and releases it
-    when that process ends, however it does.
+    The claim is an abstract Unix socket name. The kernel grants it to one process and releases it when that
+    process exits for any reason.
     """
-    # In random order, as containers do not see each other's names.
+    # Use random order, because containers cannot see each other's claims.
     for core in clock.new_rng().sample(cores, k=len(cores)):
         name = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         try:
@@ -76,10 +77,10 @@ def claim_core(cores: Sequence[int]) -> CoreClaim | None:
 
 
 def settle(cores: Sequence[int]) -> CoreClaim | None:
-    """Run this process on a core of its own, if there is one."""
+    """Pin this process to an unclaimed core, if there is one."""
     claim = claim_core(cores)
     if claim is not None:
-        # A core may have gone since, by a changed container limit; the node serves without one then.
+        # A changed container limit may have removed the core; the node then runs unpinned.
         with contextlib.suppress(OSError):
             os.sched_setaffinity(0, {claim.core})
     return claim

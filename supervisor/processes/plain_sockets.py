@@ -1,8 +1,8 @@
-"""The listening sockets of plain ports, memcached's included: opened once, and shared by every process that
-may need them.
+"""The listening sockets of plain and memcached ports, opened once and shared by all processes that may need
+them.
 
-So clients that connect while a node, the bus or the supervisor is replaced wait in the kernel's queue. Each
-port has a Unix socket beside it, unless that is not possible.
+Clients that connect while a node, the bus or the supervisor is being replaced therefore wait in the listen
+backlog. Each port also has a companion Unix socket where possible.
 """
 
 import errno
@@ -22,17 +22,19 @@ log = logging.getLogger(__name__)
 
 
 class PlainSockets:
-    """All sockets of a cluster's plain ports, for as long as this process lives."""
+    """Holds the listening sockets of all plain ports for the lifetime of this process."""
 
     def __init__(self) -> None:
         self._by_port: dict[int, list[socket.socket]] = {}
 
     def open(self, directory: ClusterDirectory, config: ClusterConfig) -> None:
-        """Have the sockets of all these ports and no others: from a process that has them already, or new
-        ones. The Unix sockets among them let in whom the settings name.
+        """Hold the sockets of exactly the configured ports, fetching them from a running process or opening
+        new ones.
+
+        The Unix sockets get the configured permissions.
 
         Raises:
-            InputError: no process of the cluster has them, and another one listens there.
+            InputError: a process outside the cluster listens on a port.
         """
         for port in self._by_port.keys() - set(config.shared_ports):
             _end(self._by_port.pop(port))
@@ -54,19 +56,19 @@ class PlainSockets:
             self._by_port[port] = [*sockets, *_listen_on_this_host(directory, config, port)]
 
     def descriptors(self, ports: Collection[int] | None = None) -> tuple[int, ...]:
-        """The descriptors of the sockets of some ports, or of all."""
+        """Return the socket descriptors of the given ports, or of all ports."""
         chosen = self._by_port if ports is None else ports
         return tuple(each.fileno() for port in chosen for each in self._by_port.get(port, ()))
 
     def close(self) -> None:
-        """Close them here; other processes keep theirs."""
+        """Close this process's descriptors. Other processes keep theirs."""
         for sockets in self._by_port.values():
             _close(sockets)
         self._by_port.clear()
 
 
 def _listen(bind: str, port: int) -> list[socket.socket]:
-    """Listen at all addresses of ``--bind`` that this host has; raises InputError."""
+    """Listen on all `--bind` addresses that exist on this host. Raises `InputError`."""
     try:
         return open_listeners(bind, port)
     except OSError as exc:
@@ -83,7 +85,7 @@ def _close(sockets: list[socket.socket]) -> None:
 def _listen_on_this_host(
     directory: ClusterDirectory, config: ClusterConfig, port: int
 ) -> list[socket.socket]:
-    """Listen on the Unix socket beside a port; none if that is not possible."""
+    """Listen on a port's companion Unix socket. Return an empty list if that is not possible."""
     mode, group = _access(config)
     try:
         return [listen_beside(directory.path, port, mode=mode, group=group)]
@@ -93,7 +95,9 @@ def _listen_on_this_host(
 
 
 def _follow_access(sockets: list[socket.socket], config: ClusterConfig) -> None:
-    """Change who may connect: these sockets outlive the restarts by which nodes follow such settings."""
+    """Update the Unix sockets' permissions, because the sockets outlive the node restarts that apply such
+    settings.
+    """
     mode, group = _access(config)
     for path in (Path(each.getsockname()) for each in sockets if each.family == socket.AF_UNIX):
         try:
@@ -103,12 +107,14 @@ def _follow_access(sockets: list[socket.socket], config: ClusterConfig) -> None:
 
 
 def _access(config: ClusterConfig) -> tuple[int, str]:
-    """The mode and the group of Unix sockets."""
+    """Return the configured mode and group for Unix sockets."""
     return int(config.settings.get("unixsocketperm", "0"), 8), config.settings.get("unixsocketgroup", "")
 
 
 def _end(sockets: list[socket.socket]) -> None:
-    """Close the sockets of a port for good. Others may have them for a while, but nobody finds them."""
+    """Close a port's sockets permanently. Unlink the Unix socket, as other processes may keep it open for a
+    while.
+    """
     for each in sockets:
         if each.family == socket.AF_UNIX:
             Path(each.getsockname()).unlink(missing_ok=True)

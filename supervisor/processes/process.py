@@ -1,4 +1,4 @@
-"""Stops processes, and waits for the end of several."""
+"""Stops processes and waits for them to exit."""
 
 import contextlib
 import os
@@ -10,14 +10,14 @@ from collections.abc import Callable, Iterable, Sequence
 from pycluster.runtime import clock, processes
 from pycluster.runtime.processes import ALIVE_INTERVAL_S, ProcessIdentity
 
-# How long a process may take to end after SIGTERM before it gets SIGKILL: a node waits for its replicas, for
-# `shutdown-timeout` (10 s) at most, and then has some time for the rest.
+# Grace period between SIGTERM and SIGKILL. A node waits up to `shutdown-timeout` (10 s) for its replicas, and
+# then needs some time to exit.
 STOP_TIMEOUT_MS = 15_000
-# The same for a node that saves its data before it ends, or may have much to load before it serves.
+# The longer timeout for a node that saves its data on shutdown, or loads a large dataset at startup.
 SAVING_TIMEOUT_MS = 600_000
-# After SIGKILL, only the kernel has work left.
+# After SIGKILL, only kernel cleanup remains.
 KILL_TIMEOUT_MS = 5_000
-# How often a watcher is called with the processes that are left.
+# How often the progress callback is called with the remaining processes.
 LOOK_INTERVAL_MS = 1_000
 
 
@@ -30,18 +30,20 @@ def stop_all(
     timeout_ms: int = STOP_TIMEOUT_MS,
     watcher: Watcher | None = None,
 ) -> list[ProcessIdentity]:
-    """Send SIGTERM to all, wait for all, and SIGKILL those that have not ended after ``timeout_ms``; blocks.
+    """Send SIGTERM to the processes and wait for them. Send SIGKILL to those still running after
+    `timeout_ms`. Blocks.
 
     Args:
         identities: The processes.
-        timeout_ms: How long they may take to end by themselves.
-        watcher: Called every second with those that are left.
+        timeout_ms: The grace period.
+        watcher: Called every second with the remaining processes.
+
     Returns:
         The processes that had to be killed.
     """
     told = [identity for identity in identities if identity.send_signal(signal.SIGTERM)]
     for identity in told:
-        # A suspended process (Ctrl-Z, SIGSTOP) reacts to no signal but these two.
+        # A suspended process (Ctrl-Z, SIGSTOP) only reacts to SIGCONT and SIGKILL.
         identity.send_signal(signal.SIGCONT)
     waiting = wait_ended(told, timeout_ms=timeout_ms, watcher=watcher)
     for identity in waiting:
@@ -53,9 +55,9 @@ def stop_all(
 def wait_ended(
     identities: Iterable[ProcessIdentity], *, timeout_ms: int, watcher: Watcher | None = None
 ) -> list[ProcessIdentity]:
-    """Block until all have ended or the time is over; returns those that still live.
+    """Block until all processes have exited or the timeout expires. Return those that are still running.
 
-    ``watcher`` is called every second with those that are left.
+    `watcher` is called every second with the remaining processes.
     """
     if not processes.HAS_PIDFDS:
         return _wait_by_looking(identities, timeout_ms, watcher)
@@ -94,7 +96,7 @@ def _wait_by_looking(
 
 
 def describe_status(status: int | None) -> str:
-    """An exit status in words; negative for a signal, None if unknown."""
+    """Describe an exit status, which is negative for a signal and None if unknown."""
     if status is None:
         return "exit status unknown"
     if status >= 0:

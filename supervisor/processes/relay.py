@@ -1,4 +1,4 @@
-"""The relay of this host: which serves plain ports while their owners are on other hosts."""
+"""Supervises this host's relay, which proxies plain ports whose primaries are on other hosts."""
 
 import contextlib
 import socket
@@ -19,17 +19,17 @@ from pycluster.supervisor.processes.helper import HelperKeeper
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 
 LEAVING_S = 2.0
-"""More than a relay takes to let its clients go."""
+"""An upper bound on the time that a relay needs to drain its clients."""
 PROGRAM = Path(pycluster.node.__path__[0]) / "pycluster-relay"
 
 
 class RelayKeeper(HelperKeeper):
-    """Keeps the relay alive where the cluster may have other hosts, and a plain port.
+    """Runs the relay if the cluster has both a bus port and a plain port.
 
     Args:
-        directory: The cluster's.
-        forker: Starts it.
-        sockets: Those of all plain ports.
+        directory: The cluster directory.
+        forker: Starts the relay.
+        sockets: The listening sockets of all plain ports.
     """
 
     def __init__(self, directory: ClusterDirectory, forker: Forker, sockets: PlainSockets) -> None:
@@ -43,8 +43,10 @@ class RelayKeeper(HelperKeeper):
         return self._sockets.descriptors()
 
     async def _end(self, identity: ProcessIdentity) -> None:
-        """Have it let its clients go, each behind an answer; who comes meanwhile waits for the next one."""
-        # One that does not listen is ended all the same.
+        """Drain the relay, closing each connection after a reply, then stop it. New clients wait for the next
+        relay.
+        """
+        # A relay that does not receive the request is stopped anyway.
         with contextlib.suppress(OSError), trio.socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as control:
             await control.sendto(b"leave\n", str(self._directory.path / CONTROL_NAME))
         with trio.move_on_after(LEAVING_S):

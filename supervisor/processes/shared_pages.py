@@ -1,7 +1,7 @@
-"""Prepares a process's memory for forks, so that children write to as few of its pages as possible.
+"""Prepares a process's memory for forking, to minimize copy-on-write faults in the children.
 
-A child gets a copy of each page that it writes to. Reference counts see to a part of that; the rest can be
-avoided.
+A child copies every page that it writes to. Reference count updates make some of these writes unavoidable;
+this module avoids the rest.
 """
 
 import ctypes
@@ -12,27 +12,30 @@ from collections.abc import Callable
 PYTHON_BLOCK_SIZES = range(16, 513, 16)
 """The size classes of Python's allocator, in bytes."""
 MALLOC_BLOCK_SIZES = (1_100, 200, 1_100, 24)
-"""malloc cuts any block from any hole, so the larger sizes only save calls. But glibc's goes on where it has
-cut last, in open room, until a large request has made it look at its holes again."""
+"""malloc splits any free chunk, so the larger sizes only save calls. However, glibc keeps allocating from the
+chunk that it split last, in unused memory, until a large request makes it rescan its free lists.
+"""
 GAP_BYTES_MAX = 96
-"""What may lie between neighbours: an allocator's header, or the numbers that the search itself makes."""
+"""The largest gap between adjacent blocks: an allocator header, or integers allocated by the search
+itself.
+"""
 OPEN_ROOM_BYTES = 4_096
-"""So many bytes of neighbours in a row are no hole any more."""
+"""A run of adjacent blocks this long means that the allocator has reached unused memory."""
 PLUGS_MAX = 10_000
-"""Of each size. It ends the search with an allocator that hands out no neighbours."""
+"""Limit per block size, which ends the search if the allocator never returns adjacent blocks."""
 
 
 def keep_pages_shared() -> None:
-    """Call this once, when all is loaded. It leaves the garbage collector off: a child turns it on."""
-    # A new entry in the cache of attribute look-ups would count down the name that it replaces, wherever
-    # that lies. The function has another name from Python 3.13 on.
+    """Call once, after all imports. This disables the garbage collector; each child re-enables it."""
+    # A new entry in the attribute cache would decrement the refcount of the name that it evicts, dirtying
+    # that page. The function was renamed in Python 3.13.
     getattr(sys, "_clear_internal_caches", getattr(sys, "_clear_type_cache", lambda: None))()
     # Frozen objects are never visited by a child's garbage collector.
     gc.collect()
     gc.disable()
     gc.freeze()
-    # Imports leave small holes on most pages, and a child's first objects would go there, each at the cost
-    # of a page. With the holes plugged, they lie together on new ones.
+    # Imports leave small holes on most pages. A child's first objects would fill them, each copying a page.
+    # With the holes plugged, new objects are packed together on fresh pages.
     for name, sizes in (("PyObject_Malloc", PYTHON_BLOCK_SIZES), ("PyMem_RawMalloc", MALLOC_BLOCK_SIZES)):
         allocate = ctypes.PYFUNCTYPE(ctypes.c_size_t, ctypes.c_size_t)((name, ctypes.pythonapi))
         for size_bytes in sizes:
@@ -40,7 +43,7 @@ def keep_pages_shared() -> None:
 
 
 def plug_holes(allocate: Callable[[int], int], size_bytes: int) -> None:
-    """Take blocks of this size for good, until they come from open room; ``allocate`` returns addresses."""
+    """Leak blocks of this size until they come from unused memory. `allocate` returns a block's address."""
     previous = row_bytes = 0
     for _ in range(PLUGS_MAX):
         address = allocate(size_bytes)

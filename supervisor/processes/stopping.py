@@ -1,4 +1,4 @@
-"""Ends nodes: each has the time that it needs to save, and data that was lost is reported."""
+"""Stops nodes, giving each enough time to save, and reports data that could not be saved."""
 
 import contextlib
 import shutil
@@ -28,7 +28,7 @@ from pycluster.supervisor.processes.process import (
 )
 
 SIGTERM_SETTING = "shutdown-on-sigterm"
-# With less space, a dump or log may not fit.
+# With less free space, an RDB or AOF write may fail.
 DISK_FREE_BYTES_MIN = 256 * 1024
 
 
@@ -38,22 +38,23 @@ def stop_nodes(
     *,
     watcher: Callable[[], None] = lambda: None,
 ) -> list[str]:
-    """Send SIGTERM to nodes, and SIGKILL to those that neither end, save, nor wait for replicas; blocks.
+    """Send SIGTERM to nodes, then SIGKILL to those that are not exiting, saving or waiting for replicas.
+    Blocks.
 
-    A node that could not save its data would keep serving. It is told to try once more, and to end in any
-    case.
+    A node that fails to save would keep serving, so it is told to try once more and then exit regardless.
 
     Args:
-        config: The cluster.
-        nodes: Processes by node id.
-        watcher: Called every second while a process is waited for.
+        config: The cluster config.
+        nodes: The processes by node id.
+        watcher: Called every second while waiting.
+
     Returns:
-        One line for each node that was killed.
+        A message for each node that was killed.
     """
     waiting = {plan: nodes[plan.node_id] for plan in config.nodes if plan.node_id in nodes}
     for identity in waiting.values():
         identity.send_signal(signal.SIGTERM)
-        # A suspended process (Ctrl-Z, SIGSTOP) reacts to no other signal.
+        # A suspended process (Ctrl-Z, SIGSTOP) only handles SIGTERM after SIGCONT.
         identity.send_signal(signal.SIGCONT)
     began_ms = clock.monotonic_ms()
     busy_ms = dict.fromkeys(waiting, began_ms)
@@ -81,7 +82,7 @@ def stop_nodes(
 
 
 def have_saved(directory: ClusterDirectory, config: ClusterConfig) -> None:
-    """Have all nodes save their data when they are told to end, although they have no save points; blocks."""
+    """Configure all nodes to save on SIGTERM even though they have no save points. Blocks."""
     setting = ("CONFIG", "SET", SIGTERM_SETTING, "save")
     for plan in config.nodes:
         living = adoption.living_node(directory, plan)
@@ -92,8 +93,8 @@ def have_saved(directory: ClusterDirectory, config: ClusterConfig) -> None:
             try:
                 execute(target, [setting])
             except PermissionError:
-                # The versions that made such clusters know no secret, and accept the password. No other
-                # process may get that, and only the node's own process has the lock on its record.
+                # The versions that created such clusters have no cluster secret and accept the password. To
+                # avoid leaking it, verify that the listener is the process that holds the node's record lock.
                 if not listens(living.identity, plan.port, user=directory.config_file.stat().st_uid):
                     continue
                 password = config.settings.get("requirepass")
@@ -102,25 +103,25 @@ def have_saved(directory: ClusterDirectory, config: ClusterConfig) -> None:
 
 
 def _insist(target: Target, identity: ProcessIdentity) -> None:
-    """Have a node end even if its data cannot be saved."""
+    """Force a node to exit even if it cannot save its data."""
     with contextlib.suppress(OSError):
         execute(target, [("CONFIG", "SET", SIGTERM_SETTING, " ".join([*_ways_to_end(target), "force"]))])
         identity.send_signal(signal.SIGTERM)
 
 
 def _ways_to_end(target: Target) -> list[str]:
-    """The options of SHUTDOWN that a node follows on SIGTERM; raises OSError."""
+    """Return the SHUTDOWN options that a node uses on SIGTERM. Raises `OSError`."""
     [setting] = execute(target, [("CONFIG", "GET", SIGTERM_SETTING)])
     words = str(setting[1]).split() if isinstance(setting, list) else []
     return [word for word in words if word in ("save", "nosave", "now")]
 
 
 def ask_to_end(target: Target, *, saves: bool = False, is_forced: bool = False) -> str:
-    """Send a node SHUTDOWN. Returns an empty text, or why it keeps serving: it can't write data that no other
-    node has.
+    """Send SHUTDOWN to a node. Return its error if it keeps serving, for example because it cannot save data
+    that no other node has, or else an empty string.
 
-    Blocks until the node has saved, which it always does if it ``saves``. A node that does not answer is left
-    to :func:`stop_nodes`. ``is_forced``: it writes nothing, and ends.
+    Blocks until the node has saved. `saves` forces a save, and `is_forced` makes it exit without writing
+    anything. An unresponsive node is left to `stop_nodes`.
     """
     try:
         saves = saves or "save" in _ways_to_end(target)
@@ -132,7 +133,7 @@ def ask_to_end(target: Target, *, saves: bool = False, is_forced: bool = False) 
 
 
 def end_without_saving(target: Target, identity: ProcessIdentity) -> None:
-    """End a node that has left its cluster, and whose data is useless; blocks."""
+    """Stop a node that has left the cluster, discarding its data. Blocks."""
     with contextlib.suppress(OSError):
         execute(target, [("SHUTDOWN", "NOSAVE", "NOW", "FORCE")], timeout_s=KILL_TIMEOUT_MS // 1_000)
     if wait_ended([identity], timeout_ms=KILL_TIMEOUT_MS):
@@ -143,41 +144,42 @@ def end_without_saving(target: Target, identity: ProcessIdentity) -> None:
 def unsaved(
     directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan, exit_status: int | None
 ) -> str | None:
-    """A line about a node that has ended without saving its data; None if all is well, as far as is known."""
+    """Return a message if a node is known to have exited without saving its data, otherwise None."""
     is_unsaved = exit_status == STATUS_UNSAVED
     if (exit_status is None or exit_status < 0) and config.saves_on_stop:
-        # It was killed, or its exit status is unknown, as another supervisor had started it.
+        # The node was killed, or its exit status is unknown because another supervisor started it.
         is_unsaved = bool(disk_problem(directory.node_directory(plan)))
     return could_not_save(directory, plan) if is_unsaved else None
 
 
 def could_not_save(directory: ClusterDirectory, plan: NodePlan) -> str:
-    """A line about a node that could not save its data, with the reason as far as it can be seen from
-    here."""
+    """Return the message for a node that could not save its data, with the cause if it can be determined."""
     log_file = directory.node_log(plan)
     reason = disk_problem(directory.node_directory(plan))
     if not reason:
-        # The incomplete file was deleted, so there may be space again.
+        # The incomplete file was deleted, so the disk may no longer be full.
         refusal = last_refusal(log_file)
         reason = f"{refusal}; see {log_file}" if refusal else f"see {log_file}"
     return f"{plan.name} could not save its data: {reason}"
 
 
 def leave_for_next_run(path: Path, config: ClusterConfig) -> None:
-    """Have the next run of a node load the present dump, but not again after a crash."""
+    """Rename the node's RDB file so that the next start loads it once, and a restart after a crash does
+    not.
+    """
     with contextlib.suppress(FileNotFoundError):
         (path / config.settings.get("dbfilename", "dump.rdb")).replace(path / RESTART_NAME)
 
 
 def refused_to_end(directory: ClusterDirectory, plan: NodePlan, refusal: str) -> str:
-    """A line about a node that keeps serving although it should have ended."""
+    """Return the message for a node that refused to shut down."""
     if refusal.startswith("BUSY"):
         return f"{plan.name} is busy with a script"
     return could_not_save(directory, plan)
 
 
 def disk_problem(path: Path) -> str:
-    """Why nothing can be written in a directory; empty if nothing is wrong there."""
+    """Return why a directory cannot be written to, or an empty string."""
     try:
         is_full = shutil.disk_usage(path).free < DISK_FREE_BYTES_MIN
     except OSError as exc:

@@ -1,4 +1,4 @@
-"""Starts processes that end together with this one: a socket ties them together."""
+"""Starts subprocesses that exit when this process does, by watching a shared socket."""
 
 import socket
 import subprocess
@@ -11,15 +11,16 @@ from pycluster.runtime.secret_settings import environment_of
 def start_tied(
     words: Callable[[str], Sequence[str]], settings: Mapping[str, str], *, stdout: int, stderr: int
 ) -> tuple[subprocess.Popen[str], socket.socket]:
-    """Start a module as a program that ends when its socket to this process is closed.
+    """Run a Python module in a subprocess that exits when its socket to this process closes.
 
     Args:
-        words: Makes the module's name and arguments from the number of the program's end of the socket.
-        settings: Redis's, by name; they become options, or environment variables if they are secret.
-        stdout: As in :class:`subprocess.Popen`.
-        stderr: As in :class:`subprocess.Popen`.
+        words: Builds the module name and arguments from the descriptor number of the child's socket.
+        settings: Redis settings by name. They are passed as options, or as environment variables if secret.
+        stdout: As in `subprocess.Popen`.
+        stderr: As in `subprocess.Popen`.
+
     Returns:
-        The process and our end of the socket.
+        The process and the parent's end of the socket.
     """
     environment, others = environment_of(settings)
     options = [word for name, value in others.items() for word in (f"--{name}", value)]
@@ -33,15 +34,15 @@ def start_tied(
             stdout=stdout,
             stderr=stderr,
             text=True,
-            # Ctrl-C is for this process; the other one ends when this one is done with it.
+            # Keep Ctrl-C away from the child, which exits when this process closes the socket.
             start_new_session=True,
         )
     return process, ours
 
 
 def last_complaint(process: subprocess.Popen[str]) -> str:
-    """Why one of our commands has ended: the last line of its standard error; waits for its end.
+    """Wait for a pycluster command to exit, and return its error: the last line of its standard error.
 
-    Earlier lines are not errors, but changed settings.
+    Earlier lines report changed settings, not errors.
     """
     return process.communicate()[1].strip().rpartition("\n")[2].removeprefix("pycluster: ")

@@ -1,1 +1,1 @@
-"""Moves running processes to another version, while clients continue."""
+"""Rolling restarts, which move running processes to another version while clients stay served."""

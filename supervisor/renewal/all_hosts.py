@@ -1,4 +1,4 @@
-"""Restarts one host after the other, each by itself, for `restart --rolling --all-hosts`."""
+"""Makes each host perform its own rolling restart in turn, for `restart --rolling --all-hosts`."""
 
 import time
 from collections.abc import Callable, Sequence
@@ -15,10 +15,10 @@ from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.links.bus_watch import NoStatusError, ask
 
 ANSWER_S = 10.0
-"""How long to wait for this host's bus, which waits less for another one."""
+"""Timeout for this host's bus, which uses a shorter timeout for other hosts."""
 LOOK_S = 0.5
 SILENCE_S_MAX = 60.0
-"""How long a host may be silent: its bus restarts too, and those of others may."""
+"""How long a host may be unresponsive. Its bus restarts too, and other hosts' buses may as well."""
 
 Say = Callable[[str], None]
 Wait = Callable[[], object]
@@ -26,23 +26,23 @@ Tell = Callable[[RestartHost | RestartQuestion], HostRestart]
 
 
 def others_in_order(charter: Charter, own_id: HostId) -> list[HostRecord]:
-    """All other hosts; those without nodes come last."""
+    """Return all other hosts, with those that have no nodes last."""
     with_nodes = {member.host_id for member in charter.members}
     others = (host for host in charter.hosts if host.host_id != own_id)
     return sorted(others, key=lambda host: host.host_id not in with_nodes)
 
 
 def restart_hosts(hosts: Sequence[HostRecord], tell: Tell, wait_until_whole: Wait, say: Say) -> None:
-    """Restart hosts, one after the other.
+    """Restart hosts one at a time.
 
     Args:
-        hosts: In this order.
-        tell: Sends a message to the host that it names.
-        wait_until_whole: Returns when the cluster can do without one more process.
-        say: Is told what each host has done.
+        hosts: The hosts, in restart order.
+        tell: Sends a message to the host that the message names.
+        wait_until_whole: Blocks until the cluster can tolerate stopping another process.
+        say: Receives progress messages.
+
     Raises:
-        SupervisorError: a host cannot restart, or does not answer any more; the hosts after it are left
-            alone.
+        SupervisorError: a host fails to restart or stops responding. The remaining hosts are not restarted.
     """
     for number, host in enumerate(hosts):
         wait_until_whole()
@@ -79,7 +79,7 @@ def _restart_host(host: HostRecord, tell: Tell, say: Say) -> None:
 
 
 def tell_by_bus(directory: ClusterDirectory, message: RestartHost | RestartQuestion) -> HostRestart:
-    """Have this host's bus send a message to the host that it names."""
+    """Send a message through this host's bus to the host that the message names."""
     try:
         return trio.run(partial(ask, directory.bus_socket, message, HostRestart, timeout_s=ANSWER_S))
     except NoStatusError:

@@ -1,4 +1,4 @@
-"""Restarts all processes of a host in this version, one after the other, while clients continue."""
+"""Restarts all processes of a host on this version, one at a time, while clients stay served."""
 
 from collections.abc import Callable
 
@@ -18,17 +18,18 @@ Say = Callable[[str], None]
 
 
 def renew_host(directory: ClusterDirectory, config: ClusterConfig, done: Say, note: Say) -> None:
-    """Restart supervisor, bus and nodes of this host, or its witness; stops at the first problem.
+    """Restart this host's supervisor, bus and nodes, or its witness. Stops at the first failure.
 
     Args:
-        directory: The cluster's here.
-        config: The cluster's.
-        done: Is told what has been restarted.
-        note: Is told what is waited for, and other things to know.
+        directory: The cluster directory on this host.
+        config: The cluster config.
+        done: Receives a message for each completed restart.
+        note: Receives warnings, and messages about what is being waited for.
+
     Raises:
-        NotRunningError: there is no supervisor, or no witness.
-        SupervisorError: a process does not return, or cannot use the files that are stored here; or another
-            process is restarting them already.
+        NotRunningError: no supervisor or witness is running.
+        SupervisorError: a process does not come back or cannot read this host's files, or another rolling
+            restart is in progress.
     """
     with renewal_turn(directory) as turn:
         check_successor(directory, config)
@@ -54,5 +55,5 @@ def renew_host(directory: ClusterDirectory, config: ClusterConfig, done: Say, no
 
 
 def restart_node(directory: ClusterDirectory, node_id: str) -> None:
-    """Restart a node gracefully; returns once it serves. Raises as :func:`control.request`."""
+    """Restart a node gracefully and wait until it serves. Raises like `control.request`."""
     control.request(directory.control_socket, {"t": "Restart", "node": node_id})

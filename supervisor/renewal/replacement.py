@@ -1,4 +1,4 @@
-"""Replaces a supervisor or witness by one of the installed version, from outside."""
+"""Replaces a running supervisor or witness with the installed version, from another process."""
 
 import time
 from functools import partial
@@ -27,18 +27,18 @@ from pycluster.supervisor.report.report import SERVING, ClusterReport, ProcessRe
 from pycluster.supervisor.report.wholeness import Look
 
 REPLACED_TIMEOUT_S = 120.0
-"""How long to wait for the new supervisor; Python takes less to start, also on a busy machine."""
+"""Timeout for the new supervisor. It exceeds Python's startup time even on a busy machine."""
 LOOK_S = 0.05
 GIVE_WAY_S = 5.0
-"""How long a witness may take to agree."""
+"""Timeout for a witness to accept the replacement request."""
 
 
 def replace_supervisor(directory: ClusterDirectory) -> None:
-    """Replace the supervisor by one of this version; returns once all nodes serve with the new one.
+    """Replace the supervisor with this version, and wait until all nodes serve under the new one.
 
     Raises:
-        NotRunningError: there is none.
-        SupervisorError: it cannot be replaced, or the new one does not come up.
+        NotRunningError: no supervisor is running.
+        SupervisorError: the supervisor cannot be replaced, or the new one fails to start.
     """
     place, process = directory.control_socket, adoption.living_supervisor(directory)
     before = control.request(place, {"t": "Ping"}).get("token")
@@ -51,7 +51,7 @@ def replace_supervisor(directory: ClusterDirectory) -> None:
     control.request(place, {"t": "GiveWay", **Successor.like_this(directory.path).to_plain()})
     end_s = time.monotonic() + REPLACED_TIMEOUT_S
     while _token(directory) in (None, before):
-        # It stays the same process, whatever program that runs.
+        # The supervisor execs its replacement, so the pid stays the same.
         has_ended = process is not None and not process.is_alive()
         if has_ended and _is_stopped(directory):
             raise SupervisorError(STOPPED_MEANWHILE)
@@ -66,10 +66,10 @@ def replace_supervisor(directory: ClusterDirectory) -> None:
 
 
 def replace_witness(directory: ClusterDirectory) -> None:
-    """Replace the witness by one of this version; returns once the new one is part of the cluster.
+    """Replace the witness with this version, and wait until the new one has rejoined the cluster.
 
     Raises:
-        SupervisorError: it cannot be replaced, or the new one does not come up.
+        SupervisorError: the witness cannot be replaced, or the new one fails to start.
     """
     process, before = adoption.living_bus(directory), load_memory(directory).incarnation
     request = GiveWay(**Successor.like_this(directory.path, "witness").to_plain())
@@ -91,7 +91,7 @@ def replace_witness(directory: ClusterDirectory) -> None:
 
 
 def look_around(directory: ClusterDirectory, config: ClusterConfig) -> Look:
-    """Get the present state of the cluster; raises as :func:`control.request`."""
+    """Collect the current state of the cluster. Raises like `control.request`."""
     if config.nodes or adoption.living_supervisor(directory) is not None:
         report = control.request_report(directory.control_socket)
     else:
@@ -111,7 +111,7 @@ def look_around(directory: ClusterDirectory, config: ClusterConfig) -> Look:
 
 
 def _report_of_witness(directory: ClusterDirectory, config: ClusterConfig) -> ClusterReport:
-    """The report of a host without nodes: only whether its bus is there."""
+    """Build the report for a host without nodes, which only covers its bus."""
     if (bus := adoption.living_bus(directory)) is None:
         raise SupervisorError(
             f"no witness runs here: `{command_words('witness', directory.path)}` starts one"
@@ -128,13 +128,13 @@ def _report_of_witness(directory: ClusterDirectory, config: ClusterConfig) -> Cl
 
 
 def _is_stopped(directory: ClusterDirectory) -> bool:
-    """Whether `down` has ended all processes here, or is about to."""
+    """True if `down` has stopped all processes on this host, or is about to."""
     config = directory.load()
     return is_locked(directory.lock_file) or config is None or not adoption.is_up(directory, config)
 
 
 def _token(directory: ClusterDirectory) -> str | None:
-    """A token that differs for each run of a supervisor; None while none answers."""
+    """Return the token that identifies the supervisor's incarnation, or None if no supervisor responds."""
     try:
         token = control.request(directory.control_socket, {"t": "Ping"}).get("token")
     except (NotRunningError, NoAnswerError):

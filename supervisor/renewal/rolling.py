@@ -1,4 +1,4 @@
-"""Restarts a host's nodes one by one, while clients continue."""
+"""Restarts a host's nodes one at a time while clients stay served."""
 
 import time
 from collections.abc import Callable, Iterator
@@ -9,30 +9,32 @@ from pycluster.supervisor.report.wholeness import Look, missing
 from pycluster.supervisor.wording import few
 
 WHOLE_TIMEOUT_S = 600.0
-"""How long replicas may take to get all data again after a restart: large ones take minutes."""
+"""How long replicas may take to resync after a restart. Large datasets take minutes."""
 PATIENCE_S = 5.0
-"""After this long, the user is told what is still missing."""
+"""After this long, report what is still being waited for."""
 LOOK_S = 0.1
 
 
 def restart_one_by_one(
     look: Callable[[], Look], restart: Callable[[NodeReport], None], say: Callable[[str], None]
 ) -> Iterator[NodeReport]:
-    """Restart every node of this host, replicas first, so that each primary has a replica to hand over to.
+    """Restart every node of this host, replicas first, so that each primary has a replica to switch over to.
 
     Args:
-        look: Returns the present state of the cluster.
-        restart: Restarts a node, and returns once it serves.
-        say: Is told what is waited for.
+        look: Returns the current state of the cluster.
+        restart: Restarts a node and waits until it serves.
+        say: Receives messages about what is being waited for.
+
     Yields:
-        Each node when it has been restarted and the cluster is whole again.
+        Each node, once it has restarted and the cluster is healthy again.
+
     Raises:
-        SupervisorError: the cluster does not become whole in time.
+        SupervisorError: the cluster does not become healthy in time.
     """
     report = wait_until_whole(look, say).report
     left = [node.node_id for node in report.nodes]
     while left:
-        # A hand-over may have changed roles since the last check.
+        # A switchover may have changed the roles since the last check.
         nodes = [node for node in report.nodes if node.node_id in left]
         node = min(nodes, key=lambda each: each.role != "replica")
         restart(node)
@@ -42,10 +44,11 @@ def restart_one_by_one(
 
 
 def wait_until_whole(look: Callable[[], Look], say: Callable[[str], None]) -> Look:
-    """Return once every node of all hosts serves, and every replica has all data.
+    """Wait until all nodes on all hosts are serving and all replicas are in sync.
 
     Raises:
-        SupervisorError: something is still missing after ``WHOLE_TIMEOUT_S``; the text says what.
+        SupervisorError: the cluster is still unhealthy after `WHOLE_TIMEOUT_S`. The message lists what is
+            missing.
     """
     began_s, said = time.monotonic(), ""
     while names := missing(seen := look()):

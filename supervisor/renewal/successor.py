@@ -1,7 +1,7 @@
-"""The program that replaces a supervisor in the same process, with the code that is installed now.
+"""Replaces a supervisor with the installed version by calling `exec` in the same process.
 
-So the parent of the supervisor (a terminal, a service manager, a container) notices nothing, and nodes and
-bus continue.
+The supervisor's parent (a terminal, service manager or container runtime) sees no change, and the nodes and
+the bus keep running.
 """
 
 import os
@@ -20,11 +20,11 @@ STOPPED_MEANWHILE = "the cluster was stopped while its supervisor was replaced"
 
 @attrs.frozen(kw_only=True)
 class Successor:
-    """The command line of the successor.
+    """The command line of the replacement process.
 
     Attributes:
         words: The interpreter and its arguments.
-        search_path: Where the interpreter looks for code first; empty: only where it always does.
+        search_path: The value of `PYTHONPATH`; empty leaves it unset.
     """
 
     words: tuple[str, ...]
@@ -32,28 +32,27 @@ class Successor:
 
     @classmethod
     def like_this(cls, directory: Path, command: str = "up") -> Self:
-        """A supervisor or `witness` from this process's environment, with the version that is installed
-        there."""
+        """Build the command for a supervisor or `witness` from this process's Python environment."""
         words = (sys.executable, "-m", "pycluster.supervisor", command, "--dir", str(directory))
         mark = ("--successor",) if command == "up" else ()
         return cls(words=(*words, *mark), search_path=os.environ.get(SEARCH_PATH, ""))
 
     def to_plain(self) -> dict[str, Any]:
-        """The fields for a request."""
+        """Serialize the command for a request."""
         return {"words": list(self.words), "search_path": self.search_path}
 
     @classmethod
     def from_plain(cls, fields: Mapping[str, Any]) -> Self:
-        """Read what :meth:`to_plain` wrote; raises InputError if it cannot be started."""
+        """Parse the output of `to_plain`. Raises `InputError` if the interpreter is not executable."""
         words = tuple(map(str, fields["words"]))
         if not os.access(words[0], os.X_OK):
             raise InputError(f"{words[0]} cannot be run here")
         return cls(words=words, search_path=str(fields["search_path"]))
 
     def take_over(self, *, lifeline: int | None = None, pid_file: str = "") -> NoReturn:
-        """Replace this program by the successor.
+        """Exec the replacement.
 
-        ``lifeline`` and ``pid_file`` are those of `up`. Raises OSError.
+        `lifeline` and `pid_file` are passed on from `up`. Raises `OSError`.
         """
         words = list(self.words)
         if lifeline is not None:

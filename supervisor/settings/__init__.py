@@ -1,1 +1,1 @@
-"""Redis's settings as a cluster keeps them: defaults, checks, users and TLS."""
+"""The Redis settings of a cluster: defaults, validation, users and TLS."""

@@ -1,4 +1,4 @@
-"""Ports for memcached's clients, as ``cluster.json``, messages and `--memcached-port` have them."""
+"""Memcached ports, as represented in `cluster.json`, in messages and in `--memcached-port`."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Self
@@ -14,10 +14,10 @@ FORMS = "it has to be PORT, PORT,maxmemory=2gb or PORT=PLAINPORT/DATABASE; PORT=
 
 @attrs.frozen(kw_only=True)
 class MemcachedPort:
-    """Clients of ``port`` speak memcached's protocol to a ``database`` behind a plain port.
+    """A `port` that serves one `database` of a plain port over the memcached protocol.
 
-    If that is the same one, the data is the port's own: then nobody speaks Redis's protocol there. If it is
-    0, the port is to be closed.
+    If `plain_port` equals `port`, the port has its own shard, which is not served over the Redis protocol
+    there. A `plain_port` of 0 requests that the port be closed.
     """
 
     port: int
@@ -26,26 +26,26 @@ class MemcachedPort:
 
     @property
     def is_own(self) -> bool:
-        """Whether the port has a shard of its own."""
+        """True if the port has its own shard."""
         return self.port == self.plain_port
 
     @property
     def is_closed(self) -> bool:
-        """Whether the port leads nowhere any more."""
+        """True if this entry requests that the port be closed."""
         return not self.plain_port
 
     @classmethod
     def read_all(cls, plain: Iterable[Mapping[str, Any]] | None) -> tuple[Self, ...] | None:
-        """The ports of a message or a file; None if it has no word on them."""
+        """Deserialize the ports from a message or file. None stays None."""
         return None if plain is None else tuple(cls(**each) for each in plain)
 
     @staticmethod
     def write_all(ports: "Iterable[MemcachedPort] | None") -> list[dict[str, Any]] | None:
-        """What :meth:`read_all` reads."""
+        """Serialize the ports; the inverse of `read_all`."""
         return None if ports is None else [attrs.asdict(each) for each in ports]
 
     def __str__(self) -> str:
-        """The port as `up` takes it."""
+        """Format the port in the syntax of `--memcached-port`."""
         if self.is_own or self.is_closed:
             return str(self.port) if self.is_own else f"{self.port}=0"
         return f"{self.port}={self.plain_port}/{self.database}"
@@ -53,14 +53,16 @@ class MemcachedPort:
 
 @attrs.frozen
 class GivenPorts:
-    """What the user wants: these ports, or none any more if ``ports`` is empty; None: as it is."""
+    """The parsed `--memcached-port` options. Empty `ports` closes all memcached ports, and None leaves them
+    unchanged.
+    """
 
     ports: tuple[MemcachedPort, ...] | None = None
     settings: Mapping[int, Mapping[str, str]] = attrs.field(factory=dict)
 
 
 def read_memcached_ports(words: Sequence[str]) -> GivenPorts:
-    """Read the values that were given, in their order; raises InputError."""
+    """Parse the `--memcached-port` values in order. Raises `InputError`."""
     if not words:
         return GivenPorts()
     if "0" in words:
@@ -88,7 +90,7 @@ def read_memcached_ports(words: Sequence[str]) -> GivenPorts:
 
 
 def _read(text: str) -> MemcachedPort | None:
-    """``PORT``, ``PORT=PLAINPORT/DATABASE`` or ``PORT=0``; None if it is none of them."""
+    """Parse `PORT`, `PORT=PLAINPORT/DATABASE` or `PORT=0`. Return None if the text is invalid."""
     port, is_door, place = text.partition("=")
     if is_port(port) and place == "0":
         return MemcachedPort(port=int(port), plain_port=0)

@@ -1,4 +1,4 @@
-"""How much memory there is, what `--cache` makes of it, and what a plain port's nodes have of their own."""
+"""Memory settings: the available memory, the `--cache` budget and per-port overrides."""
 
 import os
 import re
@@ -12,13 +12,13 @@ from pycluster.supervisor.settings.settings import check_settings, with_whole_si
 from pycluster.supervisor.wording import listed, suggest
 
 CACHE_POLICY = "allkeys-s3fifo"
-"""By which the nodes of a cluster with `--cache` evict, unless it names another policy."""
+"""The default eviction policy with `--cache`."""
 MEMCACHED_SIZE = "64mb"
-"""What a port for memcached's clients has for its data if nobody says anything else, as memcached has."""
+"""The default memory limit of a memcached port, the same as memcached's."""
 BACKLOG_DEFAULT = "10mb"
-"""What a primary keeps of its latest writes for its replicas (`repl-backlog-size`), within `maxmemory`."""
+"""The default `repl-backlog-size`. The backlog counts towards `maxmemory`."""
 DATA_BYTES_MIN = 6 << 20
-"""A node with less beside that has room for hardly any data."""
+"""The minimum useful memory for data, in addition to the backlog."""
 SHARE_BYTES_MIN = (10 << 20) + DATA_BYTES_MIN
 OF_A_PORT = (
     "maxmemory",
@@ -31,28 +31,30 @@ OF_A_PORT = (
     "lfu-decay-time",
     "sentinel-master-names",
 )
-"""Settings that the nodes behind a plain port can have of their own."""
+"""The settings that can be overridden per plain port."""
 _SETTING_START = re.compile(r",(?=[\w-]+=)")
 
 
 def memory_bytes(pid: int | None = None) -> int:
-    """The machine's memory, or the cgroup limit of a process (by default this one) if that is lower."""
+    """Return the machine's memory, or the cgroup limit of a process (by default this one) if that is
+    lower.
+    """
     total = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
     return min(total, memory_limit_bytes(pid) or total)
 
 
 def size_of(maxmemory: str) -> int:
-    """The bytes that a value of ``maxmemory`` means; 0: no limit."""
-    # Most commands have no use for it, and each start waits for its imports.
+    """Convert a `maxmemory` value to bytes; 0 means no limit."""
+    # Imported lazily to keep startup fast; most commands do not need it.
     from pycluster.node._engine import read_setting
 
     return int(read_setting("maxmemory", maxmemory))
 
 
 def cache_bytes(cache: str, pid: int | None = None) -> int:
-    """The bytes in a `--cache` value, 0 for none; a percentage refers to `memory_bytes(pid)`.
+    """Convert a `--cache` value to bytes, 0 for none. A percentage refers to `memory_bytes(pid)`.
 
-    Raises InputError if the value is invalid.
+    Raises `InputError` if the value is invalid.
     """
     try:
         if cache and not cache.endswith("%"):
@@ -68,14 +70,16 @@ def cache_bytes(cache: str, pid: int | None = None) -> int:
 
 
 def read_cache(text: str) -> str:
-    """The value of `--cache` in units that earlier releases parse, "0" for none; raises InputError."""
+    """Normalize a `--cache` value to units that older releases can parse, "0" for none. Raises
+    `InputError`.
+    """
     return with_whole_sizes({"maxmemory": text})["maxmemory"] if cache_bytes(text) else "0"
 
 
 def read_plain_ports(words: Sequence[str]) -> dict[int, dict[str, str]]:
-    """The values of `--plain-port`, ``PORT[,NAME=VALUE...]``: each port with the settings of its own.
+    """Parse `--plain-port` values of the form `PORT[,NAME=VALUE...]` into overrides by port.
 
-    An empty value takes a setting back. Raises InputError.
+    An empty value removes an override. Raises `InputError`.
     """
     ports: dict[int, dict[str, str]] = {}
     for text in words:
@@ -90,9 +94,9 @@ def read_plain_ports(words: Sequence[str]) -> dict[int, dict[str, str]]:
 
 
 def split_closed(words: Sequence[str]) -> tuple[list[str], tuple[int, ...]]:
-    """The values of `--plain-port` without ``PORT=0``, and the ports that are closed by that.
+    """Split `--plain-port` values into those that open a port, and the ports that `PORT=0` closes.
 
-    Raises InputError if one is to be open as well.
+    Raises `InputError` if a port is in both groups.
     """
     closed = {text: text.removesuffix("=0") for text in words if text.endswith("=0") and "," not in text}
     ports = {text: int(port) for text, port in closed.items() if is_port(port)}
@@ -103,14 +107,16 @@ def split_closed(words: Sequence[str]) -> tuple[list[str], tuple[int, ...]]:
 
 
 def split_port(text: str) -> tuple[str, dict[str, str]]:
-    """What stands before the settings in ``PORT,NAME=VALUE...``, and these."""
+    """Split `PORT,NAME=VALUE...` into the port part and the settings."""
     port, *settings = _SETTING_START.split(text)
     parts = (each.partition("=") for each in settings)
     return port, added_up((name.lower(), value) for name, _, value in parts)
 
 
 def added_up(given: Iterable[tuple[str, str]]) -> dict[str, str]:
-    """Settings by name; of one that is repeated the last value counts, unless its values add up."""
+    """Collect settings by name. The last value of a repeated setting wins, unless the setting is
+    cumulative.
+    """
     settings: dict[str, str] = {}
     for name, value in given:
         before = settings.get(name) if name in ADDING_UP else ""
@@ -119,12 +125,12 @@ def added_up(given: Iterable[tuple[str, str]]) -> dict[str, str]:
 
 
 def is_port(text: str) -> bool:
-    """Whether a text is the number of a port at which somebody can listen."""
+    """True if `text` is a valid port number."""
     return text.isdecimal() and 0 < int(text) <= PORT_MAX
 
 
 def read_own(option: str, settings: Mapping[str, str]) -> dict[str, str]:
-    """The settings that a port is to have of its own; raises InputError, which names the ``option``."""
+    """Validate and normalize a port's overrides. Raises `InputError` with a message that names `option`."""
     for name in settings:
         if name not in OF_A_PORT:
             meant = next((each for each in OF_A_PORT if each.endswith(f"-{name}")), name)
@@ -147,6 +153,6 @@ def check_node_limit(maxmemory: str) -> None:
 
 
 def backlog_bytes(configured_bytes: int, limit_bytes: int) -> int:
-    """The size of the replication backlog that the engine uses under a memory limit."""
+    """Return the size of the replication backlog that the engine uses under a memory limit."""
     is_default = configured_bytes == size_of(BACKLOG_DEFAULT)
     return min(configured_bytes, limit_bytes // (4 if is_default else 2))

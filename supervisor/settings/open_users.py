@@ -1,6 +1,6 @@
-"""Finds out who can use a server without a password, by its settings.
+"""Determines from a server's settings which users need no password.
 
-A node alone asks this before it serves, so nothing that takes long is imported here.
+A standalone node runs this before it serves, so this module avoids slow imports.
 """
 
 from collections.abc import Mapping, Sequence
@@ -15,17 +15,17 @@ from pycluster.supervisor.wording import few
 
 
 def outside_addresses(bind: str) -> list[str]:
-    """The addresses of ``--bind`` that other machines may reach."""
+    """Return the `--bind` addresses that other machines may reach."""
     return [each.host for each in parse_bind(bind) if not is_loopback(each.host)]
 
 
 def note_on_strangers(addresses: Sequence[str], users: Sequence[str], remedy: str) -> str:
-    """The note for a server that anybody can use as one of these users; empty if there is none.
+    """Return a warning if anyone on the network can log in as one of `users`, or an empty string.
 
     Args:
-        addresses: From :func:`outside_addresses`.
-        users: From :func:`open_users`, or from a node.
-        remedy: What gives the default user a password.
+        addresses: The result of `outside_addresses`.
+        users: The result of `open_users`, or the users reported by a node.
+        remedy: The command or option that sets the default user's password.
     """
     if not addresses or not users:
         return ""
@@ -35,7 +35,7 @@ def note_on_strangers(addresses: Sequence[str], users: Sequence[str], remedy: st
 
 
 def open_users(settings: Mapping[str, str]) -> list[str]:
-    """The users that anybody on the network can be."""
+    """Return the users that remote clients can log in as without a password."""
     if settings.get("protected-mode") == "yes":
         return []
     lines = lines_of_users(settings)
@@ -45,9 +45,9 @@ def open_users(settings: Mapping[str, str]) -> list[str]:
 
 
 def lines_of_users(settings: Mapping[str, str]) -> list[str]:
-    """A line for each user that the settings or their ACL file name."""
+    """Return the ACL line of each user defined in the settings or in their ACL file."""
     if aclfile := settings.get("aclfile"):
-        # Errors in the file are reported by those who need it.
+        # Errors in the file are reported by the code that loads it.
         with suppress(OSError, TextEncodingError):
             return each_line(lines_of_file(Path(aclfile).read_bytes()))
     return each_line(settings.get(USERS, ""))

@@ -1,4 +1,4 @@
-"""Redis's settings on our command line: our defaults, and checks by the engine that will run with them."""
+"""Redis settings on the command line: pycluster's defaults, and validation by the engine."""
 
 import functools
 from collections.abc import Collection, Mapping
@@ -10,12 +10,12 @@ from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.users import lost_users
 from pycluster.supervisor.wording import few, suggest
 
-# Redis's own: after an hour with a change, five minutes with a hundred, a minute with ten thousand.
+# Redis's default: save after an hour with 1 change, five minutes with 100, or a minute with 10,000.
 SAVE_POINTS_DEFAULT = "3600 1 300 100 60 10000"
 STOP_WRITES = "stop-writes-on-bgsave-error"
-# The engine's own, which is Redis's.
+# The engine's default, which matches Redis.
 MAXCLIENTS_DEFAULT = 10_000
-# What is shown to who typed a value that is none.
+# Example values for error messages.
 EXAMPLES = {
     "save": '"900 1 300 10", which is seconds and changes twice',
     "maxmemory": "100mb or 2gb",
@@ -24,7 +24,7 @@ EXAMPLES = {
     "replicaof": '"HOST PORT"',
 }
 IN_PARTS = "client-output-buffer-limit"
-"""The setting of which CONFIG SET changes only the parts that are named."""
+"""The setting for which CONFIG SET only changes the client classes that the value names."""
 # Settings whose values are never shown.
 SECRETS = frozenset(
     {"requirepass", "primaryauth", "masterauth", "primaryuser", "masteruser", "tls-key-file-pass", USERS}
@@ -32,9 +32,9 @@ SECRETS = frozenset(
 
 
 def saving_defaults(settings: Mapping[str, str]) -> dict[str, str]:
-    """The settings that are added to those of a new cluster or node, if ``save`` was not given.
+    """Return the default settings to add for a new cluster or node if `save` was not given.
 
-    Without a wish for saves, a failed one does not make the node refuse writes.
+    Unless saving was requested explicitly, a failed save does not make the node reject writes.
     """
     if "save" in settings:
         return {}
@@ -47,7 +47,7 @@ def with_whole_sizes(settings: Mapping[str, str]) -> dict[str, str]:
 
 
 def with_other_parts(before: Mapping[str, str], given: Mapping[str, str]) -> dict[str, str]:
-    """The new settings with what a node keeps of those before, where they name only parts."""
+    """Return `given` with a partial `client-output-buffer-limit` merged into the previous value."""
     if not before.get(IN_PARTS) or not given.get(IN_PARTS):
         return dict(given)
     from pycluster.node._engine import Engine, EngineError
@@ -58,7 +58,7 @@ def with_other_parts(before: Mapping[str, str], given: Mapping[str, str]) -> dic
         engine.config_set({IN_PARTS: given[IN_PARTS]})
         new = engine.config_get(IN_PARTS)[IN_PARTS]
     except EngineError:
-        # Whoever checks the value says what is wrong with it.
+        # Validation reports the invalid value later.
         return dict(given)
     finally:
         engine.close()
@@ -68,7 +68,7 @@ def with_other_parts(before: Mapping[str, str], given: Mapping[str, str]) -> dic
 def _whole(name: str, value: str) -> str:
     if QUANTITY.search(value) is None:
         return value
-    # Imported late, because most commands do not need the engine.
+    # Imported lazily, because most commands do not need the engine.
     from pycluster.node.setting_units import to_engine_units
 
     try:
@@ -78,14 +78,14 @@ def _whole(name: str, value: str) -> str:
 
 
 def hash_passwords(settings: Mapping[str, str]) -> dict[str, str]:
-    """The settings with hashes instead of users' passwords, as in ACL files."""
+    """Return the settings with users' passwords replaced by hashes, as in ACL files."""
     if USERS not in settings:
         return dict(settings)
     return {**settings, USERS: "\n".join(map(_with_hashes, each_line(settings[USERS])))}
 
 
 def _with_hashes(line: str) -> str:
-    """A user's line with ``#HASH`` for ``>PASSWORD``; an invalid line stays, and the engine refuses it."""
+    """Replace `>PASSWORD` with `#HASH` in an ACL line. An invalid line is left for the engine to reject."""
     try:
         name, *rules = split_words(line)
     except ValueError:
@@ -99,14 +99,14 @@ def _hashed(rule: str) -> str:
     sign = {">": "#", "<": "!"}.get(rule[:1])
     if sign is None:
         return rule
-    # Most commands have no use for it, and each start waits for its imports.
+    # Imported lazily to keep startup fast; most commands do not need it.
     import hashlib
 
     return sign + hashlib.sha256(rule[1:].encode("utf-8", "surrogateescape")).hexdigest()
 
 
 def describe_changes(before: Mapping[str, str], after: Mapping[str, str]) -> list[str]:
-    """One line for each setting that has changed, without the values of secrets."""
+    """Return one line per changed setting, omitting the values of secrets."""
     lines = []
     for name, value in after.items():
         if before.get(name) == value:
@@ -122,7 +122,7 @@ def describe_changes(before: Mapping[str, str], after: Mapping[str, str]) -> lis
 
 
 def check_names(names: Collection[str], *, others: Collection[str] = ()) -> None:
-    """Raises InputError if a name is no setting's; the text suggests a setting, or one of ``others``."""
+    """Raise `InputError` for an unknown setting name, suggesting a similar setting or one of `others`."""
     for name in names:
         if name == "loadmodule":
             raise InputError("--loadmodule: modules are not supported here")
@@ -131,10 +131,10 @@ def check_names(names: Collection[str], *, others: Collection[str] = ()) -> None
 
 
 def check_settings(settings: Mapping[str, str]) -> None:
-    """Have the engine check settings that a node is to run with.
+    """Validate each setting with the engine.
 
     Raises:
-        InputError: one is unknown or has a wrong value; the text says which.
+        InputError: a setting is unknown or has an invalid value. The message names it.
     """
     if not settings:
         return
@@ -149,14 +149,16 @@ def check_settings(settings: Mapping[str, str]) -> None:
             load_acl_file(engine)
             engine.close()
         except EngineError as exc:
-            # The engine words it as CONFIG SET does: what is wrong follows the last dash.
+            # The engine formats the error like CONFIG SET, with the cause after the last dash.
             shown = "" if name in SECRETS else f" {value!r}"
             example = f", such as {EXAMPLES[name]}" if name in EXAMPLES else ""
             raise InputError(f"--{name}{shown}: {str(exc).rpartition(' - ')[2]}{example}") from exc
 
 
 def check_together(settings: Mapping[str, str]) -> None:
-    """Raises InputError if a node could not start with all of these, even if each is valid by itself."""
+    """Raise `InputError` if a node cannot start with this combination of settings, even if each is valid
+    alone.
+    """
     from pycluster.node._engine import Engine, EngineError
     from pycluster.node.acl_file import load_acl_file
 
@@ -170,7 +172,7 @@ def check_together(settings: Mapping[str, str]) -> None:
 
 @functools.cache
 def known_names() -> frozenset[str]:
-    """Names of all settings that a node has."""
+    """Return the names of all node settings."""
     from pycluster.node._engine import Engine
 
     engine = Engine()

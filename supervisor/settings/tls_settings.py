@@ -1,4 +1,4 @@
-"""Redis's settings for TLS, which `up` checks before anything starts."""
+"""Redis's TLS settings, which `up` validates before starting anything."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -15,11 +15,11 @@ FILES = (
     "tls-ca-cert-dir",
 )
 OF_ONE_HOST = (*FILES, "tls-key-file-pass", "tls-client-key-file-pass")
-"""Each host has its own certificate."""
+"""The per-host TLS settings; each host has its own certificate."""
 
 
 def with_absolute_files(settings: Mapping[str, str]) -> dict[str, str]:
-    """The settings with absolute names of files, as each node runs in a folder of its own."""
+    """Return the settings with absolute file paths, because each node runs in its own directory."""
     files = {name: str(Path(settings[name]).absolute()) for name in FILES if settings.get(name)}
     return {**settings, **files}
 
@@ -27,16 +27,17 @@ def with_absolute_files(settings: Mapping[str, str]) -> dict[str, str]:
 def check_tls(
     settings: Mapping[str, str], *, has_hosts: bool, is_new: bool, has_files: bool = True
 ) -> list[str]:
-    """Check certificates before nodes run with them; returns what the user should know about them.
+    """Validate the TLS settings and certificates before nodes use them. Return any warnings.
 
     Args:
-        settings: All of the cluster's.
-        has_hosts: Whether other hosts can be part of it.
-        is_new: Whether the settings were given just now. A cluster that has run with them starts even if its
-            certificate has expired: programs on its host can still use it.
-        has_files: The files are there already; they are not if this host is about to make them.
+        settings: All settings of the cluster.
+        has_hosts: Whether other hosts can join the cluster.
+        is_new: Whether the settings were just given. A cluster that has already run with them starts even
+            with an expired certificate, because local clients can still use it.
+        has_files: Whether the files exist yet. False if this host is about to generate them.
+
     Raises:
-        InputError: clients or other hosts could not use them.
+        InputError: clients or other hosts could not connect with these settings.
     """
     if settings.get("tls-port", "0") != "0":
         raise InputError(
@@ -65,7 +66,7 @@ def check_tls(
         )
     if not has_files:
         return []
-    # Most commands have no use for it, and each start waits for its imports.
+    # Imported lazily to keep startup fast; most commands do not need it.
     from pycluster.runtime.certificates import CertificateError
 
     try:
@@ -78,7 +79,7 @@ def check_tls(
 
 
 def client_files(settings: Mapping[str, str]) -> dict[str, str] | None:
-    """The files that a client on this host needs, by redis-cli's options; None if it needs no TLS."""
+    """Return the TLS files that a local client needs, keyed by redis-cli option, or None without TLS."""
     if not settings.get("tls-cert-file"):
         return None
     files = {"cacert": settings.get("tls-ca-cert-file", "")}
@@ -88,7 +89,7 @@ def client_files(settings: Mapping[str, str]) -> dict[str, str] | None:
 
 
 def notes_on_certificate(settings: Mapping[str, str], *, has_hosts: bool) -> list[str]:
-    """Notes for `status` and `doctor` on a certificate that expires soon, or cannot be used."""
+    """Return warnings for `status` and `doctor` if the certificate expires soon or is unusable."""
     if not settings.get("tls-cert-file"):
         return []
     try:
@@ -98,7 +99,9 @@ def notes_on_certificate(settings: Mapping[str, str], *, has_hosts: bool) -> lis
 
 
 def _look_at(settings: Mapping[str, str], *, between_hosts: bool) -> tuple[str, bool]:
-    """A note on the certificate, and whether it is valid now; raises CertificateError."""
+    """Return a warning about the certificate, and whether it is currently valid. Raises
+    `CertificateError`.
+    """
     from pycluster.runtime.certificates import TlsFiles
 
     files, now_s = TlsFiles.of(settings), clock.unix_ms() / 1_000

@@ -1,4 +1,4 @@
-"""Changes one user by rules as ACL SETUSER has them, and says which rule is wrong."""
+"""Applies ACL SETUSER rules to one user, and identifies the invalid rule on error."""
 
 from collections.abc import Mapping, Sequence
 
@@ -9,18 +9,18 @@ from pycluster.supervisor.settings.settings import hash_passwords
 
 HINT = "a password is '>PASSWORD', keys are '~PATTERN', channels '&PATTERN', commands +NAME or +@CATEGORY"
 _SIGNS = (">", "<", "#", "!", "~", "%", "&", "+", "-", "(")
-"""How rules begin that are no words."""
+"""The prefixes of rules that are not keywords."""
 _OPEN_SIGNS = ("~", "%", "&", "+", "-")
-"""How those begin that may be shown: no password can be meant."""
+"""The prefixes of rules that are safe to display, because they cannot be a password."""
 
 
 def words_of_user(words: Sequence[str]) -> list[str]:
-    """A user's name and rules, which may all have been typed in one pair of quotes.
+    """Return a user's name and rules, splitting them if they were passed as one quoted argument.
 
-    Raises InputError for a missing quotation mark.
+    Raises `InputError` for an unbalanced quote.
     """
     *first, last = words
-    # A password or a selector may have blanks.
+    # A password or a selector may contain spaces.
     if len(words) > 2 or " " not in last.strip() or last.startswith(_SIGNS):
         return [*words]
     try:
@@ -30,7 +30,7 @@ def words_of_user(words: Sequence[str]) -> list[str]:
 
 
 def changed_user(settings: Mapping[str, str], name: str, rules: Sequence[str]) -> str:
-    """The line of a user with these rules as well, as in an ACL file; raises InputError for a wrong one."""
+    """Return a user's ACL file line after applying `rules`. Raises `InputError` for an invalid rule."""
     if not name or any(each.isspace() or each == "\0" for each in name):
         raise InputError("Usernames can't contain spaces or null characters")
     quoted, present = join_words([name]), each_line(settings.get(USERS, ""))
@@ -46,7 +46,7 @@ def changed_user(settings: Mapping[str, str], name: str, rules: Sequence[str]) -
 
 
 def _applied(name: str, before: str, rules: Sequence[str]) -> tuple[str, str]:
-    """The users that there are with these rules, and what is wrong with the rules, if anything."""
+    """Apply the rules in a temporary engine. Return the resulting ACL lines and the error, if any."""
     from pycluster.node._engine import Engine, EngineError
 
     try:
@@ -59,7 +59,9 @@ def _applied(name: str, before: str, rules: Sequence[str]) -> tuple[str, str]:
 
 
 def _explained(name: str, before: str, rules: Sequence[str], problem: str) -> str:
-    """What is wrong with which rule. One that may be a password without its sign is not shown."""
+    """Build an error that identifies the invalid rule. A rule that might be a password without its `>` is not
+    shown.
+    """
     if name.startswith(_SIGNS) or name in ("on", "off", "nopass", "reset"):
         return "the user's name comes first, then the rules: `acl set ada on '>PASSWORD' '~*' +@read`"
     number = next(end for end in range(1, len(rules) + 1) if _applied(name, before, rules[:end])[1])

@@ -1,4 +1,4 @@
-"""The users in a cluster's settings, and how later options change them."""
+"""The ACL users in a cluster's settings, and how later options change them."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -17,10 +17,9 @@ from pycluster.supervisor.errors import InputError
 
 
 def with_users(before: Mapping[str, str], up_options: Mapping[str, str]) -> dict[str, str]:
-    """The new options, with what follows from them for the users, who are defined in one place, by the newest
-    option.
+    """Return the new options, adjusted so that users have a single source: the most recently given option.
 
-    The default user stays as it is until it is named: adding a user doesn't open the cluster to everybody.
+    The default user is unchanged unless it is listed, so adding a user does not open the cluster to everyone.
     """
     up_options = dict(up_options)
     if up_options.get("aclfile") and before.get(USERS):
@@ -38,19 +37,19 @@ def with_users(before: Mapping[str, str], up_options: Mapping[str, str]) -> dict
 
 
 def default_line(settings: Mapping[str, str]) -> str:
-    """The default user's line in the settings or in the ACL file; empty if there is none."""
+    """Return the default user's line from the settings or the ACL file, or an empty string."""
     lines = settings.get(USERS, "")
     if path := settings.get("aclfile"):
         try:
             lines = lines_of_file(Path(path).read_bytes())
         except (OSError, TextEncodingError):
-            # Whoever needs the file says what is wrong with it.
+            # Errors in the file are reported by the code that loads it.
             return ""
     return next((line for line in each_line(lines) if user_name(line) == DEFAULT_USER), "")
 
 
 def check_password(settings: Mapping[str, str], up_options: Mapping[str, str]) -> None:
-    """Raises InputError for a new password that the next start would replace by the old one."""
+    """Raise `InputError` for a new password that the ACL file would override at the next start."""
     if "requirepass" in up_options and settings.get("aclfile") and default_line(settings):
         raise InputError(
             f"the default user is in {settings['aclfile']}: change its password there, and have the nodes "
@@ -59,13 +58,13 @@ def check_password(settings: Mapping[str, str], up_options: Mapping[str, str]) -
 
 
 def lets_in(settings: Mapping[str, str], password: str) -> bool:
-    """Whether the default user's line has this password; an empty one: needs none."""
+    """True if the default user's line has this password. An empty password matches `nopass`."""
     login = with_password(f"{DEFAULT_USER} ", password).rpartition(" ")[2]
     return login in default_line(settings).rpartition(" resetpass ")[2].split(" ")
 
 
 def check_no_acl_file(settings: Mapping[str, str]) -> None:
-    """Raises InputError if the users are in a file, which says alone who there is."""
+    """Raise `InputError` if the users come from an ACL file, which is then their only source."""
     if aclfile := settings.get("aclfile"):
         raise InputError(
             f"its users are in {aclfile}: change them there, and have its nodes read it by `ACL LOAD`"
@@ -73,6 +72,6 @@ def check_no_acl_file(settings: Mapping[str, str]) -> None:
 
 
 def lost_users(before: str, after: str) -> list[str]:
-    """The names of users that the new lines do not have."""
+    """Return the names of the users in `before` that are missing from `after`."""
     names = {user_name(line) for line in each_line(after)}
     return [name for line in each_line(before) if (name := user_name(line)) not in (*names, DEFAULT_USER)]

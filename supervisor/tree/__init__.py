@@ -1,1 +1,1 @@
-"""The living processes of one host, from their first start to their end."""
+"""Supervises the processes of one host, from startup to shutdown."""

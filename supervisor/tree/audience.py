@@ -1,4 +1,4 @@
-"""The user who watches a supervisor come up, and the commands to show."""
+"""The options for the startup output of `up`."""
 
 from collections.abc import Mapping
 
@@ -7,21 +7,20 @@ import attrs
 
 @attrs.frozen(kw_only=True)
 class Audience:
-    """The user's side of `up`.
+    """The details that `up` displays to the user.
 
     Attributes:
-        started_ms: When the user asked (monotonic clock), for the time that the start took.
-        look: The command that shows the state of the cluster.
-        stop: The command that stops it.
-        console: The address of the web page that shows it; empty if there is none.
+        started_ms: When the command started (monotonic clock), for reporting the startup time.
+        look: The command that shows the cluster's status.
+        stop: The command that stops the cluster.
+        console: The URL of the web console; empty if it is disabled.
         needs_password: Whether clients need a password.
-        tls_files: The files that clients need for TLS (``client_files``); None if they do not use it.
-        metrics_port: Where this host serves /metrics; 0: nowhere.
-        maxclients: How many clients each node should accept; 0 if that does not matter.
+        tls_files: The files that clients need for TLS (`client_files`); None without TLS.
+        metrics_port: The port of `/metrics`; 0 if it is disabled.
+        maxclients: The number of clients that each node should accept; 0 skips the check.
         origin: Whether the cluster was created or loaded, and where; empty to omit the line.
-        stays: The user keeps watching once all nodes serve. Otherwise the output goes to the log, which has
-            all
-            of it already.
+        stays: Whether `up` stays in the foreground once all nodes serve. Otherwise later output is dropped,
+            because it would go to the log, which already has it.
     """
 
     started_ms: int

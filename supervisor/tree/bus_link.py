@@ -1,7 +1,7 @@
-"""Tells the bus which runs of nodes have started, and which have ended.
+"""Notifies the bus when node incarnations start and exit.
 
-The connection may break and the bus may restart at any time. So after every connection the whole present
-state is sent, one message a node, and then each change at once.
+The connection may break and the bus may restart at any time. So each new connection first sends the full
+current state, one message per node, followed by every change as it happens.
 """
 
 import logging
@@ -20,10 +20,10 @@ RECONNECT_MAX_S = 0.05
 
 
 class BusLink:
-    """Reports starts and ends of nodes; the newest report on each node is kept until it is sent."""
+    """Reports node starts and exits to the bus, retaining the latest report for each node."""
 
     def __init__(self, socket_path: Path, on_connect: Callable[[], None]) -> None:
-        """``on_connect`` is called whenever a connection to the bus is up."""
+        """`on_connect` is called each time a connection to the bus is established."""
         self._path = socket_path
         self._on_connect = on_connect
         self._latest: dict[str, NodeStarted | NodeExited] = {}
@@ -31,20 +31,22 @@ class BusLink:
         self._wake = trio.Event()
 
     def node_started(self, node_id: str, run_id: str, pid: int) -> None:
-        """This run of the node lives now."""
+        """Report that this incarnation of the node has started."""
         self._tell(node_id, NodeStarted(node_id=node_id, run_id=run_id, pid=pid))
 
     def node_exited(self, node_id: str, run_id: str, exit_status: int | None) -> None:
-        """This run of the node has ended; ``exit_status`` as from waitpid, None if unknown."""
+        """Report that this incarnation of the node has exited. `exit_status` is as from `waitpid`, or None if
+        unknown.
+        """
         self._tell(node_id, NodeExited(node_id=node_id, run_id=run_id, exit_status=exit_status))
 
     def forget(self, node_id: str) -> None:
-        """The node has left the cluster, so the bus does not know it any more."""
+        """Stop reporting a node that has left the cluster and is no longer known to the bus."""
         self._latest.pop(node_id, None)
         self._unsent.pop(node_id, None)
 
     async def run(self) -> None:
-        """Keep the connection up, until cancelled."""
+        """Maintain the connection until cancelled."""
         delay_s = RECONNECT_FIRST_S
         while True:
             try:

@@ -1,4 +1,4 @@
-"""The children of a supervisor, the bus and the nodes, and what happens to them."""
+"""The supervisor's children (the bus and the nodes), with their states and lifecycle events."""
 
 import enum
 from collections.abc import Callable
@@ -26,13 +26,16 @@ class State(enum.StrEnum):
 
 @attrs.define(eq=False, kw_only=True)
 class Child:
-    """The bus or a node, which the supervisor keeps alive by one process after the other; ``plan`` is None
-    for the bus.
+    """The bus or a node, which the supervisor keeps running across process restarts.
 
-    ``filled`` is set once there has been a process; ``serves`` is set, and replaced, as processes come and
-    go. ``ended`` is set when the process has ended and its exit status is known, if it ever will be. When the
-    node has ``left``, no process is started any more. It ``leaves_dump`` if that is for its next run alone.
-    ``trouble`` is what people should know about its last end.
+    Attributes:
+        plan: The node's configuration; None for the bus.
+        trouble: A diagnosis of the last crash, for the user.
+        leaves_dump: Whether the snapshot saved on exit is meant only for the next start.
+        filled: Set once the first process has been started or adopted.
+        ended: Set when the process has exited and its exit status has been collected, if it is available.
+        left: Set when the node has left the cluster. It is not restarted afterwards.
+        serves: Set while the process is serving, and replaced by a new event when it exits.
     """
 
     name: str
@@ -58,12 +61,12 @@ class Child:
 
     @property
     def served_ms(self) -> int:
-        """How long the process has served."""
+        """How long the process has been serving."""
         return 0 if self.serving_since_ms is None else clock.monotonic_ms() - self.serving_since_ms
 
 
 class Happening(enum.Enum):
-    """An event in the life of a child."""
+    """A lifecycle event of a child."""
 
     STARTED = enum.auto()
     ADOPTED = enum.auto()

@@ -1,4 +1,4 @@
-"""Watches a cluster come up: when it serves, and why it does not."""
+"""Monitors cluster startup: waits until the cluster serves, or diagnoses why it does not."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
@@ -17,30 +17,30 @@ from pycluster.supervisor.tree.children import Child, Happening, State
 from pycluster.supervisor.tree.tree import ProcessTree
 from pycluster.supervisor.wording import few
 
-# A busy machine may take long to load what processes are forked from; their own time begins after that.
+# The fork server may take long to load on a busy machine, so the startup timeout only begins with the first
+# process.
 FIRST_PROCESS_S = 120
-# How long a cluster may take to come up: so much, and a little more for every node. A busy machine may take
-# longer, as long as further nodes come within this time.
+# The startup timeout is a base plus an allowance per node. It is extended for as long as another node starts
+# serving every `COMING_S`.
 START_TIMEOUT_S = 30
 START_TIMEOUT_PER_NODE_S = 0.1
 COMING_S = 10
-# A node that dies this often before the cluster has come up once will not come up at all.
+# A node that crashes this often during startup is considered unable to start.
 START_DEATHS_MAX = 4
-# Others may have the data of such a node. They take over when it has been away for the node timeout, and have
-# so much longer for that.
+# Such a node's replicas take over after the node timeout. This is the extra time allowed for that failover.
 TAKING_OVER_S = 5
 LOOK_INTERVAL_S = 0.25
-# Hosts that start together need no longer to find each other.
+# Enough time for hosts that start together to find each other.
 OTHERS_S = 10
 
 
 class ComingUp:
-    """Watches the nodes until the cluster serves.
+    """Monitors the nodes until the cluster serves.
 
     Args:
-        directory: The cluster's.
-        tree: Its processes.
-        ask: Gathers the present state.
+        directory: The cluster directory.
+        tree: The cluster's processes.
+        ask: Returns a current cluster report.
     """
 
     def __init__(
@@ -52,25 +52,26 @@ class ComingUp:
         self._was_up_before = directory.bus_log.exists()
         logs = map(self._log_of, (tree.bus, *tree.nodes))
         self._logged_bytes = {path: size_of(path) for path in logs}
-        """The size of each log at the beginning: what is in it then is from earlier processes."""
+        """The initial size of each log. Content before that offset comes from earlier processes."""
         self._begun = trio.Event()
         self._broken = trio.Event()
         self.awaited = ""
-        """The other hosts that the nodes wait for, if that is why the cluster does not serve yet."""
+        """Describes the other hosts that the nodes are waiting for, if that is what blocks startup."""
 
     def handle(self, each: Child, happening: Happening) -> None:
-        """Something has happened to a process while the cluster is not up yet."""
+        """Handle a child's lifecycle event during startup."""
         self._begun.set()
         if happening in _ENDS and each.restarts + 1 >= START_DEATHS_MAX:
             self._broken.set()
 
     async def wait(self, stop_wanted: trio.Event) -> str:
-        """Return when the cluster serves, or will as soon as other hosts are there, or a stop is wanted.
+        """Wait until the cluster serves, is only waiting for other hosts, or a stop is requested.
 
         Returns:
-            What is wrong with nodes whose data others serve; empty if all serve.
+            The problem of any failed nodes whose data is served by other nodes; empty if all nodes serve.
+
         Raises:
-            StartError: it will not come up.
+            StartError: the cluster failed to start.
         """
         await _first_of(FIRST_PROCESS_S, stop_wanted.wait, self._begun.wait)
         ends = (stop_wanted.wait, self._broken.wait, self._tree.wait_serving, self._miss_hosts)
@@ -86,7 +87,7 @@ class ComingUp:
         raise error
 
     async def _miss_hosts(self) -> None:
-        """Return when all processes are there, and only other hosts are missing."""
+        """Return once all local processes are running and only other hosts are missing."""
         await trio.sleep(OTHERS_S)
         while True:
             if self._are_all_there() and (awaited := others_needed(self._directory)):
@@ -100,7 +101,7 @@ class ComingUp:
         )
 
     def error(self) -> StartError:
-        """The error that names the processes that do not serve, and why as far as that is known."""
+        """Build the error that names the processes that are not serving, with the cause if it is known."""
         late = self._late()
         problem = next((each.problem for each in late if each.problem), None)
         if problem is not None:
@@ -114,15 +115,15 @@ class ComingUp:
         return [each for each in (self._tree.bus, *self._tree.nodes) if each.state is not State.SERVING]
 
     def _patience_s(self) -> float:
-        """How much longer to wait for a cluster that has had its time; 0: no longer."""
+        """Return how much longer to wait after the startup timeout has expired; 0 gives up."""
         if self._tree.is_loading:
-            # That takes as long as the data is large.
+            # Loading time depends on the size of the data, so it has no limit.
             return COMING_S
         newest_ms = max((each.serving_since_ms or 0 for each in self._tree.nodes), default=0)
         return max(COMING_S - (clock.monotonic_ms() - newest_ms) / 1_000, 0)
 
     async def _is_served(self, stop_wanted: trio.Event) -> bool:
-        """Whether the living nodes take over from the others; they need some time for it."""
+        """Wait for the running nodes to take over from the failed ones. Return True if they do."""
         timeout_s = rules_of(self._tree.config.settings)["node_timeout_ms"] / 1_000 + TAKING_OVER_S
         deadline_s = trio.current_time() + timeout_s
         while any(each.serves.is_set() for each in self._tree.nodes) and not stop_wanted.is_set():
@@ -135,7 +136,7 @@ class ComingUp:
         return stop_wanted.is_set()
 
     def _last_words(self, late: Sequence[Child]) -> str:
-        # Who cannot write has no last words.
+        # A process that cannot write to disk cannot have logged its error.
         if problem := disk_problem(self._directory.path):
             return f": {problem}"
         for each in late:
@@ -149,7 +150,7 @@ class ComingUp:
 
 
 async def _first_of(timeout_s: float, *waits: Callable[[], Awaitable[None]]) -> None:
-    """Return when the first of these does, or the time is over."""
+    """Wait until the first of `waits` returns or the timeout expires."""
 
     async def end_after(wait: Callable[[], Awaitable[None]]) -> None:
         await wait()
@@ -162,7 +163,7 @@ async def _first_of(timeout_s: float, *waits: Callable[[], Awaitable[None]]) -> 
 
 
 def start_timeout_s(nodes: int) -> float:
-    """How long this many nodes may take until they serve."""
+    """Return the startup timeout for this many nodes."""
     return START_TIMEOUT_S + START_TIMEOUT_PER_NODE_S * nodes
 
 

@@ -1,4 +1,4 @@
-"""Has this host's nodes follow the settings that the cluster gives all nodes, as the bus hears of them."""
+"""Applies cluster-wide settings to this host's nodes as the bus receives them."""
 
 import logging
 from collections.abc import Collection
@@ -31,19 +31,19 @@ log = logging.getLogger(__name__)
 
 RECONNECT_S = 0.1
 RETRY_S = 5.0
-"""How long to wait after a change that failed, as with a full disk."""
+"""Delay before retrying a change that failed, for example on a full disk."""
 FOLLOWED_S = 3.0
-"""How long whoever has made a change waits for its nodes; they may be busy for longer."""
+"""How long the author of a change waits for this host's nodes. Busy nodes may apply it later."""
 
 
 class CommonFollower:
-    """Follows the charter's settings while :meth:`run` runs.
+    """Applies the cluster map's settings while `run` is active.
 
     Args:
-        directory: The cluster's.
-        tree: Its processes.
-        missed: Takes care of nodes that do not answer.
-        changing: A lock that is held while settings change.
+        directory: The cluster directory.
+        tree: The cluster's processes.
+        missed: Retries the nodes that do not respond.
+        changing: The lock that is held while settings change.
     """
 
     def __init__(
@@ -59,7 +59,7 @@ class CommonFollower:
         self._has_followed = trio.Event()
 
     async def run(self) -> None:
-        """Hear of changes from the bus, whichever runs, until cancelled."""
+        """Subscribe to settings changes from the bus until cancelled, reconnecting when it restarts."""
         while True:
             try:
                 async with FrameStream(await trio.open_unix_socket(self._directory.bus_socket)) as frames:
@@ -69,9 +69,9 @@ class CommonFollower:
             await trio.sleep(RECONNECT_S)
 
     async def wait_followed(self, since: int) -> tuple[str, bool]:
-        """Return when the nodes have later settings than those of this version, or after some seconds.
+        """Wait up to `FOLLOWED_S` for the nodes to apply settings newer than version `since`.
 
-        The text is what has gone wrong, if anything; then comes whether nodes refuse these settings.
+        Returns the problems as text, if any, and whether nodes rejected the settings.
         """
         with trio.move_on_after(FOLLOWED_S):
             while self._version <= since:
@@ -80,8 +80,8 @@ class CommonFollower:
         return "; ".join(self._problems) or "its nodes follow as soon as they can", self._is_refused
 
     async def _listen(self, frames: FrameStream) -> None:
-        # An earlier bus closes a connection that begins with a message that it does not know, and only
-        # answers a later one with an error. It will be replaced, and the connection ends then.
+        # An older bus closes the connection if the first message is unknown, but only replies with an error
+        # to a later one. The connection then ends when that bus is replaced.
         await frames.send(encode(BusStatusRequest(with_nodes=False)))
         await frames.send(encode(FollowSettings(number=0)))
         while (frame := await frames.receive()) is not None:
@@ -107,7 +107,7 @@ class CommonFollower:
         self._has_followed = trio.Event()
 
     async def _change(self, after: ClusterConfig) -> list[str]:
-        """Give the nodes their new settings; returns what they have against these."""
+        """Apply the new settings to the nodes, and return the problems that they report."""
         before = self._tree.config
         self._is_refused = False
         if after.common == before.common:
@@ -119,8 +119,8 @@ class CommonFollower:
         }
         for line in describe_changes(before.settings, after.settings):
             log.info("on all hosts: %s", line)
-        # What starts meanwhile has the new settings. The file comes last: the successor of a supervisor that
-        # ends before that begins again.
+        # Processes that start in the meantime get the new settings. The file is written last, so that the
+        # next supervisor redoes the change if this one exits early.
         self._tree.follow(after)
         try:
             await trio.to_thread.run_sync(self._drop_own, after, names)
@@ -139,7 +139,7 @@ class CommonFollower:
         return list(outcome.problems)
 
     def _drop_own(self, after: ClusterConfig, names: Collection[str]) -> None:
-        """Have nodes forget values of their own that they have kept for their next start."""
+        """Remove the per-node overrides that nodes have saved for their next start."""
         from pycluster.node.kept_settings import follow_users
 
         settings = [name for name in names if not name.startswith(COMMON_USER)]

@@ -1,6 +1,6 @@
-"""The output of `up`: a table that fills as nodes come, how to connect, then a line for whatever happens.
+"""The output of `up`: a table of nodes as they start, connection instructions, then one line per event.
 
-On a terminal the table is redrawn in place (rich); elsewhere each node is a line, printed when it serves.
+On a terminal the table is redrawn in place with rich. Otherwise each node's row is printed once it serves.
 """
 
 import sys
@@ -26,16 +26,16 @@ STATE_STYLES = {SERVING: "green", "starting": "yellow", "loading": "yellow", "re
 
 
 class Display(ABC):
-    """Shows one run of a supervisor; made by :func:`make_display`."""
+    """Displays the progress of one supervisor run. Create it with `make_display`."""
 
     def __init__(self, audience: Audience) -> None:
         self._audience = audience
         self._is_ready = False
 
     def happened(self, child: "Child", happening: "Happening", report: ClusterReport) -> None:
-        """Something happened to a child; ``report`` is the present state."""
+        """Display a child's lifecycle event. `report` is the current cluster state."""
         if child.plan is None and happening.name == "SERVING" and not child.restarts:
-            # The first bus is of no interest, as clients need none; one that replaces another is.
+            # Clients do not need the bus, so only its restarts are shown, not its first start.
             return
         if self._is_ready:
             self._say_later(f"{_wall_time()}  {describe(child, happening)}")
@@ -45,10 +45,10 @@ class Display(ABC):
     def ready(
         self, report: ClusterReport, *, problem: str = "", awaited: str = "", unwritten: Sequence[str] = ()
     ) -> None:
-        """The cluster serves: show the last state of the table, and how to connect.
+        """Show the final table and the connection instructions once startup is complete.
 
-        ``problem`` is what keeps some nodes from serving; ``awaited`` names the other hosts that all of them
-        wait for. ``unwritten`` says which nodes have no file that new settings require.
+        `problem` explains why some nodes are not serving. `awaited` names the other hosts that all nodes are
+        waiting for. `unwritten` lists the nodes that failed to write a newly required persistence file.
         """
         self._finish_table(report)
         self._is_ready = True
@@ -87,7 +87,7 @@ class Display(ABC):
             self._say("(ulimit -n raises the limit for the next start)")
 
     def stopping(self, *, saves: bool, notes: Sequence[str] = ()) -> None:
-        """A stop was asked for; with ``saves``, nodes write their data to disk first."""
+        """Announce the shutdown. With `saves`, the nodes write their data to disk first."""
         how = "; the nodes save their data first (Ctrl-C again stops them at once)" if saves else ""
         self.close()
         self._say_later(f"stopping{how}")
@@ -95,11 +95,11 @@ class Display(ABC):
             self._say_later(note)
 
     def stopped(self) -> None:
-        """All processes have ended."""
+        """Announce that all processes have exited."""
         self._say_later("stopped")
 
     def close(self) -> None:  # noqa: B027 - only a live table has something to let go of
-        """Restore the terminal; may be called twice."""
+        """Restore the terminal. Idempotent."""
 
     @abstractmethod
     def _progress(self, child: "Child", happening: "Happening", report: ClusterReport) -> None: ...
@@ -116,7 +116,7 @@ class Display(ABC):
 
 
 class PlainDisplay(Display):
-    """One line for every node when it serves, for pipes and log files."""
+    """Prints one line per node once it serves, for pipes and log files."""
 
     def __init__(self, audience: Audience) -> None:
         super().__init__(audience)
@@ -130,8 +130,8 @@ class PlainDisplay(Display):
             self._say(describe(child, happening))
         elif happening.name == "SERVING" and child.name not in self._shown:
             node = next(node for node in report.nodes if node.name == child.name)
-            # Primaries on other hosts have longer names, and slots that have moved are in pieces. Mostly all
-            # of that is known when the first one serves.
+            # Remote primaries have longer names, and migrated slots form several ranges. Both are usually
+            # known by the time the first node serves.
             self._widths = [
                 max(width, *(len(column.cell(each)) for each in report.nodes))
                 for width, column in zip(self._widths, COLUMNS, strict=True)
@@ -146,7 +146,7 @@ class PlainDisplay(Display):
 
 
 class LiveDisplay(Display):
-    """A table redrawn in place."""
+    """Redraws a table in place, for terminals."""
 
     def __init__(self, audience: Audience) -> None:
         super().__init__(audience)
@@ -154,7 +154,7 @@ class LiveDisplay(Display):
 
         from pycluster.supervisor.terminal import Terminal
 
-        # Redrawn when something happens and not by a thread: nothing may run beside the event loop.
+        # Refresh on events instead of from a thread, so that nothing runs concurrently with the event loop.
         self._live = Live(console=Terminal(), auto_refresh=False)
         self._live.start()
 
@@ -170,12 +170,12 @@ class LiveDisplay(Display):
 
 
 def make_display(audience: Audience) -> Display:
-    """The display that suits standard output."""
+    """Return the display that suits standard output."""
     return LiveDisplay(audience) if sys.stdout.isatty() else PlainDisplay(audience)
 
 
 def describe(child: "Child", happening: "Happening") -> str:
-    """One line on what happened to a child."""
+    """Describe a child's lifecycle event in one line."""
     match happening.name:
         case "STARTED":
             text = f"started, pid {child.identity.pid}" if child.identity else "started"
@@ -195,11 +195,11 @@ def describe(child: "Child", happening: "Happening") -> str:
 
 
 def rich_table(report: ClusterReport, *, width: int) -> "Table":
-    """The nodes as a table for a terminal of this width."""
+    """Build the node table for a terminal of this width."""
     from rich.table import Table
     from rich.text import Text
 
-    # No titles beyond the edge and no padding there: the table is as wide as the one that `status` shows.
+    # Without edge padding or overflowing titles, the table is as wide as the one in `status`.
     table = Table(box=None, header_style="bold", pad_edge=False)
     columns = fitting(COLUMNS, report.nodes, width=width)
     for column in columns:

@@ -1,7 +1,7 @@
-"""Has a replica take over before the primary of an earlier version is told to end.
+"""Switches over to a replica before a primary that runs an older version is stopped.
 
-Such a node closes connections on which clients still wait for the confirmation of a write. After a hand-over
-there are none.
+Such a node closes connections whose writes are still awaiting acknowledgement. After a switchover there are
+none.
 """
 
 import logging
@@ -19,20 +19,20 @@ from pycluster.supervisor.links.probe import Target, execute
 log = logging.getLogger(__name__)
 
 HAND_OVER_S = 10.0
-"""How long to wait for the bus, which decides sooner."""
+"""Timeout for the switchover. The bus decides sooner than this."""
 FAREWELL_S = 1.0
-"""How long clients may take that have yet to hear of the change."""
+"""Grace period for clients to learn of the new primary."""
 
 
 def is_earlier(directory: ClusterDirectory, plan: NodePlan) -> bool:
-    """Whether the node's process is of a version that ends without waiting for confirmations."""
+    """True if the node runs a version that exits without waiting for pending acknowledgements."""
     return RESTART_NAME not in read_record(directory.node_file(plan)).get("formats", ())
 
 
 def hand_over_early(directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan) -> bool:
-    """Have a whole replica take over from this node, if it leads and there is one; blocks.
+    """Switch over to an in-sync replica, if this node is a primary and has one. Blocks.
 
-    Returns whether one has. If not, the node hands over by itself when it ends.
+    Returns True on success. Otherwise the node performs its own switchover when it exits.
     """
     try:
         charter = load_charter(directory)

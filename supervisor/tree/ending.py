@@ -1,4 +1,4 @@
-"""Ends a node that is to start again, and makes sure that its data is somewhere by then."""
+"""Shuts a node down for a restart without losing its data."""
 
 from functools import partial
 
@@ -22,10 +22,10 @@ async def ask_to_restart(
     is_alone: bool,
     is_forced: bool,
 ) -> None:
-    """Have the node hand over or write its data, and end; the child records what the next start has to know.
+    """Make the node switch over or save its data, and exit. Records on `node` what the next start needs.
 
     Raises:
-        StartError: it cannot keep its data, and keeps serving.
+        StartError: the node cannot preserve its data, so it keeps serving.
     """
     node.restart_wanted = True
     target = Target.to(config, plan)
@@ -34,7 +34,7 @@ async def ask_to_restart(
         hand_over = partial(hand_over_early, directory, config, plan)
         if await trio.to_thread.run_sync(hand_over):
             await trio.sleep(FAREWELL_S)
-    # It would end without its data.
+    # An old node without a replica or persistence would otherwise lose its data.
     node.leaves_dump = is_old and is_alone and not (is_forced or config.has_files)
     end = partial(ask_to_end, target, saves=node.leaves_dump, is_forced=is_forced)
     if refusal := await trio.to_thread.run_sync(end):

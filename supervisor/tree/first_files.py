@@ -1,4 +1,4 @@
-"""Waits for files that new settings require, where `up` has also started the supervisor."""
+"""Waits for newly required persistence files when `up` has also started the supervisor."""
 
 from collections.abc import Mapping
 
@@ -12,9 +12,9 @@ from pycluster.supervisor.plan.first_files import LOOK_INTERVAL_S, FirstFile, lo
 async def wait_written(
     directory: ClusterDirectory, files: Mapping[NodePlan, FirstFile], stop_wanted: trio.Event
 ) -> list[str]:
-    """Return when each file is complete or given up, or the cluster is to stop.
+    """Wait until every file is complete or has failed, or until a stop is requested.
 
-    Returns a line for each node without a complete file.
+    Returns a message for each node without a complete file.
     """
     while (left := unwritten(files.values())) and not stop_wanted.is_set():
         await trio.to_thread.run_sync(look, left)

@@ -1,8 +1,8 @@
-"""Adds nodes to a running cluster, and removes them.
+"""Adds nodes to a running cluster and removes them.
 
-Each step leaves something on disk with which the next supervisor can continue. A node that joins is first in
-``cluster.json``, then in the charter, and then it starts. One that leaves is marked in ``cluster.json``, then
-removed from the charter, and ended; its files go before its line in ``cluster.json`` does.
+Each step is persisted, so that the next supervisor can resume after a crash. A joining node is added to
+`cluster.json`, then to the cluster map, and then started. A leaving node is marked in `cluster.json`, removed
+from the cluster map and stopped; its files are deleted before its entry in `cluster.json`.
 """
 
 import logging
@@ -38,23 +38,23 @@ from pycluster.supervisor.wording import few, listed
 log = logging.getLogger(__name__)
 
 DECISION_TIMEOUT_S = 30.0
-"""How long to wait for the bus, which takes less for any answer."""
+"""Timeout for the bus, which always replies sooner than this."""
 FAREWELL_S = 1.0
 START_TIMEOUT_S = 30.0
-"""How long new nodes may take until they serve."""
+"""Timeout for new nodes to start serving."""
 
 
 class RefusedError(SupervisorError):
-    """The cluster cannot do without a node, or cannot take it in; the text says why."""
+    """The cluster refused to add or remove a node. The message gives the reason."""
 
 
 class Growth:
-    """Changes which nodes there are; the caller makes one change at a time.
+    """Adds and removes nodes. The caller must serialize the changes.
 
     Args:
-        directory: The cluster's.
-        tree: Its processes.
-        share_anew: Divides the memory again when nodes have joined or left; gets the configuration before.
+        directory: The cluster directory.
+        tree: The cluster's processes.
+        share_anew: Redistributes the memory budget after a change. It receives the previous config.
     """
 
     def __init__(
@@ -68,7 +68,7 @@ class Growth:
         self._share_anew = share_anew
 
     async def handle_add(self, request: dict[str, Any]) -> dict[str, Any]:
-        """`add-node`: plan the nodes, and add them."""
+        """Handle `add-node`: plan the nodes and add them."""
         wish, config = NewNodes.from_plain(request), self._tree.config
         charter = await trio.to_thread.run_sync(load_charter, self._directory)
         plans = await trio.to_thread.run_sync(wish.plans, config, charter)
@@ -80,7 +80,9 @@ class Growth:
         return {"t": "Done", "joined": names(plans), "replicated": replicated}
 
     async def handle_remove(self, request: dict[str, Any]) -> dict[str, Any]:
-        """`remove-node`: remove a node without slots; its replicas move to other shards, or leave too."""
+        """Handle `remove-node` for a node without slots. Its replicas move to other shards or are removed
+        too.
+        """
         config = self._tree.config
         plan = config.node(str(request.get("node")))
         charter = await trio.to_thread.run_sync(load_charter, self._directory)
@@ -99,10 +101,10 @@ class Growth:
         return {"t": "Done", "left": names(departure.leaving), "moved": moved}
 
     async def _move(self, replica: MemberRecord, primary: MemberRecord, *, is_away: bool) -> None:
-        """Have a replica follow another primary; one that ``is_away`` does so when it is back.
+        """Assign a replica to another primary. With `is_away`, this takes effect when its host returns.
 
         Raises:
-            SupervisorError: it cannot.
+            SupervisorError: the replica cannot be moved.
         """
         if is_away:
             await self._ask(MoveReplica(node_id=replica.node_id, shard_id=primary.shard_id))
@@ -116,13 +118,13 @@ class Growth:
         memcached_ports: tuple[MemcachedPort, ...] | None = None,
         defers_shares: bool = False,
     ) -> None:
-        """Add nodes and start them; returns once they serve.
+        """Add and start nodes, and wait until they serve.
 
-        ``memcached_ports`` are those that the cluster has from then on; None: the present ones.
-        With ``defers_shares``, existing nodes keep their share of `--cache` until the caller updates it.
+        `memcached_ports` replaces the cluster's memcached ports; None leaves them unchanged. With
+        `defers_shares`, existing nodes keep their share of `--cache` until the caller updates it.
 
         Raises:
-            SupervisorError: they do not, and nothing has changed.
+            SupervisorError: the nodes could not be added, and the change was rolled back.
         """
         before = self._tree.config
         after = before.with_nodes(plans)
@@ -142,7 +144,7 @@ class Growth:
         with trio.move_on_after(START_TIMEOUT_S):
             await self._tree.wait_serving(plans)
             if adoption.bus_facts(before) != adoption.bus_facts(after):
-                # It holds the sockets of new plain ports as well.
+                # The bus must also hold the sockets of new plain ports.
                 await self._tree.wait_able()
                 await self._tree.restart_bus()
             if not defers_shares:
@@ -153,21 +155,21 @@ class Growth:
         raise StartError(f"{few(names(plans))} did not serve after {timeout_s}, and have left again")
 
     async def remove(self, plans: Sequence[NodePlan], *, drops_data: bool = False) -> None:
-        """Remove nodes with their files; a plain port ends with them only if that ``drops_data``.
+        """Remove nodes and delete their files. Removing a plain port's shard requires `drops_data`.
 
         Raises:
-            RefusedError: the cluster cannot do without them, and nothing has changed.
-            SupervisorError: the bus does not answer; the next supervisor continues the removal.
+            RefusedError: the cluster needs the nodes. Nothing was changed.
+            SupervisorError: the bus does not respond. The next supervisor resumes the removal.
         """
         leaving = [attrs.evolve(plan, is_leaving=True) for plan in plans]
         self._directory.write(self._tree.config.with_nodes(leaving))
         await self._complete_removal(leaving, drops_data=drops_data)
 
     async def complete_joins(self) -> None:
-        """Add nodes that another supervisor has entered; the bus may be an older process than this.
+        """Finish adding the nodes that a previous supervisor configured. The bus may predate this process.
 
         Raises:
-            SupervisorError: they cannot join.
+            SupervisorError: the nodes cannot join.
         """
         await self._tree.bus.serves.wait()
         config = self._tree.config
@@ -176,7 +178,7 @@ class Growth:
                 self._directory.bus_socket, BusStatusRequest(), BusStatus, timeout_s=DECISION_TIMEOUT_S
             )
         except NoStatusError as exc:
-            # The one that takes its place knows them.
+            # The bus that replaces this one will know the nodes from its state file.
             log.info("the bus does not say who is a member: %s", exc)
             return
         members = {each.record.node_id for each in status.nodes}
@@ -186,10 +188,10 @@ class Growth:
             await self._share_anew(config.without_nodes([plan.node_id for plan in missing]))
 
     async def complete_removals(self) -> None:
-        """Continue removals that another supervisor has begun; the other nodes serve.
+        """Resume the removals that a previous supervisor started. The remaining nodes must be serving.
 
         Raises:
-            SupervisorError: the cluster cannot do without the nodes any more.
+            SupervisorError: the cluster now needs the nodes.
         """
         if leaving := [plan for plan in self._tree.config.nodes if plan.is_leaving]:
             log.info("%s leave now", few(names(leaving)))
@@ -208,11 +210,12 @@ class Growth:
             self._tree.follow(config)
             self._tree.grow()
             raise
-        # Clients that do not know it yet are sent on: some wait for longer when nobody answers.
+        # Keep redirecting clients with stale slot maps for a moment; some stall for longer if nothing
+        # answers.
         await trio.sleep(FAREWELL_S)
         await self._tree.remove(node_ids)
         await trio.to_thread.run_sync(self._clear, leaving)
-        # Another supervisor may have marked them, and the others go by what there was with them.
+        # A previous supervisor may have marked them as leaving, but the other nodes' shares still count them.
         before = self._tree.config.with_nodes(attrs.evolve(plan, is_leaving=False) for plan in leaving)
         config = before.without_nodes(node_ids)
         if ports := {plan.plain_port for plan in leaving if plan.plain_port}:
@@ -221,33 +224,33 @@ class Growth:
         self._directory.write(config)
         self._tree.follow(config)
         if adoption.bus_facts(before) != adoption.bus_facts(config):
-            # Nobody listens there any more.
+            # Close the sockets of the removed ports.
             self._tree.open_ports(config)
             await self._tree.restart_bus()
         await self._share_anew(before)
 
     def _clear(self, plans: Sequence[NodePlan]) -> None:
-        """End processes that an earlier supervisor has left running, and delete the nodes' files; blocks."""
+        """Stop any processes that a previous supervisor left running, and delete the nodes' files. Blocks."""
         for plan in plans:
             if (living := adoption.living_node(self._directory, plan)) is not None:
                 end_without_saving(Target.to(self._tree.config, plan), living.identity)
             try:
                 shutil.rmtree(self._directory.node_directory(plan))
             except FileNotFoundError:
-                # An earlier supervisor has deleted them.
+                # A previous supervisor already deleted them.
                 pass
             except OSError as exc:
                 log.warning("files of %s are left: %s", plan.name, exc)
             remove_dead(self._directory.path, [plan.port])
 
     async def _ask(self, question: AdmitNodes | ReleaseNodes | MoveReplica) -> None:
-        """Have the bus change the membership.
+        """Send a membership change to the bus.
 
-        A bus that doesn't answer is replaced: it hangs, or is of a version that does not know the question.
+        A bus that does not reply is restarted, because it is hung or too old to support the request.
 
         Raises:
-            RefusedError: it refuses, and says why.
-            SupervisorError: the other one does not answer either.
+            RefusedError: the bus rejected the change.
+            SupervisorError: the restarted bus does not reply either.
         """
         try:
             answer = await self._ask_once(question)
@@ -267,7 +270,9 @@ class Growth:
 
 
 def replicate(config: ClusterConfig, replica: MemberRecord, primary: MemberRecord) -> None:
-    """Have a replica follow another primary; blocks until it is decided. Raises SupervisorError."""
+    """Assign a replica to another primary, and block until the change is committed. Raises
+    `SupervisorError`.
+    """
     name = name_of_member(replica, config)
     command = ("CLUSTER", "REPLICATE", primary.node_id)
     target = Target.anywhere(config, replica.host, replica.port)

@@ -1,4 +1,4 @@
-"""The password by which nodes that were started one by one admit each other to a cluster."""
+"""The password with which individually started nodes authenticate when they join a cluster."""
 
 from collections.abc import Mapping
 from hashlib import sha256
@@ -16,17 +16,17 @@ PROTECTED = "without a password and in protected mode, it is joined from its own
 
 
 def guest_password(config: ClusterConfig, address: str = "") -> str:
-    """The password that this host's nodes have now; empty if they need none. Blocks.
+    """Return the current join password of this host's nodes, or an empty string if none is needed. Blocks.
 
-    Whoever joins a cluster may do everything there. So the password of a user with fewer rights does not
-    count.
+    A node that joins gains full access to the cluster, so the password of a restricted user is not accepted.
 
     Args:
-        config: A cluster that ``takes_guests``.
-        address: The address of a guest that wants to join; empty if this host wants to join others.
+        config: The config of a cluster with `takes_guests`.
+        address: The address of the host that wants to join; empty if this host is the one joining.
+
     Raises:
-        InputError: nobody may join, or not from there.
-        SupervisorError: the node does not answer.
+        InputError: joining by password is not allowed, or not from that address.
+        SupervisorError: the node does not respond.
     """
     if not config.takes_guests:
         raise InputError(NOT_BY_PASSWORD)
@@ -40,7 +40,7 @@ def guest_password(config: ClusterConfig, address: str = "") -> str:
 
 
 def password_of(settings: Mapping[str, object], user: Mapping[str, object], address: str) -> str:
-    """The password according to a node's settings and its default user; raises InputError."""
+    """Derive the join password from a node's settings and its default user. Raises `InputError`."""
     flags, passwords = (_texts(user.get(name)) for name in ("flags", "passwords"))
 
     def opens(password: str) -> bool:

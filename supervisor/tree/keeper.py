@@ -1,4 +1,4 @@
-"""Keeps the children of a supervisor alive: adopts or starts each, watches it, and restarts it."""
+"""Keeps the supervisor's children running: adopts or starts each one, monitors it and restarts it."""
 
 import logging
 from collections.abc import Awaitable, Callable
@@ -24,25 +24,25 @@ from pycluster.supervisor.tree.starter import Starter
 
 log = logging.getLogger(__name__)
 
-# While nodes start, the bus is not watched, for so long at most.
+# The bus watchdog is disabled while nodes start, for at most this long.
 BUS_UNWATCHED_S = 60
-# How often a node that has just started is asked whether it serves yet.
+# Backoff for probing whether a newly started node is serving.
 PROBE_FIRST_S = 0.01
 PROBE_MAX_S = 0.5
 PROBE_GROWTH = 1.25
 
 
 class Keeper:
-    """Keeps the children of one tree alive.
+    """Keeps the children of one process tree running.
 
     Args:
-        directory: The cluster's.
-        config: What children are started with; the tree replaces it.
-        forker: Knows the exit statuses.
+        directory: The cluster directory.
+        config: The config that children are started with. The tree updates it.
+        forker: Provides exit statuses.
         starter: Adopts and starts processes.
-        link: Tells the bus of starts and ends.
-        listener: Is told what happens to each child.
-        wait_serving: Returns when all nodes serve.
+        link: Reports starts and exits to the bus.
+        listener: Receives each child's lifecycle events.
+        wait_serving: Waits until all nodes serve.
     """
 
     def __init__(
@@ -59,7 +59,7 @@ class Keeper:
         self.config = config
         self.nodes_count = len(config.staying_nodes)
         self.is_stopping = False
-        """From then on, nothing is restarted."""
+        """Once set, no child is restarted."""
         self._forker = forker
         self._starter = starter
         self._link = link
@@ -70,7 +70,7 @@ class Keeper:
         self._changed = trio.Event()
 
     async def keep(self, child: Child) -> None:
-        """Have a process for this child, until it has left or the tree is stopping."""
+        """Keep a process running for this child until it leaves the cluster or the tree stops."""
         while not (self.is_stopping or child.left.is_set()):
             try:
                 await self._fill(child)
@@ -98,13 +98,13 @@ class Keeper:
             self.tell(child, Happening.LEFT)
 
     def tell(self, child: Child, happening: Happening) -> None:
-        """Let the listener, and all who wait for changes, know what has happened."""
+        """Send an event to the listener and wake all tasks in `wait_changed`."""
         self._changed.set()
         self._changed = trio.Event()
         self._listener(child, happening)
 
     async def wait_changed(self) -> None:
-        """Return when something has happened to a child."""
+        """Wait for the next lifecycle event of any child."""
         await self._changed.wait()
 
     def _note_restart(self, child: Child) -> None:
@@ -120,7 +120,7 @@ class Keeper:
         return self._deaths.reason(child.exit_status, child.backoff.failures, log_file)
 
     async def _fill(self, child: Child) -> None:
-        """Adopt the child's process if it lives already, or start one."""
+        """Adopt the child's process if it is already running, or start one."""
         child.serving_since_ms = None
         child.state = State.STARTING
         child.ended = trio.Event()
@@ -137,7 +137,7 @@ class Keeper:
         self.tell(child, happening)
 
     async def _watch(self, child: Child) -> None:
-        """Wait for the end of the child's process, and notice meanwhile when it serves."""
+        """Wait for the child's process to exit, and detect when it starts serving."""
         identity = child.identity
         if identity is None:
             return
@@ -150,7 +150,7 @@ class Keeper:
             tasks.cancel_scope.cancel()
         child.identity = None
         child.is_loading = False
-        # Tasks that already wait for the current event go on waiting for it.
+        # Replace only an event that is set, so that existing waiters are not stranded.
         if child.serves.is_set():
             child.serves = trio.Event()
         child.exit_status = await self._forker.exit_status(identity.pid)
@@ -166,7 +166,9 @@ class Keeper:
             self.tell(child, Happening.EXITED)
 
     async def _watch_bus(self, identity: ProcessIdentity) -> None:
-        """Have a bus replaced that hangs; while many nodes begin at once, it may take seconds to answer."""
+        """Run the bus watchdog. It waits for startup first, as the bus may take seconds to reply while many
+        nodes start.
+        """
         with trio.move_on_after(BUS_UNWATCHED_S):
             await self._wait_serving()
         await watch_bus(identity, self._directory.bus_socket)
@@ -180,7 +182,7 @@ class Keeper:
             except ProbeError as exc:
                 log.debug("%s does not serve yet: %s", child.name, exc)
             else:
-                # Another program may sit on the port; only the node itself knows its id.
+                # Another program may be listening on the port, so verify the node id.
                 is_node = node_reply.myself == plan.node_id
                 began_loading = is_node and node_reply.is_loading and not child.is_loading
                 child.is_loading = is_node and node_reply.is_loading

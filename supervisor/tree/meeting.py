@@ -1,4 +1,4 @@
-"""CLUSTER MEET: makes a cluster without keys on this host part of another one."""
+"""Implements CLUSTER MEET, which merges this host's empty cluster into another one."""
 
 from collections.abc import Iterator
 
@@ -19,9 +19,9 @@ from pycluster.supervisor.tree.guest_password import guest_password
 
 @attrs.frozen
 class Acceptance:
-    """This host belongs to another cluster by that one's charter; its own bus has yet to hear of it.
+    """The other cluster has added this host to its cluster map, but the local bus has not been updated yet.
 
-    ``config`` is the host's configuration as a part of that cluster.
+    `config` is the host's config as a member of that cluster.
     """
 
     charter: Charter
@@ -30,12 +30,12 @@ class Acceptance:
 
 
 def meet(directory: ClusterDirectory, config: ClusterConfig, host: str, bus_port: int) -> Acceptance | None:
-    """Have the cluster with a bus at this address accept this host's nodes, with their slots; blocks.
+    """Join the cluster whose bus is at this address, with this host's nodes and their slots. Blocks.
 
-    Returns None if they belong to it already.
+    Returns None if the host is already a member.
 
     Raises:
-        InputError: there are keys here, or both clusters have the same slots; nothing has changed.
+        InputError: this host has keys, or the clusters' slots overlap. Nothing was changed.
     """
     if not config.bus_port:
         raise InputError("this cluster has no --bus-port: no other host could reach it")

@@ -1,4 +1,4 @@
-"""Settings that nodes have missed, as they did not answer: each gets them as soon as it answers."""
+"""Retries settings changes that nodes missed because they were not responding."""
 
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
@@ -15,17 +15,18 @@ from pycluster.supervisor.tree.tree import ProcessTree
 log = logging.getLogger(__name__)
 
 RETRY_S = 0.5
-"""The delay between two attempts with a busy node."""
+"""Delay between attempts on a busy node."""
 
 
 class MissedSettings:
-    """The settings that living nodes of a tree still lack; a node's next process has them from its start.
+    """Tracks and retries the settings that running nodes have not applied. A restarted node gets them at
+    startup.
 
     Args:
-        directory: The cluster's.
-        tree: Its processes.
-        restart_each: Restarts nodes, for settings that are only read at the start.
-        changing: A lock that is held while settings change.
+        directory: The cluster directory.
+        tree: The cluster's processes.
+        restart_each: Restarts nodes, for settings that are only read at startup.
+        changing: The lock that is held while settings change.
     """
 
     def __init__(
@@ -43,7 +44,7 @@ class MissedSettings:
         self._is_needed = trio.Event()
 
     def note(self, missed: Mapping[str, Iterable[str]]) -> None:
-        """Record the names of settings that the present processes of nodes lack, by node id."""
+        """Record, by node id, the names of the settings that each node's current process has not applied."""
         for each in self._tree.nodes:
             if each.plan and each.identity and (names := missed.get(each.plan.node_id)):
                 process = (each.plan.node_id, each.identity)
@@ -52,7 +53,7 @@ class MissedSettings:
             self._is_needed.set()
 
     async def run(self) -> None:
-        """Send nodes the settings that they lack, until cancelled."""
+        """Retry the pending settings until cancelled."""
         while True:
             await self._is_needed.wait()
             await trio.sleep(RETRY_S)
@@ -61,7 +62,9 @@ class MissedSettings:
                     log.info("%s", line)
 
     async def hand_on(self) -> list[str]:
-        """Try once with each node that lacks settings; returns the results. The caller has the lock."""
+        """Retry each node with pending settings once, and return the resulting messages. The caller must hold
+        the lock.
+        """
         lacking, self._missed, self._is_needed = self._missed, {}, trio.Event()
         lines: list[str] = []
         for each in self._tree.nodes:

@@ -1,4 +1,4 @@
-"""Restarts nodes as planned: one at a time, each when others of its shard can take over."""
+"""Planned node restarts: one at a time, each once another node of its shard can take over."""
 
 import logging
 from collections.abc import Callable, Mapping, Sequence
@@ -20,19 +20,22 @@ from pycluster.supervisor.wording import few
 log = logging.getLogger(__name__)
 
 SERVE_TIMEOUT_S = 30
-"""How long a node may take to serve, apart from saving and loading its data."""
+"""Timeout for a node to start serving, excluding the time to save and load its data."""
 PATIENCE_MS = 10_000
-"""How long to wait for copies that make no progress. Without one, nothing is lost, but nobody serves the data
-while the node restarts."""
+"""How long to wait for replicas that make no progress. Restarting without a replica loses nothing, but the
+data is unavailable meanwhile.
+"""
 SYNC_TIMEOUT_MS = 600_000
-"""How long to wait for copies that do make progress."""
+"""How long to wait for replicas that are making progress."""
 FORCED_TIMEOUT_MS = 60_000
-"""How long to wait for copies if what they lack would be lost, as the node has to end soon."""
+"""How long a forced restart waits for replicas. Data that they lack is lost, but the node has to stop
+soon.
+"""
 LOOK_S = 0.2
 
 
 class Restarts:
-    """Restarts the nodes of one host, whoever asks for it."""
+    """Performs all planned restarts of one host's nodes."""
 
     def __init__(self, directory: ClusterDirectory, tree: ProcessTree) -> None:
         self._directory = directory
@@ -40,22 +43,22 @@ class Restarts:
         self._one_by_one = trio.Lock()
 
     async def restart(self, name: str, *, is_forced: bool = False) -> str:
-        """Stop a node gracefully and start it again; returns once it serves and has all data.
+        """Restart a node gracefully, and wait until it serves and is in sync.
 
-        ``is_forced``: data that no other node has is lost, instead of being written to a file first.
+        With `is_forced`, data that no other node has is discarded instead of being saved first.
 
         Returns:
-            That its copy is not whole, as it makes no progress; empty if all is well.
+            A warning if the node's sync makes no progress, otherwise an empty string.
 
         Raises:
             InputError: there is no such node.
-            StartError: it can't write data that no other node has, and keeps serving; or it does not come
-                back.
+            StartError: the node cannot save data that no other node has and keeps serving, or it does not
+                come back.
         """
         async with self._one_by_one:
             node = self._child_of(self._tree.config.node(name))
             is_alone = await self._wait_for_copies(node, is_forced=is_forced) and not is_forced
-            # It may save its data first, and has it to load then.
+            # The node may have to save its data and then load it again.
             timeout_s = SERVE_TIMEOUT_S + 2 * SAVING_TIMEOUT_MS // 1_000
             with trio.move_on_after(timeout_s) as scope:
                 await self._tree.restart(node, is_alone=is_alone, is_forced=is_forced)
@@ -64,14 +67,14 @@ class Restarts:
         return await self._wait_whole(node)
 
     async def restart_each(self, plans: Sequence[NodePlan]) -> list[str]:
-        """Restart nodes for settings that are only read at the start, replicas first.
+        """Restart nodes, replicas first, to apply settings that are only read at startup.
 
-        Returns what went wrong; if a node does not come back, those after it are left alone.
+        Returns the errors. If a node does not come back, the remaining nodes are not restarted.
         """
         left = {plan.node_id: plan for plan in plans}
         while left:
             try:
-                # Each hand-over changes roles.
+                # Each switchover changes the roles.
                 look = await self._look()
                 nodes = () if look is None else look.report.nodes
                 replicas = [node.node_id for node in nodes if node.role == "replica" and node.node_id in left]
@@ -90,9 +93,9 @@ class Restarts:
         raise InputError(f"{plan.name} is leaving the cluster")
 
     async def _wait_for_copies(self, node: Child, *, is_forced: bool) -> bool:
-        """Return when all other copies of a node's shard count, or those that don't make no progress.
+        """Wait until the other replicas of the node's shard are up to date or have stopped making progress.
 
-        Returns whether nobody can take over from the node.
+        Returns True if no replica can take over from the node.
         """
         timeout_ms = FORCED_TIMEOUT_MS if is_forced else SYNC_TIMEOUT_MS
         look, copies = await self._wait(node, missing_copies, "before it restarts", timeout_ms=timeout_ms)
@@ -102,7 +105,7 @@ class Restarts:
         return look is None or node.name in lone_primaries(look)
 
     async def _wait_whole(self, node: Child) -> str:
-        """Return when a restarted node has all data, or makes no progress: then the text says so."""
+        """Wait until a restarted node is in sync. Return a warning if it stops making progress."""
         _look, copies = await self._wait(node, missing_copy, "to have all data", timeout_ms=SYNC_TIMEOUT_MS)
         return f"{node.name} does not have all data yet: `status` shows how it gets on" if copies else ""
 
@@ -114,8 +117,9 @@ class Restarts:
         *,
         timeout_ms: int,
     ) -> tuple[Look | None, list[str]]:
-        """Return when no copy is missing, or the missing ones make no progress: the last look, and their
-        names."""
+        """Wait until no replica is lagging, or the lagging ones stall. Return the last cluster state and
+        their names.
+        """
         assert node.plan is not None, "it is a node's place"
         began_ms = got_on_ms = clock.monotonic_ms()
         said = ""
@@ -131,7 +135,9 @@ class Restarts:
         return look, []
 
     async def _look(self) -> Look | None:
-        """The present state of the cluster; None if that can't be found out: then nobody is waited for."""
+        """Return the current cluster state, or None if it is unavailable, in which case callers do not
+        wait.
+        """
         look = partial(look_around, self._directory, self._tree.config)
         try:
             return await trio.to_thread.run_sync(look, abandon_on_cancel=True)

@@ -1,4 +1,4 @@
-"""One run of a supervisor: its process tree, control socket and signals, and its output for the user."""
+"""The supervisor's main loop: its process tree, control socket, signal handling and user output."""
 
 import contextlib
 import json
@@ -58,15 +58,19 @@ RESTART_TIMEOUT_S = 30
 
 @attrs.frozen(kw_only=True)
 class RunOptions:
-    """The options of one run of a supervisor on a directory.
+    """The options for one supervisor run.
 
-    ``lifeline`` is a socket's descriptor (or None): one JSON line is written there when the cluster serves,
-    and when its other end closes, everything is stopped. ``on_serving`` is called at that moment as well (a
-    daemon lets go of its terminal), with whether nodes follow new settings.
-    ``keep_on_failure``: processes were alive before; a failure to start must not stop them. ``to_restart``:
-    nodes that were alive before and need a restart for changed settings. ``missed``: names of settings that
-    such nodes lack, by node id. ``first_files``: what they write for new settings, which is waited for before
-    the cluster is announced. ``is_refused``: living nodes don't take their new settings.
+    Attributes:
+        lifeline: A socket descriptor, or None. One JSON line is written to it when the cluster serves, and
+            everything is stopped when its other end closes.
+        on_serving: Called when the cluster serves, with whether the nodes have applied the new settings. A
+            daemon uses it to detach from its terminal.
+        keep_on_failure: Processes were already running, so a failed start must not stop them.
+        to_restart: Adopted nodes that need a restart to apply changed settings.
+        missed: By node id, the names of settings that adopted nodes have not applied.
+        first_files: Persistence files that adopted nodes are writing for new settings. The cluster is
+            announced only once they are done.
+        is_refused: Whether adopted nodes rejected their new settings.
     """
 
     lifeline: int | None = None
@@ -79,7 +83,7 @@ class RunOptions:
 
 
 class SupervisorRun:
-    """Runs until it is told to stop, by a signal, a request or the end of the lifeline."""
+    """Runs the supervisor until a signal, a request or the closing of the lifeline stops it."""
 
     def __init__(
         self,
@@ -111,23 +115,26 @@ class SupervisorRun:
         self._is_interrupted = False
         self._token = clock.new_token()
         self.successor: Successor | None = None
-        """The program that looks after bus and nodes after the end of :meth:`run`; None if they have
-        ended."""
+        """The program that takes over the bus and the nodes after `run` returns; None if they were
+        stopped.
+        """
 
     @property
     def _config(self) -> ClusterConfig:
         return self._tree.config
 
     async def run(self) -> list[str]:
-        """Bring the cluster up, keep it up, and stop it when told to.
+        """Start the cluster, keep it running, and stop it on request.
 
         Returns:
-            One line for each node that did not end properly; none if there is a :attr:`successor`.
+            A message for each node that did not exit cleanly. Empty if `successor` is set.
+
         Raises:
-            StartError: it did not come up; what had been started is stopped again.
-            KeyboardInterrupt: a signal came before it was up, or a second one while it ended.
+            StartError: the cluster failed to start, and the processes that were started have been stopped.
+            KeyboardInterrupt: a signal arrived during startup, or a second one during shutdown.
         """
-        # Before the first checkpoint: what trio itself makes of Ctrl-C would leave processes behind.
+        # Install this before the first checkpoint: trio's default Ctrl-C handling would leave processes
+        # behind.
         with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
             return await self._run(signals)
 
@@ -155,7 +162,7 @@ class SupervisorRun:
                 tasks.start_soon(self._backups.run)
                 await self._stop_wanted.wait()
             if self.successor is not None:
-                # Until then, somebody may still want the cluster to end.
+                # Until this returns, a `Down` request or a signal can still cancel the replacement.
                 await control.finish()
             if self.successor is None and (failure is None or not self._options.keep_on_failure):
                 if failure is None:
@@ -178,7 +185,7 @@ class SupervisorRun:
         return self._problems
 
     async def _complete(self, change: Callable[[], Awaitable[None]]) -> None:
-        """Continue a change that another supervisor has begun."""
+        """Resume a change that a previous supervisor started."""
         async with self._changing:
             try:
                 await change()
@@ -186,7 +193,7 @@ class SupervisorRun:
                 log.error("%s", exc)
 
     async def _bring_up(self) -> StartError | None:
-        """Return when the cluster serves or a stop is wanted (None), or when it will not come up (why)."""
+        """Wait until the cluster serves or a stop is requested. Return the error if startup fails."""
         try:
             problem = await self._coming_up.wait(self._stop_wanted)
         except StartError as exc:
@@ -220,13 +227,14 @@ class SupervisorRun:
         async for signum in signals:
             log.info("stopping on %s", signal.Signals(signum).name)
             if self.successor is not None:
-                # The cluster is to end after all.
+                # Cancel the replacement and stop the cluster instead.
                 self.successor = None
                 continue
-            # A signal is the usual end of a cluster that is up; before that, or in a hurry, it is none.
+            # A signal is the normal way to stop a running cluster. During startup or shutdown it is an
+            # interruption.
             self._is_interrupted = not self._serving or self._stop_wanted.is_set()
             if self._stop_wanted.is_set():
-                # Asked twice: do not wait any longer.
+                # Second signal: kill all processes instead of waiting.
                 self._tree.kill()
             self._stop_wanted.set()
 
@@ -298,7 +306,7 @@ class SupervisorRun:
                 raise InputError(f"unknown request {other!r}")
 
     async def _give_way(self, successor: Successor) -> dict[str, Any]:
-        """Let another program replace this one; bus and nodes continue."""
+        """Exit so that `successor` can replace this supervisor. The bus and the nodes keep running."""
         async with self._changing:
             if not self._serving or self._stop_wanted.is_set():
                 raise StartError("the cluster is coming up, or ending")
@@ -308,7 +316,7 @@ class SupervisorRun:
         return {"t": "Done"}
 
     async def _meet(self, host: str, bus_port: int) -> dict[str, Any]:
-        """Make this host's nodes part of the cluster with a bus at this address."""
+        """Join this host's nodes to the cluster whose bus is at this address."""
         async with self._changing:
             accepted = await trio.to_thread.run_sync(meet, self._directory, self._config, host, bus_port)
             if accepted is not None:
@@ -319,7 +327,7 @@ class SupervisorRun:
         return {"t": "Done"}
 
     async def _recover(self, lost: Sequence[str]) -> dict[str, Any]:
-        """Make this host decide alone, without hosts that are lost."""
+        """Drop the `lost` hosts, so that this host has a quorum by itself."""
         async with self._changing:
             log.warning("this host decides alone from now on, without %s", ", ".join(lost))
             if problems := await self._restart_bus(partial(recover_state, self._directory, lost)):
@@ -327,8 +335,8 @@ class SupervisorRun:
         return {"t": "Done"}
 
     async def _restart_bus(self, prepare: Callable[[], None] | None = None) -> list[str]:
-        """Restart the bus for settings that it reads only at its start; returns what went wrong."""
-        # Where there are other hosts, nodes may not be without a bus for long.
+        """Restart the bus to apply settings that it only reads at startup. Return the errors."""
+        # Wait for the fork server first: in a multi-host cluster, nodes cannot do without a bus for long.
         await self._tree.wait_able()
         log.info("restarting the bus")
         with trio.move_on_after(RESTART_TIMEOUT_S) as scope:
@@ -340,7 +348,7 @@ class SupervisorRun:
         )
 
     async def _configure(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Follow these settings as well from now on; replies once all nodes do."""
+        """Apply new settings, and reply once all nodes have applied them."""
         async with self._changing:
             before = self._config
             given = UpOptions(
@@ -387,7 +395,7 @@ class SupervisorRun:
             if leaving:
                 await self._growth.remove(leaving, drops_data=bool(given.closed_ports))
             if outcome is None:
-                # New nodes have their part of the memory.
+                # Use the current config, whose memory shares include the new nodes.
                 outcome = await trio.to_thread.run_sync(change, before, self._config)
             failures += await self._restarts.restart_each(outcome.to_restart)
             problems = [*outcome.problems, *failures]
@@ -399,7 +407,7 @@ class SupervisorRun:
         return {"t": "Done", "problems": problems, "has_failed": has_failed, "restarted": restarted}
 
     async def _share_anew(self, before: ClusterConfig) -> None:
-        """Divide `--cache` again after nodes have joined or left; ``before`` is the earlier configuration."""
+        """Redistribute `--cache` after nodes were added or removed. `before` is the previous config."""
         if not before.cache:
             return
         change = partial(change_running, self._directory, before, self._config)
@@ -418,5 +426,5 @@ class SupervisorRun:
         return {"t": "Done"}
 
     async def report(self) -> ClusterReport:
-        """The present state of the cluster."""
+        """Return a report on the current state of the cluster."""
         return await self._survey.report(measures_usage=self._serving)

@@ -1,8 +1,8 @@
-"""Changes the secrets of a cluster while its processes live, without shutting one of them out.
+"""Rotates the cluster's secrets while it runs, without locking any process out.
 
-Earlier versions made the secrets of nodes that were started one by one from their password. So whoever knew
-that, or that there was none, could make them too. Such a cluster gets new ones as soon as all of its nodes
-run a version that can change them.
+Older versions derived the secrets of individually started nodes from their password, so anyone who knew the
+password, or that there was none, could compute them. Such a cluster gets new secrets as soon as all its nodes
+run a version that supports rotation.
 """
 
 import logging
@@ -21,19 +21,19 @@ from pycluster.supervisor.tree.tree import ProcessTree
 log = logging.getLogger(__name__)
 
 INTERVAL_FIRST_S, INTERVAL_MAX_S = 1, 15
-"""How often other hosts are asked, which may be of an earlier version for long."""
+"""Backoff for polling the other hosts, which may run an older version for a long time."""
 ATTEMPTS_MAX = 30
-"""How many seconds to wait for a node that does not answer; it keeps the old secret until it restarts."""
+"""Attempts, one per second, on an unresponsive node. After that it keeps the old secret until it restarts."""
 
 
 class SecretChange:
-    """Has bus and nodes of this host follow other secrets.
+    """Switches this host's bus and nodes to new secrets.
 
     Args:
-        directory: The cluster's.
-        tree: Its processes.
-        restart_bus: Restarts the bus, and returns what went wrong.
-        changing: A lock that is held while the configuration changes.
+        directory: The cluster directory.
+        tree: The cluster's processes.
+        restart_bus: Restarts the bus and returns the errors.
+        changing: The lock that is held while the configuration changes.
     """
 
     def __init__(
@@ -49,12 +49,12 @@ class SecretChange:
         self._changing = changing
 
     async def follow(self, after: ClusterConfig, prepare: Callable[[], None]) -> None:
-        """Change to a configuration with other secrets; ``prepare`` writes it while there is no bus.
+        """Switch to a config with different secrets. `prepare` writes it while the bus is stopped.
 
-        Processes with the old secrets are accepted until the change is over.
+        The old secrets remain valid until the switch is complete.
 
         Raises:
-            StartError: a node or the bus does not follow.
+            StartError: a node or the bus did not apply the change.
         """
         before = self._tree.config
         both = "\n".join(dict.fromkeys((*secrets_of(after.secret), *secrets_of(before.secret))))
@@ -67,13 +67,13 @@ class SecretChange:
                 await trio.to_thread.run_sync(give_secret, self._directory, after, after.secret)
                 return
             except StartError:
-                # It may be starting, or busy.
+                # The node may be starting or busy.
                 if not left:
                     raise
             await trio.sleep(1)
 
     async def replace_weak_ones(self) -> None:
-        """Change the secrets together with the other hosts that have them, until that is done."""
+        """Rotate weak secrets together with the other hosts that share them, retrying until done."""
         interval_s = INTERVAL_FIRST_S
         while len(secrets_of((before := self._tree.config).secret)) > 1:
             try:

@@ -1,4 +1,4 @@
-"""Finds the process of a child: one that lives already, or a new one."""
+"""Obtains the process for a child, by adopting a running one or starting a new one."""
 
 import logging
 from collections.abc import Callable
@@ -30,16 +30,17 @@ class Starter:
         self._pending = 0
         self._done = trio.Event()
         self.prepare_bus: Callable[[], None] | None = None
-        """Called once, while there is no bus, before the next one starts."""
+        """Called once before the next bus starts, while no bus is running."""
 
     async def settle(self) -> None:
-        """Return when no process is being started."""
+        """Wait until no process is being started."""
         while self._pending:
             await self._done.wait()
 
     async def adopt(self, each: Child, config: ClusterConfig) -> bool:
-        """Adopt the living process of a child; returns whether there is one. A bus with other settings is
-        ended."""
+        """Adopt a child's running process, and return True if there is one. A bus with outdated settings is
+        stopped instead.
+        """
         if each.plan is None:
             each.identity = adoption.living_bus(self._directory)
             if each.identity is None or adoption.bus_follows(self._directory, config):
@@ -53,11 +54,13 @@ class Starter:
         return living is not None
 
     async def fork(self, each: Child, config: ClusterConfig, *, nodes_count: int) -> ProcessIdentity:
-        """Start a process for a child, on a host with this many nodes; raises StartError and OSError."""
+        """Start a process for a child on a host with `nodes_count` nodes. Raises `StartError` or
+        `OSError`.
+        """
         self._pending += 1
         try:
             if each.plan is None:
-                # The bus knows whom it decides about from its state alone.
+                # The bus learns the membership only from its state file.
                 prepare, self.prepare_bus = self.prepare_bus, None
                 if prepare is not None:
                     await trio.to_thread.run_sync(prepare)
@@ -66,7 +69,7 @@ class Starter:
                     bus_request(self._directory, config), self._sockets.descriptors()
                 )
             if self._directory.config_file.exists():
-                # Somebody may have deleted all that the node had. It gets its shard's data again.
+                # The node's directory may have been deleted. The node then resyncs from its shard.
                 self._directory.node_directory(each.plan).mkdir(parents=True, exist_ok=True)
             if each.leaves_dump:
                 leave_for_next_run(self._directory.node_directory(each.plan), config)

@@ -1,4 +1,4 @@
-"""Finds out the state of a cluster's processes, for its supervisor."""
+"""Builds the supervisor's report on the state of the cluster's processes."""
 
 import contextlib
 import os
@@ -20,15 +20,15 @@ from pycluster.supervisor.report.report import (
 from pycluster.supervisor.tree.children import Child, State
 from pycluster.supervisor.tree.tree import ProcessTree
 
-# CPU use is the difference between two looks, this far apart.
+# CPU usage is computed from two samples taken this far apart.
 USAGE_INTERVAL_S = 0.1
 
 TROUBLE_MS = 600_000
-"""A node that has served for this long is well again, whatever its last process died of."""
+"""After a node has served this long, its last crash is no longer reported."""
 
 
 class Survey:
-    """Asks the nodes of a process tree, and measures its processes."""
+    """Probes the nodes of a process tree and measures their resource usage."""
 
     def __init__(self, directory: ClusterDirectory, tree: ProcessTree) -> None:
         self._directory = directory
@@ -37,7 +37,9 @@ class Survey:
         self._loads = LoadMeter()
 
     async def report(self, *, measures_usage: bool) -> ClusterReport:
-        """The present state of the cluster; takes as long as the slowest node's answer, which has a limit."""
+        """Return the current cluster state. Takes as long as the slowest node's reply, up to the probe
+        timeout.
+        """
         children = (self._tree.bus, *self._tree.nodes)
         for each in children:
             each.usage = self._meter.read(each.identity.pid) if each.identity else None
@@ -52,14 +54,14 @@ class Survey:
         return self._compose(node_replies, silent=True)
 
     def quick_report(self) -> ClusterReport:
-        """The state as far as it is known without asking anybody."""
+        """Return the last known state without probing any node."""
         known = {
             each.plan.node_id: each.node_reply for each in self._tree.nodes if each.plan and each.node_reply
         }
         return self._compose(known, silent=False)
 
     def _compose(self, node_replies: dict[str, NodeReply], *, silent: bool) -> ClusterReport:
-        """Make a report; with ``silent``, a node that serves and has no reply is one that does not answer."""
+        """Build a report. With `silent`, a serving node without a reply is reported as unresponsive."""
         processes: dict[str, ProcessReport] = {}
         for each in self._tree.nodes:
             if each.plan is not None:

@@ -1,4 +1,4 @@
-"""The process tree of one host: a bus and the nodes, each of which is kept alive."""
+"""The process tree of one host: a bus and the nodes, each restarted when it exits."""
 
 import logging
 import signal
@@ -35,12 +35,12 @@ from pycluster.supervisor.tree.starter import Starter
 log = logging.getLogger(__name__)
 
 BUS_NAME = "bus"
-# Processes that were seen to end are noticed this much later, at most.
+# The longest wait for the supervising tasks to notice processes that are known to have exited.
 ENDS_WAIT_S = 1.0
 
 
 class ProcessTree:
-    """Starts, adopts, watches and restarts the bus and the nodes of one directory."""
+    """Starts, adopts, monitors and restarts the bus and the nodes of one directory."""
 
     def __init__(
         self,
@@ -67,14 +67,14 @@ class ProcessTree:
         )
 
     async def run(self) -> None:
-        """Keep every child alive, until cancelled; processes are left as they are then."""
+        """Keep every child running until cancelled. Cancellation does not stop the processes."""
         async with trio.open_nursery() as tasks:
             self._tasks = tasks
             tasks.start_soon(self._forker.run)
             tasks.start_soon(self._link.run)
             for helper in self._helpers:
                 tasks.start_soon(helper.run)
-            # The bus first: nodes that come up find it listening.
+            # Start the bus first, so that it is listening when the nodes come up.
             tasks.start_soon(self._keeper.keep, self.bus)
             await self.bus.filled.wait()
             for each in self.nodes:
@@ -83,9 +83,9 @@ class ProcessTree:
     async def wait_serving(
         self, plans: Collection[NodePlan] = (), *, without_pids: Container[int] = ()
     ) -> None:
-        """Return once every node serves its part of a cluster that serves, or each of ``plans`` does.
+        """Wait until all nodes, or those in `plans`, are serving and report a healthy cluster.
 
-        ``without_pids`` are processes known to have ended, even if that has not been noticed here yet.
+        `without_pids` are processes that are known to have exited, even if the tree has not noticed yet.
         """
         node_ids = {plan.node_id for plan in plans}
         while not all(
@@ -97,16 +97,16 @@ class ProcessTree:
 
     @property
     def serves(self) -> bool:
-        """Whether every node serves just now."""
+        """True if every node is currently serving."""
         return all(each.serves.is_set() for each in self.nodes)
 
     @property
     def is_loading(self) -> bool:
-        """Whether a node reads its files, as far as is known: that may take any time."""
+        """True if any node is known to be loading its data, which can take arbitrarily long."""
         return any(each.is_loading for each in self.nodes)
 
     def follow(self, config: ClusterConfig) -> None:
-        """Use this configuration for what starts from now on; new nodes start with :meth:`grow`."""
+        """Use this config for all processes started from now on. New nodes are started by `grow`."""
         known = {each.plan.node_id for each in self.nodes if each.plan}
         plans = (plan for plan in config.staying_nodes if plan.node_id not in known)
         self._added += (added := [Child(name=plan.name, plan=plan) for plan in plans])
@@ -116,7 +116,7 @@ class ProcessTree:
         self._keeper.config, self._keeper.nodes_count = config, len(self.nodes)
 
     async def remove(self, node_ids: Collection[str]) -> None:
-        """End the processes of nodes that have left the cluster; their data is not saved."""
+        """Stop the processes of nodes that have left the cluster, without saving their data."""
         leaving = [each for each in self.nodes if each.plan and each.plan.node_id in node_ids]
         for each in leaving:
             each.left.set()
@@ -134,23 +134,24 @@ class ProcessTree:
         self._keeper.nodes_count = len(self.nodes)
 
     def open_ports(self, config: ClusterConfig) -> None:
-        """Listen at the plain ports of this configuration; raises InputError."""
+        """Listen on the plain ports of this config. Raises `InputError`."""
         self._sockets.open(self.directory, config)
 
     def grow(self) -> None:
-        """Start the nodes that are new; the bus knows them already."""
+        """Start the newly added nodes, which the bus must already know."""
         added, self._added = self._added, []
         for each in added:
             self._tasks.start_soon(self._keeper.keep, each)
 
     async def restart(self, node: Child, *, is_alone: bool = False, is_forced: bool = False) -> None:
-        """Stop a node gracefully and start it again; returns once the new process serves.
+        """Restart a node gracefully, and wait until the new process serves.
 
-        ``is_alone``: no other node can take over from it. ``is_forced``: data that no other node has is not
-        written to a file, and lost.
+        `is_alone` means that no other node can take over. With `is_forced`, data that no other node has is
+        discarded instead of saved.
 
         Raises:
-            StartError: it cannot keep its data, and keeps serving; or it has left the cluster meanwhile.
+            StartError: the node cannot preserve its data and keeps serving, or it has left the cluster in the
+                meantime.
         """
         before = node.identity
         if node.plan is not None and before is not None and before.is_alive():
@@ -161,13 +162,13 @@ class ProcessTree:
         await self._wait_replaced(node, before)
 
     async def wait_able(self) -> None:
-        """Return when processes can be started at once; raises StartError if they cannot at all."""
+        """Wait until the fork server is ready. Raises `StartError` if processes cannot be started at all."""
         await self._forker.wait_ready()
 
     async def restart_bus(self, prepare: Callable[[], None] | None = None) -> None:
-        """Restart the bus with the present settings; nodes serve on meanwhile.
+        """Restart the bus with the current settings. The nodes keep serving.
 
-        ``prepare`` is called while there is no bus.
+        `prepare` is called while no bus is running.
         """
         before, self._starter.prepare_bus = self.bus.identity, prepare
         if before is not None:
@@ -182,17 +183,18 @@ class ProcessTree:
             await self._keeper.wait_changed()
 
     async def stop(self) -> list[str]:
-        """End all processes gracefully; nothing is restarted afterwards.
+        """Stop all processes gracefully, without restarting them.
 
-        The bus goes first, so that it does not take the end of the nodes for a failure. If the cluster has
-        other hosts it goes last, as it has to make their nodes take over.
+        The bus is stopped first, so that it does not treat the node exits as failures. In a multi-host
+        cluster it is stopped last, because it has to switch over to the other hosts' nodes.
 
-        Returns one line for each node that did not end properly.
+        Returns a message for each node that did not exit cleanly.
         """
         self._keeper.is_stopping = True
         goes_on = await trio.to_thread.run_sync(has_other_hosts, self.directory)
         if not goes_on:
-            # Nodes may have been told to end as well: nobody needs what no other one has.
+            # Nodes may have been signalled directly too. Mark the full shutdown, so that they do not save
+            # their data for a restart.
             show_full_stop(self.directory.path)
         await self._starter.settle()
         bus = [] if self.bus.identity is None else [self.bus.identity]
@@ -207,7 +209,8 @@ class ProcessTree:
             await trio.to_thread.run_sync(have_saved, self.directory, self.config)
         problems = await self._stop_nodes(self.nodes)
         if not self.config.has_files:
-            # Who was told to end before this was known has left a file that nobody asks for.
+            # A node that was signalled before the full shutdown was marked has left an unwanted restart
+            # snapshot.
             for each in self.nodes:
                 if each.plan and each.serving_since_ms is not None:
                     (self.directory.node_directory(each.plan) / RESTART_NAME).unlink(missing_ok=True)
@@ -215,7 +218,7 @@ class ProcessTree:
         return problems
 
     def kill(self) -> None:
-        """End all processes that still live at once, while :meth:`stop` waits for them."""
+        """Kill all remaining processes while `stop` is waiting for them."""
         children = (self.bus, *self.nodes)
         helpers = (helper.identity for helper in self._helpers)
         for identity in (*helpers, *(each.identity for each in children)):

@@ -1,1 +1,1 @@
-"""Serves pages to browsers and programs, and decides who may read them."""
+"""The HTTP server for metrics and the console, with TLS and authorization."""

@@ -62,5 +62,5 @@ class AsUser(Generic[F]):
 
 
 def is_denial(reply: object) -> bool:
-    """Whether a reply is an authentication or ACL error."""
+    """True if a reply is an authentication or ACL error."""
     return isinstance(reply, hiredis.ReplyError) and str(reply).startswith(("NOAUTH", "NOPERM", "WRONGPASS"))

@@ -17,7 +17,7 @@ class Verdict(enum.Enum):
     ADMITTED = enum.auto()
     REFUSED = enum.auto()
     UNKNOWN = enum.auto()
-    """No node answers."""
+    """No node responded."""
 
 
 class Door:

@@ -14,16 +14,16 @@ log = logging.getLogger(__name__)
 
 HEAD_BYTES_MAX = 16 * 1024
 READERS_MAX = 32
-"""Connections at a time; the one that has been there for longest goes when there is another."""
+"""The maximum number of concurrent connections. The oldest is closed to admit a new one."""
 IDLE_S = 120.0
-"""How long a reader may keep a connection between two requests."""
+"""The idle timeout between two requests on a connection."""
 SEND_S = 10.0
-"""How long it may take to read the page."""
+"""The timeout for sending a response."""
 
 
 @attrs.frozen(kw_only=True)
 class Request:
-    """What is asked, with the headers' names in small letters, and whether it comes from this machine."""
+    """An HTTP request, with lowercase header names. `is_local` is True if it comes from this machine."""
 
     method: str
     path: str
@@ -33,7 +33,7 @@ class Request:
 
 @attrs.frozen(kw_only=True)
 class Response:
-    """What is answered."""
+    """An HTTP response."""
 
     status: HTTPStatus = HTTPStatus.OK
     body: bytes = b""
@@ -49,10 +49,10 @@ class Response:
 
 
 class HttpServer:
-    """Answers GET and HEAD.
+    """Serves GET and HEAD requests.
 
     Args:
-        respond: Makes the answer to a request.
+        respond: The request handler.
     """
 
     def __init__(self, respond: Callable[[Request], Awaitable[Response]]) -> None:
@@ -62,7 +62,7 @@ class HttpServer:
         self._complaints = LimitedLog(log)
 
     async def serve(self, stream: trio.abc.Stream, *, is_local: bool) -> None:
-        """Talk with a reader until it leaves, or has to."""
+        """Serve one connection until the client disconnects or the connection is dropped."""
         while len(self._readers) >= READERS_MAX:
             self._readers.pop(next(iter(self._readers))).cancel()
         self._count += 1
@@ -83,7 +83,7 @@ class HttpServer:
     async def _answer_next(
         self, stream: trio.abc.Stream, connection: h11.Connection, *, is_local: bool
     ) -> bool:
-        """Read one request and send its response; returns whether the connection can be reused."""
+        """Read one request and send its response. Return True if the connection can be reused."""
         with_body = True
         try:
             head = await _read_head(stream, connection)
@@ -105,7 +105,9 @@ class HttpServer:
         return connection.our_state is h11.DONE and connection.their_state is h11.DONE
 
     async def _response_to(self, request: Request) -> Response:
-        """A page that cannot be made fails alone: the process serves others, ``/ready`` among them."""
+        """Call the handler, turning an exception into a 500 response, so that other pages such as `/ready`
+        keep working.
+        """
         try:
             return await self._respond(request)
         except Exception as exc:
@@ -136,5 +138,5 @@ def _request_of(head: h11.Request, *, is_local: bool) -> Request:
 
 
 def _final_error(status: HTTPStatus, text: str) -> Response:
-    """An error response after which the connection is closed."""
+    """Build an error response that closes the connection."""
     return Response(status=status, body=f"{text}\n".encode(), headers={"Connection": "close"})

@@ -1,4 +1,6 @@
-"""Lets readers of pages in. As at all ports, who is elsewhere needs TLS where there are certificates."""
+"""Accepts HTTP connections and detects TLS. As on all ports, remote clients must use TLS if it is
+required.
+"""
 
 import logging
 import socket
@@ -21,11 +23,11 @@ TLS_FIRST_BYTE = b"\x16"
 
 
 class Reception:
-    """Serves one port.
+    """Serves the connections of one port.
 
     Args:
-        config: Reads what the cluster is like now.
-        respond: Makes the answer to a request.
+        config: Returns the current cluster config.
+        respond: The request handler.
     """
 
     def __init__(
@@ -37,7 +39,7 @@ class Reception:
         self._complaints = LimitedLog(log)
 
     async def serve(self, stream: trio.SocketStream) -> None:
-        """Talk with one reader."""
+        """Serve one connection."""
         async with stream:
             try:
                 is_local = _is_local(stream.socket)
@@ -47,7 +49,7 @@ class Reception:
                 if secured is not None or is_local or not self._needs_tls:
                     await self._server.serve(secured or stream, is_local=is_local)
             except trio.TooSlowError:
-                # Browsers open connections in advance.
+                # Browsers open connections speculatively.
                 log.debug("closed a connection that was silent")
             except (OSError, CertificateError, SupervisorError, trio.BrokenResourceError) as exc:
                 self._complaints.warning("closed a connection: %s", str(exc) or "it broke")
@@ -76,6 +78,6 @@ class Reception:
 
 
 def _is_local(connection: trio.socket.SocketType) -> bool:
-    """Whether both ends are on this machine."""
+    """True if both ends of the connection are on this machine."""
     here, there = connection.getsockname()[0], connection.getpeername()[0]
     return here == there or is_loopback(there)
