@@ -58,7 +58,7 @@ class BackupKeeper:
             try:
                 delay_s = await self._look()
             except (InputError, OSError) as exc:
-                log.error("no backups are made: %s", exc)
+                log.error("cannot run scheduled backups: %s", exc)
             with trio.move_on_after(min(delay_s, LOOK_S_MAX)):
                 await self._changed.wait()
 
@@ -99,7 +99,11 @@ class BackupKeeper:
         if not done.returncode:
             return ""
         lines = lines_of(done.stderr.decode("utf-8", "replace").strip())
-        return lines[-1].removeprefix("pycluster: ") if lines else f"it ended with {done.returncode}"
+        return (
+            lines[-1].removeprefix("pycluster: ")
+            if lines
+            else f"the backup process exited with status {done.returncode}"
+        )
 
 
 def _remove_remains(folder: Path, cluster_id: str) -> bool:
@@ -127,7 +131,7 @@ def _remove(path: Path, *, rename_to: Path | None = None) -> None:
                 backup.rename(rename_to)
             backup.remove()
     except ForeignFolderError as exc:
-        log.warning("not removed: %s", exc)
+        log.warning("skipped while pruning backups: %s", exc)
 
 
 def _own_backups(folder: Path, cluster_id: str) -> dict[Path, int]:

@@ -66,7 +66,7 @@ def _check_folder(folder: Path) -> None:
     """Raise `SupervisorError` if the folder is not writable or cannot be created."""
     there = next(path for path in (folder, *folder.parents) if path.exists())
     if not there.is_dir():
-        raise InputError(f"--backup-dir {folder}: {there} is no folder")
+        raise InputError(f"--backup-dir {folder}: {there} is not a directory")
     if not os.access(there, os.W_OK | os.X_OK):
         raise SupervisorError(f"--backup-dir {folder}: cannot write to {there}")
 
@@ -75,15 +75,17 @@ def backup_options(command: F) -> F:
     """Add `--backup-dir`, `--backup-every` and `--backup-keep` to a command."""
     for option in (
         click.option(
-            "--backup-keep", type=click.IntRange(1), help=f"How many backups stay.  [default: {KEEP_DEFAULT}]"
+            "--backup-keep",
+            type=click.IntRange(1),
+            help=f"Number of backups to keep.  [default: {KEEP_DEFAULT}]",
         ),
         click.option(
             "--backup-every",
             metavar="TIME",
-            help=f"The time between two backups, such as 6h.  [default: {EVERY_DEFAULT}]",
+            help=f"Interval between backups, such as 6h.  [default: {EVERY_DEFAULT}]",
         ),
         click.option(
-            "--backup-dir", metavar="FOLDER", help='Back the cluster up there regularly; "" ends that.'
+            "--backup-dir", metavar="FOLDER", help='Write scheduled backups to this folder; "" disables them.'
         ),
     ):
         command = option(command)

@@ -56,10 +56,10 @@ class Schedule:
 
     def __str__(self) -> str:
         if not self.folder:
-            return "no backups are made"
+            return "scheduled backups are disabled"
         units = ((self.every_s // size, unit) for unit, size in _SECONDS.items() if not self.every_s % size)
         count, unit = min(units)
-        return f"a backup is made every {count}{unit} in {self.folder}, and the last {self.keep} stay"
+        return f"backing up every {count}{unit} to {self.folder}, keeping the last {self.keep}"
 
     @classmethod
     def load(cls, directory: Path) -> Self:
@@ -74,7 +74,9 @@ class Schedule:
         except FileNotFoundError:
             return cls()
         except (ValueError, KeyError, TypeError) as exc:
-            raise InputError(f"{path} is damaged ({exc!r}): --backup-dir makes another") from exc
+            raise InputError(
+                f"{path} is corrupt ({exc!r}); pass --backup-dir to create a new schedule"
+            ) from exc
 
     def store(self, directory: Path) -> None:
         """Write the schedule atomically. Raises `OSError`."""
@@ -86,7 +88,7 @@ class Schedule:
         """
         chosen = self.folder if folder is None else folder
         if not chosen and (every is not None or keep is not None):
-            raise InputError("--backup-every and --backup-keep need --backup-dir, where backups are to be")
+            raise InputError("--backup-every and --backup-keep require --backup-dir")
         every_s = self.every_s or _seconds(EVERY_DEFAULT) if every is None else _seconds(every)
         return attrs.evolve(self, folder=chosen, every_s=every_s, keep=self.keep if keep is None else keep)
 
@@ -102,10 +104,10 @@ def _seconds(text: str) -> int:
     except ValueError as exc:
         raise InputError(f"--backup-every {text}: {exc}") from exc
     if duration_us is None:
-        raise InputError(f"--backup-every {text!r} is no time: 6h, 30m and 1d are")
+        raise InputError(f"--backup-every {text!r} is not a duration; use a value such as 6h, 30m or 1d")
     seconds = duration_us // SECOND_US
     if seconds < EVERY_S_MIN:
-        raise InputError(f"--backup-every {text}: there is a minute at least between two backups")
+        raise InputError(f"--backup-every {text}: the interval must be at least one minute")
     return seconds
 
 

@@ -27,25 +27,34 @@ def checked_change(
         _check_tls_comes_in_steps(config)
     if config.bind != before.bind and adoption.is_up(directory, before):
         stop = command_words("down", directory.path)
-        raise InputError(f"this cluster listens on {before.bind}: it can only move after `{stop}`")
+        raise InputError(
+            f"cannot change the bind address ({before.bind}) of a running cluster; run `{stop}` first"
+        )
     if not config.bus_port and has_other_hosts(directory):
-        raise InputError("the cluster's other hosts need the bus port of this one: --bus-port names it")
+        raise InputError(
+            "this host needs a bus port, because the cluster has other hosts; set one with --bus-port"
+        )
     if config.bus_port != before.bus_port:
         check_bus_port(config)
     leaving = {plan.plain_port for plan in config.nodes if plan.is_leaving and plan not in before.nodes}
     if leaving and has_other_hosts(directory):
         ports = listed(sorted(map(str, leaving)))
-        raise InputError(f"port {ports}: other hosts have copies of the data, and go on serving it")
+        raise InputError(
+            f"cannot close port {ports}: other hosts hold replicas of its data and still serve it"
+        )
     check_page_ports(before, config)
     check_databases(directory, before, config)
     return config
 
 
 def check_new_ports(directory: ClusterDirectory, config: ClusterConfig, *, plain_advice: str) -> None:
-    holder, advice = "", "; --port chooses others"
+    holder, advice = "", "; choose other ports with --port"
     if adoption.deleted(directory):
         stop = command_words("down", directory.path)
-        holder, advice = " by a cluster whose files were deleted here", f"; `{stop}` stops it"
+        holder, advice = (
+            " by a cluster whose files were deleted from this directory",
+            f"; stop it with `{stop}`",
+        )
     check_ports(directory, config, holder=holder, advice=advice, plain_advice=plain_advice)
     check_page_ports(None, config)
 
@@ -99,6 +108,7 @@ def _check_tls_comes_in_steps(config: ClusterConfig) -> None:
     settings = config.settings
     if "yes" in (settings.get("tls-cluster", "yes"), settings.get("tls-required", "yes")):
         raise InputError(
-            "the other hosts would be cut off: `up --tls --tls-cluster no --tls-required no` on each host "
-            "comes first, then `up --tls-cluster yes` on each, and `up --tls-required yes` last"
+            "enabling TLS in one step would cut off the other hosts; first run `up --tls "
+            "--tls-cluster no --tls-required no` on every host, then `up --tls-cluster yes` on "
+            "every host, and finally `up --tls-required yes`"
         )

@@ -184,7 +184,9 @@ def _claim_present(
     lock = _prepare(directory, config, is_new=before.settings != config.settings)
     if lock is None:
         if is_successor:
-            raise SupervisorError("another `up` or `down` has begun here while the supervisor was replaced")
+            raise SupervisorError(
+                "another `up` or `down` started in this directory while the supervisor was being replaced"
+            )
         if not may_be_up:
             raise _already_up(directory)
         wait_answered(directory)
@@ -199,14 +201,19 @@ def _claim_present(
         if forgotten := forgotten_nodes(directory, config):
             before, config = before.with_nodes(forgotten), config.with_nodes(forgotten)
             directory.write(before)
-            say([f"cluster.json is an old copy: {few([plan.name for plan in forgotten])} had joined since"])
+            say(
+                [
+                    "cluster.json was out of date; added the nodes that joined since: "
+                    f"{few([plan.name for plan in forgotten])}"
+                ]
+            )
         return _resume(directory, before, config, lock, up_options)
 
 
 def _found(directory: ClusterDirectory, up_options: UpOptions) -> Claim:
     """Create a new cluster."""
     config = up_options.new_config().in_folder(directory.path)
-    check_new_ports(directory, config, plain_advice="; {option} chooses another")
+    check_new_ports(directory, config, plain_advice="; choose another port with {option}")
     lock = _prepare(directory, config, is_new=True)
     if lock is None:
         raise _already_up(directory)
@@ -220,7 +227,7 @@ def _join(directory: ClusterDirectory, up_options: UpOptions, guest: Guest) -> C
     """Add this host to a cluster that runs on other hosts."""
     config = up_options.config_of(guest).in_folder(directory.path)
     config, notes = keeping_jobs_of_hosts(config, guest.cluster)
-    plain_advice = ", and each host of the cluster serves it as a plain port"
+    plain_advice = "; it is a plain port of the cluster, so it must be free on every host"
     check_new_ports(directory, config, plain_advice=plain_advice)
     lock = _prepare(directory, config, is_new=True)
     if lock is None:
@@ -270,13 +277,17 @@ def _resume(
     from pycluster.supervisor.plan.first_files import begin_first_files
 
     if hidden := adoption.out_of_sight(directory, config):
-        raise InputError(f"{few(hidden)}: run by {adoption.OUT_OF_SIGHT}; `up` has to be run there")
+        raise InputError(f"{few(hidden)}: running as {adoption.OUT_OF_SIGHT}; run `up` in that namespace")
     if config.nodes != before.nodes and has_other_hosts(directory):
         raise InputError(
-            "other hosts decide about nodes too: give --plain-port and --memcached-port when this one is up"
+            "on a multi-host cluster, --plain-port and --memcached-port require this host to be "
+            "running; start it without them first"
         )
     if before.open_plain_ports != config.open_plain_ports and up_options.closed_ports:
-        raise InputError("a plain port ends with its data, so it can be closed only while the cluster is up")
+        raise InputError(
+            "a plain port can only be closed while the cluster is running, because closing it deletes "
+            "its data"
+        )
     check_ports(directory, config)
     config = without_weak_secrets(directory, before, config, takes_guests=up_options.hosts.takes_guests)
     dropped = drop_kept(directory, before, up_options.given_to)
@@ -293,7 +304,7 @@ def _resume(
         say([*describe_config_changes(before, config), *describe_dropped(dropped), *outcome.problems])
         say(advice_for_others(directory, before, config))
     if config.was_made_to_forget:
-        say([f"nothing is saved while it is up: {advice_to_save(directory.path)}"])
+        say([f"persistence is off while the cluster runs: {advice_to_save(directory.path)}"])
     return Claim(
         directory=directory,
         config=attrs.evolve(config, supervisor_pid=None),
@@ -316,8 +327,8 @@ def _without_overruled_password(before: ClusterConfig, up_options: UpOptions) ->
         return up_options
     if not lets_in(before.settings, password):
         text = (
-            "the user default is the same on all hosts, so a start does not change its password: "
-            f"`{program()} acl set {DEFAULT_USER} resetpass '>PASSWORD'` does"
+            "ignoring the given password, because the default user is defined cluster-wide; to "
+            f"change it, run `{program()} acl set {DEFAULT_USER} resetpass '>PASSWORD'`"
         )
         say([text])
     kept = {name: value for name, value in up_options.settings.items() if name != "requirepass"}
@@ -325,7 +336,7 @@ def _without_overruled_password(before: ClusterConfig, up_options: UpOptions) ->
 
 
 def _say_waiting() -> None:
-    say(["another `up` is changing this cluster: waiting for its end"])
+    say(["another `up` is changing this cluster; waiting for it to finish"])
 
 
 def _already_up(directory: ClusterDirectory) -> InputError:

@@ -40,10 +40,9 @@ def describe_config_changes(before: ClusterConfig, after: ClusterConfig) -> list
     # TLS settings are only removed when a cluster stops generating its own certificates.
     lost = {name: default_of(name) if name.startswith("tls-") else "" for name in old if name not in new}
     new = lost | _taken_back(before, after) | new
-    added = [f"{address} is served now" for port, address in served.items() if closed.get(port) != address]
+    added = [f"now serving {address}" for port, address in served.items() if closed.get(port) != address]
     ends = [
-        f"port {port} is closed{', and its data deleted' if port in before.plain_ports else ''}"
-        for port in gone
+        f"closed port {port}{' and deleted its data' if port in before.plain_ports else ''}" for port in gone
     ]
     return [
         *describe_changes(old, new),
@@ -80,7 +79,10 @@ def advice_for_others(directory: ClusterDirectory, before: ClusterConfig, after:
     """
     if rules_of(before.settings) == rules_of(after.settings) or not has_other_hosts(directory):
         return []
-    return ["give all hosts the same settings: a primary follows those of its host, and moves to others"]
+    return [
+        "apply the same settings on all hosts: a primary uses its own host's settings, and a failover "
+        "can move it to another host"
+    ]
 
 
 def describe_overruled(
@@ -95,24 +97,26 @@ def describe_overruled(
     stay = {name: config.common[name].value for name in given if name in config.common}
     named = {user_name(line) for line in each_line(up_options.settings.get(USERS, ""))}
     return [
-        f"{name} stays {value}, which all hosts have: `{program()} config unset {name}` ends that"
+        f"{name} remains {value}, because it is set cluster-wide; remove that override with "
+        f"`{program()} config unset {name}`"
         for name, value in stay.items()
         if value != given[name]
     ] + [
-        f"the user {name} stays as all hosts have it: `{program()} acl set {name}` changes it"
+        f"user {name} is unchanged, because it is defined cluster-wide; change it with `{program()} "
+        f"acl set {name}`"
         for name in sorted(named & users_among(kept))
     ]
 
 
 def describe_dropped(names: Mapping[str, str]) -> list[str]:
-    return [f"{name} is the cluster's again on {nodes}" for name, nodes in names.items()]
+    return [f"removed the per-node override of {name} on {nodes}" for name, nodes in names.items()]
 
 
 def what_is_up(directory: ClusterDirectory) -> str:
     supervisor = adoption.living_supervisor(directory)
     who = f" (supervisor pid {supervisor.pid})" if supervisor else ""
     look, stop = (command_words(command, directory.path) for command in ("status", "down"))
-    return f"this cluster is up already{who}: `{look}` shows it, `{stop}` stops it"
+    return f"this cluster is already running{who}; inspect it with `{look}` or stop it with `{stop}`"
 
 
 def say(lines: Sequence[str]) -> None:

@@ -68,9 +68,9 @@ def have_changed(
             *describe_dropped(dropped),
             *reply["problems"],
         ]
-        say(changes or (["the nodes have read their certificate again"] if renewed else []))
+        say(changes or (["the nodes have reloaded their certificate"] if renewed else []))
         if restarted := reply.get("restarted"):
-            say([f"{counted(restarted, 'node')} restarted for this: clients have to connect again"])
+            say([f"restarted {counted(restarted, 'node')} to apply this change; clients must reconnect"])
         say(advice_for_others(directory, before, config))
         if config.makes_certificates and not before.makes_certificates:
             say(_how_to_connect(directory, config))
@@ -82,9 +82,9 @@ def have_changed(
             # Nothing changed, and no node had earlier changes pending.
             _say_up(directory)
         else:
-            say(["the nodes have written the files that they lacked"])
+            say(["the nodes have written their missing persistence files"])
     if reply.get("has_failed"):
-        raise SupervisorError("not all nodes follow these settings")
+        raise SupervisorError("some nodes did not apply these settings")
 
 
 def with_all_hosts(
@@ -126,7 +126,10 @@ def _check_memory(directory: ClusterDirectory, wanted: ClusterConfig) -> None:
         )
     ):
         renew = command_words("restart --rolling", directory.path)
-        raise InputError(f"an earlier version looks after this cluster: `{renew}` brings it to this one")
+        raise InputError(
+            "the running supervisor is an older version that does not support these options; upgrade "
+            f"it with `{renew}`"
+        )
 
 
 def _say_up(directory: ClusterDirectory) -> None:

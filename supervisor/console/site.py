@@ -49,7 +49,7 @@ class Site:
             text = b"unknown Host header: open the console by IP address, host name or localhost\n"
             return self._response(text, status=HTTPStatus.MISDIRECTED_REQUEST)
         if request.path not in ("/", "/data"):
-            return self._response(b"there is only /\n", status=HTTPStatus.NOT_FOUND)
+            return self._response(b"not found: the console is at /\n", status=HTTPStatus.NOT_FOUND)
         authorization = request.headers.get("authorization", "")
         match await self._door.judge(authorization, is_local=request.is_local):
             case Verdict.REFUSED:
@@ -57,7 +57,10 @@ class Site:
                 login = {"WWW-Authenticate": 'Basic realm="pycluster", charset="UTF-8"'}
                 return self._response(text, status=HTTPStatus.UNAUTHORIZED, **login)
             case Verdict.UNKNOWN:
-                text = b"No node answers, and so none says who may read this. `pycluster status` says more.\n"
+                text = (
+                    b"Cannot check your credentials, because no node is responding. Run `pycluster "
+                    b"status` for details.\n"
+                )
                 return self._response(text, status=HTTPStatus.SERVICE_UNAVAILABLE, Refresh="2")
         if request.path == "/":
             return self._response(self._page, content_type="text/html; charset=utf-8")

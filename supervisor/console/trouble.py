@@ -7,9 +7,9 @@ from pycluster.supervisor.figures.overview import DOWN, LOADING, OK, SILENT, SYN
 
 _STATES = {
     DOWN: "is down",
-    SILENT: "does not answer",
-    LOADING: "is reading its files",
-    SYNCING: "is not connected with its primary, or is being sent its data",
+    SILENT: "is not responding",
+    LOADING: "is loading its data from disk",
+    SYNCING: "is disconnected from its primary or is receiving a full sync",
 }
 
 
@@ -23,9 +23,12 @@ def troubles(seen: Overview, *, has_supervisor: bool) -> Iterator[str]:
     yield from seen.replication_stalls
     yield from (_of_node(row) for row in sorted(seen.rows, key=_is_replica) if row.state != OK)
     if not seen.bus_answers:
-        yield "the bus of this host does not answer: who leads what is not known, and nobody takes over"
+        yield "this host's bus is not responding: node roles are unknown and failover is unavailable"
     if not has_supervisor:
-        yield "there is no supervisor: what ends here is not started again until the next `pycluster up`"
+        yield (
+            "no supervisor is running: processes that exit on this host are not restarted until the "
+            "next `pycluster up`"
+        )
 
 
 def _of_node(row: NodeRow) -> str:

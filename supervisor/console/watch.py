@@ -69,10 +69,10 @@ class Watch:
             try:
                 await self._look()
             except SupervisorError as exc:
-                self._complaints.warning("cannot look at the cluster: %s", exc)
+                self._complaints.warning("cannot poll the cluster: %s", exc)
             except UNREADABLE as exc:
                 # This process also serves `/ready`, so a malformed node reply must not crash it.
-                self._complaints.warning("cannot read what the nodes say: %r", exc)
+                self._complaints.warning("cannot parse the nodes' replies: %r", exc)
             if not self._has_seen.is_set():
                 await trio.sleep(FIRST_LOOK_S)
                 continue

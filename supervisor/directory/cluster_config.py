@@ -419,10 +419,12 @@ class ClusterConfig:
             found = [plan for plan in self.nodes if plan.node_id.startswith(name)]
         if len(found) != 1:
             known = (
-                f"the nodes are {few([plan.name for plan in self.nodes])}" if self.nodes else "there is none"
+                f"its nodes are {few([plan.name for plan in self.nodes])}"
+                if self.nodes
+                else "it has no nodes"
             )
-            there = " (one of another host has to be named there)" if ":" in name else ""
-            raise InputError(f"no node {name!r} here; {known}{there}")
+            there = " (for a node of another host, run the command on that host)" if ":" in name else ""
+            raise InputError(f"no node {name!r} on this host; {known}{there}")
         return found[0]
 
 
@@ -465,10 +467,10 @@ def from_plain(fields: Any) -> ClusterConfig:
     invalid for this version.
     """
     if not isinstance(fields, dict) or fields.pop("format", None) != FORMAT:
-        raise ValueError(f"format {FORMAT} expected")
+        raise ValueError(f"expected format {FORMAT}")
     if unknown := sorted(fields.keys() - {field.alias for field in attrs.fields(ClusterConfig)}):
         # Fields with default values are omitted, so an unknown field is one that the cluster depends on.
-        raise ValueError(f"it has {few(unknown)}, which only a later version knows")
+        raise ValueError(f"it contains {few(unknown)}, which requires a newer version")
     nodes = tuple(NodePlan(**plan) for plan in fields.pop("nodes"))
     defaulted, relayed_ports = (tuple(fields.pop(name, ())) for name in ("defaulted", "relayed_ports"))
     return ClusterConfig(

@@ -174,7 +174,9 @@ class ClusterDirectory:
         try:
             config = from_plain(json.loads(text)).in_folder(self.path)
         except (ValueError, KeyError, TypeError) as exc:
-            raise InputError(f"{self.config_file} is not a cluster file of this version ({exc})") from exc
+            raise InputError(
+                f"{self.config_file} is not a valid cluster config for this version ({exc})"
+            ) from exc
         supervisor = owner(self.lock_file)
         return attrs.evolve(config, supervisor_pid=supervisor.pid if supervisor else None)
 
@@ -190,7 +192,10 @@ class ClusterDirectory:
             raise file_error(f"cannot use {self.path}", exc) from exc
         for name in names:
             if name not in _OUR_LEFTOVERS:
-                raise InputError(f"{self.path} is not empty and holds no cluster (it has {name})")
+                raise InputError(
+                    f"{self.path} is not empty (it contains {name}) and is not a cluster directory; "
+                    "choose another with --dir"
+                )
 
     def make(self) -> None:
         """Create the directory if necessary, accessible only to this user, as it holds the secret and the
@@ -210,7 +215,7 @@ class ClusterDirectory:
             for name in _OURS_ALONE:
                 take_from_others(self.path / name)
         except OSError as exc:
-            raise file_error(f"cannot make {self.path}", exc) from exc
+            raise file_error(f"cannot create {self.path}", exc) from exc
 
     def create(self, config: ClusterConfig) -> None:
         """Write a new cluster's files into the directory created by `make`, with `cluster.json` last.
@@ -264,8 +269,11 @@ class ClusterDirectory:
         try:
             str(self.path).encode()
         except UnicodeEncodeError as exc:
-            raise InputError(f"the path {self.path} has a name that is not UTF-8") from exc
+            raise InputError(f"the path {self.path} is not valid UTF-8") from exc
         length = len(os.fsencode(self.path / _LONGEST_SOCKET_NAME))
         if length > SOCKET_PATH_BYTES_MAX:
             room = SOCKET_PATH_BYTES_MAX - len(_LONGEST_SOCKET_NAME) - 1
-            raise InputError(f"the path {self.path} is too long for a Unix socket: at most {room} bytes")
+            raise InputError(
+                f"the path {self.path} is too long for a Unix socket; use a directory path of at most "
+                f"{room} bytes"
+            )

@@ -22,5 +22,5 @@ def member_named(name: str, config: ClusterConfig, charter: Charter) -> MemberRe
             return member
     plan = config.node(name)
     if plan.is_leaving or plan.node_id not in charter.members_by_id:
-        raise InputError(f"{plan.name} is leaving the cluster")
+        raise InputError(f"node {plan.name} is being removed from the cluster")
     return charter.members_by_id[plan.node_id]

@@ -69,10 +69,10 @@ def describe_share(before: ClusterConfig, after: ClusterConfig) -> list[str]:
         share_of(each) if each.cache and "maxmemory" not in each.common else "" for each in (before, after)
     )
     if old and not after.cache and not size_of(after.settings.get("maxmemory", "0")):
-        return [f"nodes have no limit now, each had {old}: --maxmemory sets one"]
+        return [f"nodes now have no memory limit (was {old} each); set one with --maxmemory"]
     if new in ("", old):
         return []
-    return [f"each node's share of the cache is {new} now{f', was {old}' if old else ''}"]
+    return [f"each node's share of the cache is now {new}{f' (was {old})' if old else ''}"]
 
 
 def describe_exceptions(config: ClusterConfig, given: Mapping[str, str]) -> list[str]:
@@ -88,7 +88,7 @@ def describe_exceptions(config: ClusterConfig, given: Mapping[str, str]) -> list
         if settings.get(name, "") != value
     ]
     if config.cache and "maxmemory" in given:
-        lines.append(f"maxmemory counts more than --cache {config.cache}, until `config unset maxmemory`")
+        lines.append(f"maxmemory overrides --cache {config.cache} until you run `config unset maxmemory`")
     return lines
 
 
@@ -96,10 +96,10 @@ def check_share(config: ClusterConfig) -> None:
     """Raise `InputError` if `--cache` leaves too little memory per node."""
     if config.cache and (share := share_bytes(config)) < SHARE_BYTES_MIN:
         has_own = any(own_settings(config, plan).get("maxmemory") for plan in config.staying_nodes)
-        taken = "; the maxmemory that ports have of their own is a part of it" if has_own else ""
+        taken = "; per-port maxmemory settings count against this budget" if has_own else ""
         if config.cache.isdecimal():
-            taken = f"; a size has a unit, as {config.cache}mb, or is a part of the memory, as 60%"
+            taken = f"; add a unit, such as {config.cache}mb, or give a percentage of memory, such as 60%"
         raise InputError(
-            f"--cache {config.cache} is too little: {max(share, 0) / _MIB:.1f} MiB for each node here, "
-            f"which needs {SHARE_BYTES_MIN // _MIB} MiB{taken}"
+            f"--cache {config.cache} is too small: it leaves {max(share, 0) / _MIB:.1f} MiB per "
+            f"node on this host, and each needs {SHARE_BYTES_MIN // _MIB} MiB{taken}"
         )

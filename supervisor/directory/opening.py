@@ -18,7 +18,7 @@ def open_running_cluster(path: Path) -> "tuple[ClusterDirectory, ClusterConfig]"
 
     directory, config = open_cluster(path)
     if config.nodes and not adoption.living_nodes(directory, config):
-        raise SupervisorError(f"this cluster is down: `{command_words('up', path)}` starts it")
+        raise SupervisorError(f"this cluster is not running; start it with `{command_words('up', path)}`")
     return directory, config
 
 
@@ -35,7 +35,7 @@ def open_cluster(path: Path) -> "tuple[ClusterDirectory, ClusterConfig]":
     config = directory.load()
     if config is None:
         raise InputError(
-            f"there is no cluster in {directory.path}: --dir names the folder of one, "
-            f"and `{command_words('up', path)}` makes one"
+            f"there is no cluster in {directory.path}; pass its directory with --dir, or create one "
+            f"with `{command_words('up', path)}`"
         )
     return directory, config

@@ -42,7 +42,7 @@ def renewal_turn(directory: ClusterDirectory) -> Iterator[RenewalTurn]:
     if not lock.acquire():
         pid = read_record(lock.path).get("pid")
         who = f" (pid {pid})" if pid else ""
-        raise SupervisorError(f"another `restart --rolling`{who} is restarting the processes of this host")
+        raise SupervisorError(f"another `restart --rolling`{who} is already running on this host")
     try:
         lock.write({"pid": os.getpid()})
         yield RenewalTurn(lock)

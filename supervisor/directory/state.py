@@ -55,13 +55,13 @@ def prepare_state(directory: ClusterDirectory, config: ClusterConfig, *, rebuild
             if not path.exists():
                 write_first_state(directory, config)
             elif rebuild:
-                click.echo(f"{path} is whole: nothing had to be rebuilt", err=True)
+                click.echo(f"{path} is intact; no rebuild was needed", err=True)
             return
         if not rebuild:
             command = command_words("up", directory.path)
             raise InputError(
-                f"{path} {problem}, so it does not say which node has the newest data of which slots: "
-                f"`{command} --rebuild-state` makes it again from what the nodes' files hold"
+                f"{path} {problem}, so it is unknown which node has the newest data for each slot; "
+                f"rebuild it from the nodes' files with `{command} --rebuild-state`"
             )
         folders = {plan.node_id: directory.node_directory(plan) for plan in config.nodes}
         common = [
@@ -71,14 +71,16 @@ def prepare_state(directory: ClusterDirectory, config: ClusterConfig, *, rebuild
         version = rebuild_state(directory.path, config.cluster_id, folders, common)
     except OtherHostsError as exc:
         raise InputError(
-            f"{path} cannot be rebuilt: {exc}. If they go on without this host, delete {directory.path} and "
-            "let the host join again"
+            f"{path} cannot be rebuilt: {exc}. If the other hosts are still running, delete "
+            f"{directory.path} and join this host to the cluster again"
         ) from exc
     except NothingKnownError as exc:
         raise InputError(f"{path} cannot be rebuilt: {exc}") from exc
     except OSError as exc:
         raise file_error(f"cannot use {path}", exc) from exc
-    click.echo(f"{path} was rebuilt from version {version}, the newest that a node has kept", err=True)
+    click.echo(
+        f"rebuilt {path} from cluster map version {version}, the newest that any node has stored", err=True
+    )
 
 
 def problem_of_state(directory: ClusterDirectory, config: ClusterConfig) -> str:
@@ -107,17 +109,19 @@ def problem_of_state(directory: ClusterDirectory, config: ClusterConfig) -> str:
         path.open("r+b").close()
     except FileNotFoundError:
         # Without a bus log, either no bus has run here yet, or it deferred writing its initial state.
-        return "is lost" if directory.bus_log.exists() else ""
+        return "is missing" if directory.bus_log.exists() else ""
     except StateFileError as exc:
-        return f"is damaged ({exc})"
+        return f"is corrupt ({exc})"
     memory = memory_of(saved, clock.new_node_id)
     charter = memory.known
     if charter.cluster_id != config.cluster_id:
-        return f"is another cluster's ({charter.cluster_id:.8})"
+        return f"belongs to another cluster ({charter.cluster_id:.8})"
     if charter.version < kept and charter.has_majority({memory.host_id}):
-        return f"is an old copy (of version {charter.version}, and a node has kept {kept})"
+        return f"is out of date (it has version {charter.version}, but a node has stored version {kept})"
     if charter.version < followed and charter.has_majority({memory.host_id}):
-        return f"is an old copy (of version {charter.version}, and settings are of version {followed})"
+        return (
+            f"is out of date (it has version {charter.version}, but the settings are from version {followed})"
+        )
     return ""
 
 
@@ -181,7 +185,9 @@ def recover_state(directory: ClusterDirectory, lost: Collection[str]) -> None:
     path = directory.path / STATE_NAME
     try:
         state_file, memory = load(path)
-        assert isinstance(memory, Memory), "only the first release wrote another kind, on one host"
+        assert isinstance(memory, Memory), (
+            "only the first release, which was single-host, wrote another state format"
+        )
         state_file.save(without_hosts(memory, lost))
     except (OSError, StateFileError) as exc:
         raise StartError(f"{path}: {exc}") from exc

@@ -60,8 +60,8 @@ class BusSilence:
             self._silent_ms += max(passed_ms - starved_ms, 0)
         self._stopped_ms = self._stopped_ms + passed_ms if is_stopped else 0
         if self._stopped_ms >= STOPPED_MS_MAX:
-            return "is stopped"
-        return "does not answer" if self._silent_ms >= self._silent_ms_max else ""
+            return "is suspended"
+        return "is not responding" if self._silent_ms >= self._silent_ms_max else ""
 
 
 class Starvation:
@@ -109,7 +109,7 @@ async def watch_bus(identity: ProcessIdentity, socket: Path) -> None:
             starved_ms=sum(each.look(now_ms=now_ms) for each in starvations),
         )
         if problem:
-            log.warning("the bus %s: killing it, pid %d", problem, identity.pid)
+            log.warning("the bus %s; killing pid %d", problem, identity.pid)
             identity.send_signal(signal.SIGKILL)
             return
         await trio.sleep_until(next_look)
@@ -135,11 +135,11 @@ async def ask(socket: Path, question: object, kind: type[A], *, timeout_s: float
                 frame = await _ask_once(socket, question)
         answer = None if frame is None else decode(frame)
     except trio.TooSlowError as exc:
-        raise NoStatusError(f"nothing heard for {timeout_s:g} s") from exc
+        raise NoStatusError(f"no reply within {timeout_s:g} s") from exc
     except (OSError, trio.BrokenResourceError, FrameError, MessageError) as exc:
         raise NoStatusError(str(exc)) from exc
     if not isinstance(answer, kind):
-        raise NoStatusError("the bus hung up")
+        raise NoStatusError("the bus closed the connection")
     return answer
 
 

@@ -21,7 +21,7 @@ def wait_answered(directory: ClusterDirectory) -> bool:
             return bool(control.request(directory.control_socket, {"t": "Ping"}).get("is_coming_up"))
         except NotRunningError as exc:
             if not is_locked(directory.lock_file):
-                raise SupervisorError("the cluster has just been stopped, or did not come up") from exc
+                raise SupervisorError("the cluster was just stopped or failed to start") from exc
         time.sleep(LOOK_S)
 
 

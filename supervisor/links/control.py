@@ -87,7 +87,7 @@ class ControlServer:
                         partial(trio.serve_listeners, handler_nursery=answers), self._answer, [listener]
                     )
                     await self._wait_deleted()
-                    log.warning("%s was deleted, and is made again", self._path)
+                    log.warning("%s was deleted; recreating it", self._path)
                     listener = self.listen()
                     tasks.cancel_scope.cancel()
 
@@ -149,7 +149,11 @@ class ControlServer:
 
     async def _reply(self, request: dict[str, Any]) -> dict[str, Any]:
         if request.get("v") != VERSION:
-            return {"t": "Refused", "reason": "the supervisor is of another version", "input": False}
+            return {
+                "t": "Refused",
+                "reason": "the running supervisor uses a different control protocol version",
+                "input": False,
+            }
         try:
             return await self._handler(request)
         except SupervisorError as exc:
@@ -184,11 +188,11 @@ def request(
             reply = _receive_reply(connection, watcher)
     except (TimeoutError, BlockingIOError) as exc:
         # `BlockingIOError` means that the listen backlog is full.
-        raise NoAnswerError(f"the supervisor has been silent for {SILENCE_MAX_S} s") from exc
+        raise NoAnswerError(f"the supervisor has not responded for {SILENCE_MAX_S} s") from exc
     except OSError as exc:
-        raise NotRunningError(f"no supervisor answers at {path}") from exc
+        raise NotRunningError(f"no supervisor is listening at {path}") from exc
     except FrameError as exc:
-        raise SupervisorError(f"the supervisor's reply makes no sense: {exc}") from exc
+        raise SupervisorError(f"invalid reply from the supervisor: {exc}") from exc
     if reply["t"] == "Refused":
         raise (InputError if reply["input"] else SupervisorError)(reply["reason"])
     return reply
@@ -233,11 +237,11 @@ def supervisor_needed(path: Path, consequence: str) -> Iterator[None]:
         yield
     except LostSupervisorError as exc:
         raise SupervisorError(
-            f"the supervisor has ended before this was done: `{command_words('up', path)}` starts another, "
-            f"which goes on with it"
+            "the supervisor exited before the operation finished; run "
+            f"`{command_words('up', path)}` to start a new one, which resumes it"
         ) from exc
     except NotRunningError as exc:
         raise SupervisorError(
-            f"no supervisor looks after this cluster, so {consequence}: "
-            f"`{command_words('up', path)}` starts one"
+            f"no supervisor is running for this cluster, so {consequence}; start one with "
+            f"`{command_words('up', path)}`"
         ) from exc

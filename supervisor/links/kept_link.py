@@ -38,7 +38,7 @@ class KeptLink:
         with trio.move_on_after(timeout_s):
             async with self._lock:
                 return await self._ask(request, replies_count, text_errors)
-        raise ProbeError("no answer")
+        raise ProbeError("no response")
 
     async def close(self) -> None:
         """Close the connection. The next request reconnects."""
@@ -57,7 +57,7 @@ class KeptLink:
             return await self._converse(self._stream, request, replies_count, text_errors)
         except (OSError, trio.BrokenResourceError, hiredis.ProtocolError, CertificateError) as exc:
             await self._disconnect()
-            raise ProbeError(str(exc) or "the connection broke") from exc
+            raise ProbeError(str(exc) or "the connection was lost") from exc
         except trio.Cancelled:
             # Otherwise the pending replies would be mistaken for those of the next request.
             await self._disconnect()

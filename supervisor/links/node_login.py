@@ -55,7 +55,7 @@ def _steps(login: MemberLogin) -> Generator[bytes, bytes, None]:
             else:
                 raise ConnectionError("the node closed the connection")
         except hiredis.ProtocolError as exc:
-            raise ConnectionError(f"it does not answer as a node does: {exc}") from exc
+            raise ConnectionError(f"the server's reply is not valid RESP: {exc}") from exc
         words = login.feed(reply if isinstance(reply, str) else "")
     if not login.is_let_in:
         # A node with a different secret replies WRONGPASS. Other errors, such as too many clients, are passed

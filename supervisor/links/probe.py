@@ -103,7 +103,7 @@ async def ask(target: Target) -> NodeReply:
                     pass
                 return node_reply
     except trio.TooSlowError as exc:
-        raise ProbeError("no answer") from exc
+        raise ProbeError("no response") from exc
     except (OSError, trio.BrokenResourceError) as exc:
         raise ProbeError(str(exc)) from exc
 

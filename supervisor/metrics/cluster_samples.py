@@ -46,12 +46,15 @@ class Failovers:
     def add_to(self, page: Page) -> None:
         """Add the current failover counters to `page`."""
         self._count(passages_of(self._tail.new_lines()))
-        name, meaning = "pycluster_failovers_total", "Changes of a primary that this host has made, by reason"
+        name, meaning = "pycluster_failovers_total", "Primary changes performed by this host, by reason"
         for reason, count in sorted(self._counts.items()):
             page.add(name, "counter", meaning, count, labels_of(reason=reason))
-        name, meaning = "pycluster_lost_bytes_total", "What former primaries had and the next ones lack"
+        name, meaning = "pycluster_lost_bytes_total", "Bytes of replication stream lost in failovers"
         page.add(name, "counter", meaning, self._lost_bytes)
-        name, meaning = "pycluster_last_failover_timestamp_seconds", "When the last of them was"
+        name, meaning = (
+            "pycluster_last_failover_timestamp_seconds",
+            "Unix time of the last primary change performed by this host",
+        )
         page.add(name, "gauge", meaning, self._last_unix_ms / 1_000)
 
     def _count(self, passages: list[Passage]) -> None:
@@ -67,17 +70,20 @@ def add_cluster(page: Page, gathered: Gathered[NodeFigures]) -> None:
     """Add the metrics that come from the bus."""
     config, bus = gathered.config, gathered.bus
     about = labels_of(cluster_id=config.cluster_id, version=VERSION)
-    page.add("pycluster_info", "gauge", "Which cluster this host is part of", 1, about)
-    page.add("pycluster_bus_up", "gauge", "Whether the host's bus answers", int(bus is not None))
+    page.add("pycluster_info", "gauge", "Cluster id and pycluster version of this host", 1, about)
+    page.add("pycluster_bus_up", "gauge", "Whether this host's bus is responding", int(bus is not None))
     if bus is None:
         return
-    page.add("pycluster_epoch", "gauge", "The newest version of the charter", bus.current_epoch)
+    page.add("pycluster_epoch", "gauge", "Latest version of the cluster map", bus.current_epoch)
     here = {plan.node_id for plan in config.staying_nodes}
     primaries = {each.record.shard_id: each.record for each in bus.nodes if each.record.role is Role.PRIMARY}
     for each in bus.nodes:
         if each.record.node_id in here:
             _add_member(page, each.record, primaries.get(each.record.shard_id))
-    name, meaning = "pycluster_waits", "Data that cannot be written to, and what it waits for"
+    name, meaning = (
+        "pycluster_waits",
+        "Slots or ports that are unavailable for writes, and what they are waiting for",
+    )
     for wait in bus.waits[:WAITS_MAX]:
         data = f"port {wait.plain_port}" if wait.plain_port else " ".join(map(str, wait.slots))
         if data:
@@ -99,9 +105,15 @@ def _add_member(page: Page, node: NodeRecord, primary: NodeRecord | None) -> Non
     leader = instance_of(primary.host, primary.port) if primary and primary is not node else ""
     shard = f"port {node.plain_port}" if node.plain_port else node.shard_id
     about = labels_of(node_id=node.node_id, role=node.role.value, primary=leader, shard=shard)
-    page.add("pycluster_node_info", "gauge", "What a node is to the cluster", 1, f"{instance},{about}")
+    page.add(
+        "pycluster_node_info", "gauge", "Id, role, primary and shard of the node", 1, f"{instance},{about}"
+    )
     is_online = int(node.health is Health.ONLINE)
-    page.add("pycluster_node_online", "gauge", "Whether the cluster hears the node", is_online, instance)
-    page.add("pycluster_slots", "gauge", "Slots that a node owns", node.slot_count, instance)
+    page.add(
+        "pycluster_node_online", "gauge", "Whether the cluster considers the node online", is_online, instance
+    )
+    page.add("pycluster_slots", "gauge", "Number of slots that the node owns", node.slot_count, instance)
     moving = sum(len(slots) for each in node.imports for slots in each.slots)
-    page.add("pycluster_slots_arriving", "gauge", "Slots on their way to a node", moving, instance)
+    page.add(
+        "pycluster_slots_arriving", "gauge", "Number of slots being migrated to the node", moving, instance
+    )

@@ -23,8 +23,8 @@ queries need a stable set.
 
 _WORDS = {"ok": "1", "true": "1", "err": "0", "fail": "0", "false": "0"}
 _FIELDS = {
-    **{field: (f"redis_{name}", "gauge", f"{field} of INFO") for field, name in GAUGES.items()},
-    **{field: (f"redis_{name}", "counter", f"{field} of INFO") for field, name in COUNTERS.items()},
+    **{field: (f"redis_{name}", "gauge", f"The INFO field {field}") for field, name in GAUGES.items()},
+    **{field: (f"redis_{name}", "counter", f"The INFO field {field}") for field, name in COUNTERS.items()},
 }
 _LIMITS = ("io-threads", "maxclients", "maxmemory", "repl-backlog-size")
 _IDENTITY = (
@@ -75,7 +75,7 @@ def _add_cluster(page: Page, figures: NodeFigures, node: str) -> None:
             "cluster_stats_messages_sent": "cluster_messages_sent_total",
             "cluster_stats_messages_received": "cluster_messages_received_total",
         }.get(field, field)
-        page.add(f"redis_{name}", "gauge", f"{field} of CLUSTER INFO", _WORDS.get(value, value), node)
+        page.add(f"redis_{name}", "gauge", f"The CLUSTER INFO field {field}", _WORDS.get(value, value), node)
 
 
 @lru_cache(maxsize=1_000)
@@ -94,29 +94,31 @@ def _add_fields(page: Page, info: Mapping[str, str], node: str) -> None:
             if is_number(value):
                 page.metric(*metric).append(beginning + value)
         elif field.startswith("cluster_"):
-            page.add(f"redis_{field}", "gauge", f"{field} of INFO", _WORDS.get(value, value), node)
+            page.add(f"redis_{field}", "gauge", f"The INFO field {field}", _WORDS.get(value, value), node)
     fork_s = float(info.get("latest_fork_usec", "0")) / 1e6
-    page.add("redis_latest_fork_seconds", "gauge", "How long the last fork took", fork_s, node)
+    page.add("redis_latest_fork_seconds", "gauge", "Duration of the last fork", fork_s, node)
     uptime_s = int(info.get("uptime_in_seconds", "0"))
     started_s = clock.unix_ms() // 1_000 - uptime_s
-    page.add("redis_start_time_seconds", "gauge", "When the process started", started_s, node)
+    page.add("redis_start_time_seconds", "gauge", "Unix time at which the process started", started_s, node)
     for field in ("hz", "configured_hz"):
-        page.add(f"redis_{field}", "gauge", f"{field} of INFO", info.get(field, "0"), node)
+        page.add(f"redis_{field}", "gauge", f"The INFO field {field}", info.get(field, "0"), node)
     active_s = int(info.get("eventloop_duration_sum", "0")) / 1e6
     name = "redis_active_time_main_thread_seconds_total"
-    page.add(name, "counter", "How long the node did not wait for anything", active_s, node)
+    page.add(name, "counter", "Total time that the event loop was busy", active_s, node)
 
 
 def _add_identity(page: Page, info: Mapping[str, str], node: str) -> None:
     labels = labels_of(**{name: info[name] for name in _IDENTITY if name in info})
-    page.add("redis_instance_info", "gauge", "What the node is", 1, f"{node},{labels}")
+    page.add("redis_instance_info", "gauge", "Version, role and identity of the node", 1, f"{node},{labels}")
     if info.get("role") == "slave":
         about = labels_of(
             master_host=info.get("master_host", ""),
             master_port=info.get("master_port", ""),
             read_only=info.get("slave_read_only", ""),
         )
-        page.add("redis_slave_info", "gauge", "What a replica follows", 1, f"{node},{about}")
+        page.add(
+            "redis_slave_info", "gauge", "The primary that the replica replicates from", 1, f"{node},{about}"
+        )
 
 
 def _add_replication(page: Page, info: Mapping[str, str], node: str) -> None:
@@ -124,11 +126,17 @@ def _add_replication(page: Page, info: Mapping[str, str], node: str) -> None:
         primary = labels_of(master_host=info["master_host"], master_port=info["master_port"])
         is_up = int(info["master_link_status"] == "up")
         page.add(
-            "redis_master_link_up", "gauge", "Whether the replica is connected", is_up, f"{node},{primary}"
+            "redis_master_link_up",
+            "gauge",
+            "Whether the replica is connected to its primary",
+            is_up,
+            f"{node},{primary}",
         )
         for field in ("master_last_io_seconds_ago", "master_sync_in_progress", "slave_repl_offset"):
             if field in info:
-                page.add(f"redis_{field}", "gauge", f"{field} of INFO", info[field], f"{node},{primary}")
+                page.add(
+                    f"redis_{field}", "gauge", f"The INFO field {field}", info[field], f"{node},{primary}"
+                )
     sent = int(info.get("master_repl_offset", "0"))
     for number in range(min(int(info.get("connected_slaves", "0")), REPLICAS_MAX)):
         replica = _parts(info.get(f"slave{number}", ""))
@@ -137,13 +145,21 @@ def _add_replication(page: Page, info: Mapping[str, str], node: str) -> None:
         offset = int(replica["offset"])
         labels = labels_of(slave_ip=replica["ip"], slave_port=replica["port"], slave_state=replica["state"])
         name, about = "redis_connected_slave", f"{node},{labels}"
-        page.add(f"{name}_offset_bytes", "gauge", "How far a replica is", offset, about)
-        page.add(f"{name}_lag_seconds", "gauge", "When it was heard last", replica["lag"], about)
+        page.add(f"{name}_offset_bytes", "gauge", "Replication offset of the replica", offset, about)
+        page.add(
+            f"{name}_lag_seconds",
+            "gauge",
+            "Time since the replica's last acknowledgement",
+            replica["lag"],
+            about,
+        )
         behind = _parts(info.get(f"slave{number}_behind", ""))
         place = labels_of(replica=f"{replica['ip']}:{replica['port']}")
         name, about = "pycluster_replica_lag", f"{node},{place}"
-        page.add(f"{name}_bytes", "gauge", "What a replica lacks", max(sent - offset, 0), about)
-        meaning = "For how long a replica has lacked something"
+        page.add(
+            f"{name}_bytes", "gauge", "Replication lag of the replica in bytes", max(sent - offset, 0), about
+        )
+        meaning = "How long the replica has been behind its primary"
         page.add(f"{name}_seconds", "gauge", meaning, behind.get("seconds", "0"), about)
 
 
@@ -151,13 +167,23 @@ def _add_databases(page: Page, info: Mapping[str, str], node: str) -> None:
     fields = [field for field in info if field.startswith("db") and field[2:].isdecimal()] or ["db0"]
     for field in heapq.nsmallest(DATABASES_MAX, fields, key=lambda field: int(field[2:])):
         counts, database = _parts(info.get(field, "")), f'{node},db="{field}"'
-        page.add("redis_db_keys", "gauge", "Keys of a database", counts.get("keys", "0"), database)
-        page.add("redis_db_keys_expiring", "gauge", "Those that expire", counts.get("expires", "0"), database)
+        page.add(
+            "redis_db_keys", "gauge", "Number of keys in the database", counts.get("keys", "0"), database
+        )
+        page.add(
+            "redis_db_keys_expiring",
+            "gauge",
+            "Number of keys with an expiry in the database",
+            counts.get("expires", "0"),
+            database,
+        )
         ttl_s = int(counts.get("avg_ttl", "0")) / 1_000
-        page.add("redis_db_avg_ttl_seconds", "gauge", "How long they have left on average", ttl_s, database)
+        page.add(
+            "redis_db_avg_ttl_seconds", "gauge", "Average TTL of the keys with an expiry", ttl_s, database
+        )
         if "keys_with_volatile_items" in counts:
             name, count = "redis_db_keys_with_expiring_items", counts["keys_with_volatile_items"]
-            page.add(name, "gauge", "Keys with parts that expire", count, database)
+            page.add(name, "gauge", "Number of keys with expiring fields", count, database)
 
 
 def _add_commands(page: Page, figures: NodeFigures, node: str) -> None:
@@ -178,12 +204,12 @@ def _add_commands(page: Page, figures: NodeFigures, node: str) -> None:
 
 
 _OF_COMMANDS = (
-    ("redis_commands_total", "counter", "Calls of a command"),
-    ("redis_commands_duration_seconds_total", "counter", "How long they took together"),
-    ("redis_commands_rejected_calls_total", "counter", "Calls that were not run"),
-    ("redis_commands_failed_calls_total", "counter", "Calls that ended with an error"),
-    ("redis_commands_latencies_usec", "histogram", "How long calls took"),
-    ("redis_latency_percentiles_usec", "summary", "How long calls took, since the start"),
+    ("redis_commands_total", "counter", "Number of calls per command"),
+    ("redis_commands_duration_seconds_total", "counter", "Total execution time per command"),
+    ("redis_commands_rejected_calls_total", "counter", "Calls rejected before execution, per command"),
+    ("redis_commands_failed_calls_total", "counter", "Calls that failed during execution, per command"),
+    ("redis_commands_latencies_usec", "histogram", "Latency histogram per command"),
+    ("redis_latency_percentiles_usec", "summary", "Latency percentiles per command since startup"),
 )
 
 
@@ -229,41 +255,53 @@ def _add_errors(page: Page, info: Mapping[str, str], node: str) -> None:
     }
     for error in heapq.nlargest(ERRORS_MAX, counts, key=counts.__getitem__):
         labels = f'{node},err="{escape(error)}"'
-        page.add("redis_errors_total", "counter", "Errors by their first word", counts[error], labels)
+        page.add("redis_errors_total", "counter", "Error replies by error prefix", counts[error], labels)
 
 
 def _add_logs(page: Page, figures: NodeFigures, node: str) -> None:
     number, usec = figures.last_slow
-    page.add("redis_slowlog_last_id", "gauge", "Number of the newest call in the slow log", number, node)
+    page.add("redis_slowlog_last_id", "gauge", "Id of the newest slow log entry", number, node)
     name = "redis_last_slow_execution_duration_seconds"
-    page.add(name, "gauge", "How long that call took", usec / 1e6, node)
+    page.add(name, "gauge", "Duration of the newest slow log entry", usec / 1e6, node)
     for kind, length in figures.log_lengths.items():
         name = f"redis_commandlog_{kind.replace('-', '_')}_length"
-        page.add(name, "gauge", f"Calls that COMMANDLOG has: {kind}", length, node)
+        page.add(name, "gauge", f"Number of COMMANDLOG entries of type {kind}", length, node)
         if kind == "slow":
-            page.add("redis_slowlog_length", "gauge", "Calls in the slow log", length, node)
+            page.add("redis_slowlog_length", "gauge", "Number of slow log entries", length, node)
     for spike in figures.spikes:
         labels = f"{node},{labels_of(event_name=spike.event)}"
-        page.add("redis_latency_spike_last", "gauge", "When an event last took long", spike.unix_s, labels)
+        page.add(
+            "redis_latency_spike_last",
+            "gauge",
+            "Unix time of the event's last latency spike",
+            spike.unix_s,
+            labels,
+        )
         name = "redis_latency_spike_duration_seconds"
-        page.add(name, "gauge", "How long it took then", spike.ms / 1_000, labels)
+        page.add(name, "gauge", "Duration of the event's last latency spike", spike.ms / 1_000, labels)
 
 
 def _add_limits(page: Page, limits: Mapping[str, str], node: str) -> None:
     for setting, value in limits.items():
         name = setting.replace("-", "_")
         if setting in _LIMITS:
-            page.add(f"redis_config_{name}", "gauge", f"The setting {setting}", value, node)
+            page.add(f"redis_config_{name}", "gauge", f"Value of the {setting} setting", value, node)
         elif setting.startswith("commandlog-"):
-            page.add(f"redis_{name}", "gauge", f"The setting {setting}", value, node)
+            page.add(f"redis_{name}", "gauge", f"Value of the {setting} setting", value, node)
     words = limits.get("client-output-buffer-limit", "").split()
     name = "redis_config_client_output_buffer_limit"
     for kind, hard, soft, seconds in zip(*(words[place::4] for place in range(4)), strict=False):
         for limit, value in (("hard", hard), ("soft", soft)):
             labels = f"{node},{labels_of(**{'class': kind, 'limit': limit})}"
-            page.add(f"{name}_bytes", "gauge", "What may wait for a client", value, labels)
+            page.add(f"{name}_bytes", "gauge", "Client output buffer limit per client class", value, labels)
         labels = f"{node},{labels_of(**{'class': kind, 'limit': 'soft'})}"
-        page.add(f"{name}_overcome_seconds", "gauge", "For how long it may be more", seconds, labels)
+        page.add(
+            f"{name}_overcome_seconds",
+            "gauge",
+            "How long the soft output buffer limit may be exceeded",
+            seconds,
+            labels,
+        )
 
 
 def _parts(text: str) -> dict[str, str]:

@@ -34,7 +34,7 @@ NODE_TIMEOUT_S = 2.0
 """Timeout for querying a node. Prometheus's default scrape timeout is ten seconds."""
 FRESH_MS = 100
 """The rendered page is cached for this long."""
-UP = ("redis_up", "gauge", "Whether the node answers")
+UP = ("redis_up", "gauge", "Whether the node is responding")
 
 
 @attrs.frozen(kw_only=True)
@@ -60,7 +60,7 @@ def run(spec: MetricsSpec) -> None:
     try:
         trio.run(_serve, spec)
     except (SupervisorError, OSError) as exc:
-        log.critical("cannot run: %s", exc)
+        log.critical("cannot serve metrics: %s", exc)
         sys.exit(1)
 
 
@@ -112,7 +112,7 @@ class Metrics:
         if request.path == "/ready":
             return await self._say_ready(is_local=request.is_local)
         if request.path not in ("/", "/metrics"):
-            return Response(status=HTTPStatus.NOT_FOUND, body=b"there are /metrics and /ready\n")
+            return Response(status=HTTPStatus.NOT_FOUND, body=b"not found: use /metrics or /ready\n")
         authorization = request.headers.get("authorization", "")
         match await self.door.judge(authorization, is_local=request.is_local):
             case Verdict.REFUSED:
@@ -161,19 +161,23 @@ class Metrics:
             page.add(*UP, int(answer.figures is not None), node)
             problem = f"{node},{labels_of(err=answer.problem)}"
             name, has_failed = "redis_exporter_last_scrape_error", int(answer.figures is None)
-            page.add(name, "gauge", "Why it does not", has_failed, problem)
+            page.add(
+                name,
+                "gauge",
+                "1 if the last scrape of the node failed; the err label has the cause",
+                has_failed,
+                problem,
+            )
             name = "redis_exporter_last_scrape_duration_seconds"
-            page.add(name, "gauge", "How long it took to answer", answer.took_s, node)
+            page.add(name, "gauge", "Duration of the last scrape of the node", answer.took_s, node)
             name, meaning = (
                 "redis_tls_server_cert_expires_in_seconds",
-                "What the certificate has left; 0: none",
+                "Time until the TLS certificate expires; 0 if expired or absent",
             )
             page.add(name, "gauge", meaning, certificate_left_s, node)
             if answer.figures is not None:
                 for unread in add_node(page, answer.figures, instance):
-                    self._complaints.warning(
-                        "left out figures of %s that cannot be read: %s", instance, unread
-                    )
+                    self._complaints.warning("skipped unparsable stats of %s: %s", instance, unread)
         add_cluster(page, gathered)
         if gathered.bus is not None:
             try:

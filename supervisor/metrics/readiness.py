@@ -47,13 +47,13 @@ class Readiness:
         except OSError as exc:
             raise file_error(f"cannot read {self._directory.path}", exc) from exc
         if until_ms is not None and until_ms <= clock.boottime_ms():
-            return [isolation or "this host may not accept writes yet"]
+            return [isolation or "this host has no write lease yet"]
         try:
             bus = await ask(
                 self._directory.bus_socket, BusStatusRequest(), BusStatus, timeout_s=BUS_TIMEOUT_S
             )
         except NoStatusError as exc:
-            return [f"the bus does not answer: {exc}"]
+            return [f"the bus is not responding: {exc}"]
         return list(lacks({node.record.node_id: node.record for node in bus.nodes}, here))
 
 
@@ -69,8 +69,8 @@ def lacks(nodes: Mapping[NodeId, NodeRecord], here: Collection[NodeId]) -> Itera
             yield f"node {node_id:.8} has not joined yet"
     for members in shards.values():
         if not any(map(_has_all, members)):
-            problem = "lacks data, or does" if len(members) == 1 else "lack data, or do"
-            yield f"{' and '.join(str(node.port) for node in members)} {problem} not serve yet"
+            problem = "is not in sync or" if len(members) == 1 else "are not in sync or"
+            yield f"{' and '.join(str(node.port) for node in members)} {problem} not serving yet"
 
 
 def _has_all(node: NodeRecord) -> bool:

@@ -40,10 +40,10 @@ OF_ONE_HOST = (
 )
 """Name prefixes of the settings that are specific to one host."""
 _OF_CLUSTER = {
-    "dir": "each node has a folder of its own in that of the cluster",
-    "port": "a cluster keeps the ports that it was made with",
-    "replicaof": "who replicates whom is up to the cluster: CLUSTER REPLICATE moves a replica",
-    "unixsocket": "all nodes would listen on the same one",
+    "dir": "each node has its own folder inside the cluster directory",
+    "port": "a cluster keeps the ports that it was created with",
+    "replicaof": "the cluster manages replication; use CLUSTER REPLICATE to move a replica",
+    "unixsocket": "all nodes would listen on the same socket path",
 }
 """Settings that no command can change, with the reason."""
 
@@ -70,8 +70,8 @@ def check_change(
     if bus_facts(after) != bus_facts(config):
         options = " ".join(f"--{name} {value}" for name, value in given.items()) or "--NAME VALUE"
         raise InputError(
-            f"{', '.join([*given, *taken_back])}: the bus of each host follows this too, and reads it at its "
-            f"start. `up {options}` changes one host after the other"
+            f"{', '.join([*given, *taken_back])}: each host's bus also uses this setting and only "
+            f"reads it at startup; run `up {options}` on one host after another"
         )
     if notes := [note for note in notes_on_memory(after) if note not in notes_on_memory(config)]:
         raise InputError("; ".join(notes))
@@ -148,17 +148,17 @@ def why_not_common(name: str) -> str:
     from pycluster.node.setting_facts import facts_by_name
 
     if name == "aclfile":
-        return "each host has its own: `up --aclfile FILE` names that of one"
+        return "this is a per-host setting; run `up --aclfile FILE` on each host"
     if name in _OF_CLUSTER:
         return _OF_CLUSTER[name]
     if name in ("requirepass", USERS):
-        return f"`pycluster acl` changes users and passwords on all hosts, and so does `up --{name}`"
+        return f"use `pycluster acl` or `up --{name}` to change users and passwords on all hosts"
     if name in SECRETS:
-        return f"each host has its own: `up --{name} VALUE` changes that of one"
+        return f"this is a per-host setting; run `up --{name} VALUE` on each host"
     if name.startswith(OF_ONE_HOST):
-        return f"each host has its own: `up --{name} VALUE` changes that of one"
+        return f"this is a per-host setting; run `up --{name} VALUE` on each host"
     if not facts_by_name()[name]["changes_live"]:
-        return f"can't set immutable config: `up --{name} VALUE` changes it on one host after the other"
+        return f"can't set immutable config: run `up --{name} VALUE` on one host after another"
     return ""
 
 
@@ -174,12 +174,12 @@ def _problem_of_node(after: ClusterConfig, plan: NodePlan, pid: int, names: Sequ
         return ""
     for name, reply in zip(names, known, strict=True):
         if not reply:
-            return f"of a version that has no {name}"
+            return f"the node's version does not support {name}"
     if MAXCLIENTS in names:
         wanted = int(settings_of(after, plan).get(MAXCLIENTS, MAXCLIENTS_DEFAULT))
         present = int(str(fields_of(known[names.index(MAXCLIENTS)])[MAXCLIENTS]))
         if wanted > present and (room := room_for_clients(pid, wanted)) < wanted:
-            return f"no room for {wanted} clients, as too few files may be open: try with {room}"
+            return f"the open file limit is too low for {wanted} clients; use at most {room}"
     settings, memory = settings_of(after, plan), info_fields(info)
     used_bytes = int(memory.get("used_memory", "0")) - int(memory.get("mem_not_counted_for_evict", "0"))
     limit_bytes = size_of(settings.get("maxmemory", "0"))
@@ -189,10 +189,10 @@ def _problem_of_node(after: ClusterConfig, plan: NodePlan, pid: int, names: Sequ
     )
     if "maxmemory" in names and 0 < limit_bytes < used_bytes and _keeps_all(settings) and not is_unharmed:
         evicts = memory.get("maxmemory_policy", "noeviction") != "noeviction"
-        hint = " (the policy would become noeviction; --maxmemory-policy keeps another)" if evicts else ""
+        hint = " (the policy would become noeviction; set another with --maxmemory-policy)" if evicts else ""
         return (
-            f"{used_bytes / 2**20:.1f} MiB are used, and nothing is evicted: with {settings['maxmemory']}, "
-            f"writes would be refused{hint}"
+            f"{used_bytes / 2**20:.1f} MiB are used and eviction is off, so a limit of "
+            f"{settings['maxmemory']} would make the node reject writes{hint}"
         )
     return ""
 

@@ -61,10 +61,13 @@ def give_all(directory: ClusterDirectory, config: ClusterConfig, given: Mapping[
         if config.common.keys() & {*settings, *users} or (users and isinstance(exc, SilentHostsError)):
             raise
         reason = str(exc).removesuffix(". Nothing has changed")
-        return [f"only this host gets {listed([*settings, *users])}, as not all can: {reason}"]
+        return [
+            f"applying {listed([*settings, *users])} to this host only, because the cluster-wide change "
+            f"failed: {reason}"
+        ]
     return [
-        *(f"{name} is {value or 'none'} on all hosts now" for name, value in settings.items()),
-        *(f"{name} is {'the same' if rules else 'gone'} on all hosts now" for name, rules in users.items()),
+        *(f"{name} is now {value or 'none'} on all hosts" for name, value in settings.items()),
+        *(f"{name} was {'updated' if rules else 'deleted'} on all hosts" for name, rules in users.items()),
         *late,
     ]
 

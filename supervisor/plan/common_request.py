@@ -98,10 +98,13 @@ async def _change(directory: ClusterDirectory, charter: Charter, change: ChangeS
     try:
         answer = await ask(directory.bus_socket, request, RequestEnded, timeout_s=ANSWER_S)
     except NoStatusError as exc:
-        raise SupervisorError(f"this host's bus does not answer: {exc}") from exc
+        raise SupervisorError(f"this host's bus is not responding: {exc}") from exc
     if answer.problem.startswith(COULD_NOT_DECIDE):
         # The coordinator keeps trying to commit it.
-        raise HalfWayError(f"{answer.problem}. It may do so later: look before you try again")
+        raise HalfWayError(
+            f"{answer.problem}. The change may still be committed later; check the current value before "
+            "retrying"
+        )
     if answer.problem == OVERTAKEN:
         raise _OvertakenError(answer.problem)
     if answer.problem:
@@ -111,9 +114,11 @@ async def _change(directory: ClusterDirectory, charter: Charter, change: ChangeS
     )
     if any(each.is_failure for each in followed.values()):
         lines = "; ".join(_lines(charter, followed))
-        raise HalfWayError(f"all hosts have this from now on, but not all nodes can follow: {lines}")
+        raise HalfWayError(f"the change was committed on all hosts, but some nodes cannot apply it: {lines}")
     away = [
-        f"host {name_of(host)} is away, and follows when it is back" for host in charter.hosts if host.is_out
+        f"host {name_of(host)} is unreachable and will apply the change when it returns"
+        for host in charter.hosts
+        if host.is_out
     ]
     return [*_lines(charter, followed), *away]
 
@@ -131,12 +136,10 @@ def error_of_trial(charter: Charter, tried: Mapping[HostId, SettingsAnswer]) -> 
     names = listed([f"host {name_of(host)}" for host in silent])
     missing = {host.host_id for host in charter.hosts if host.is_out or host in silent}
     if 2 * len(missing.intersection(charter.voters)) >= len(charter.voters):
-        return SilentHostsError(
-            f"too few of the hosts that decide are there: no answer from {names}. Nothing has changed"
-        )
+        return SilentHostsError(f"no quorum of voting hosts: no response from {names}. Nothing has changed")
     return SilentHostsError(
-        f"no answer from {names}. Nothing has changed: try again in some seconds, when the others "
-        "have agreed on who is away"
+        f"no response from {names}. Nothing has changed; retry in a few seconds, once the cluster "
+        "has marked the missing hosts as unreachable"
     )
 
 
@@ -153,7 +156,7 @@ async def _ask_all(
         try:
             answers[host.host_id] = await question()
         except NoStatusError as exc:
-            problem = f"this host's bus does not answer ({exc}), or is of an earlier version"
+            problem = f"this host's bus is not responding ({exc}) or runs an older version"
             answers[host.host_id] = SettingsAnswer(problem=problem, is_failure=True)
 
     async with trio.open_nursery() as tasks:

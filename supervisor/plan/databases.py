@@ -31,7 +31,10 @@ def check_databases(directory: ClusterDirectory, before: ClusterConfig, after: C
     asked = [plan for plan in plans if plan.node_id in alive]
     for plan, reply in zip(asked, ask_all([Target.to(before, plan) for plan in asked]), strict=True):
         if reply is None or reply.is_loading:
-            raise InputError(f"--databases {count}: {plan.name} does not say yet which ones it has keys in")
+            raise InputError(
+                f"--databases {count}: cannot check which databases node {plan.name} uses, because it "
+                "is loading or not responding; try again later"
+            )
         _check(plan, count, {number: state.keys_count for number, state in reply.databases.items()})
     for plan in plans:
         if plan.node_id not in alive:
@@ -57,6 +60,6 @@ def _check(plan: NodePlan, count: int, keys: Mapping[int, int]) -> None:
     highest = max((number for number, keys_count in keys.items() if keys_count), default=0)
     if highest >= count:
         raise InputError(
-            f"--databases {count} is too few: {plan.name} has keys in database {highest}, "
-            f"which needs --databases {highest + 1}"
+            f"--databases {count} is too low: node {plan.name} has keys in database {highest}; use "
+            f"at least --databases {highest + 1}"
         )

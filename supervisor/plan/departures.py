@@ -51,14 +51,20 @@ def plan_departure(
         _check_copies(config, shard, owner, plan, len(members) - 2, is_forced)
         return Departure((plan,))
     if shard.plain_port:
-        raise InputError(f"{plan.name} has the data behind port {shard.plain_port}, which cannot move away")
+        raise InputError(
+            f"cannot remove {plan.name}: it is the primary of port {shard.plain_port}, whose data "
+            "cannot be migrated to another shard"
+        )
     takers = {
         charter.members_by_id[each.owner]: len(charter.members_by_shard[each.shard_id]) - 1
         for each in charter.shards
         if each is not shard and not each.plain_port
     }
     if not takers:
-        raise InputError(f"{plan.name} is the last primary with slots: `down` stops the whole cluster")
+        raise InputError(
+            f"cannot remove {plan.name}: it is the last primary with slots; use `down` to stop the "
+            "whole cluster"
+        )
     here = {each.node_id: each for each in config.nodes}
     leaving, moves = [plan], []
     for replica in members:
@@ -80,13 +86,13 @@ def _check_copies(
     wanted = rules_of(config.settings)["ack_replicas"]
     if left < wanted:
         raise InputError(
-            f"writes to {owner} wait for {wanted} of its replicas: "
-            f"`add-node --replica-of {owner}` adds one that can take the place of {plan.name}"
+            f"writes to {owner} must be acknowledged by {wanted} of its replicas; before removing "
+            f"{plan.name}, add a replacement with `add-node --replica-of {owner}`"
         )
     if not left and (shard.slots or shard.plain_port) and not is_forced:
         raise InputError(
-            f"{plan.name} has the only copy of what {owner} holds: "
-            f"`add-node --replica-of {owner}` makes another, --force does without"
+            f"{plan.name} is the only replica of {owner}; add another with `add-node --replica-of "
+            f"{owner}`, or pass --force to remove it anyway"
         )
 
 

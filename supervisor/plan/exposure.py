@@ -24,7 +24,11 @@ def notes_on_password(config: ClusterConfig) -> list[str]:
     """Return a warning if a password is set for a disabled default user."""
     words = [words_of(line) for line in lines_of_users(config.settings) if user_name(line) == DEFAULT_USER]
     states = [word for line in words for word in line if word in ("on", "off")]
-    return ["the default user is off, so this password lets nobody in"] if states[-1:] == ["off"] else []
+    return (
+        ["the default user is disabled, so this password cannot be used to log in"]
+        if states[-1:] == ["off"]
+        else []
+    )
 
 
 def notes_on_memcached(config: ClusterConfig) -> list[str]:
@@ -33,8 +37,9 @@ def notes_on_memcached(config: ClusterConfig) -> list[str]:
     if not ports or DEFAULT_USER in open_users({**config.settings, "protected-mode": "no"}):
         return []
     return [
-        f"memcached's clients at {listed(ports)} have to log in: binary clients with SASL, and text clients "
-        "with a first request that is a `set` of the key `login` to USER PASSWORD, such as `default secret`"
+        f"memcached clients on {listed(ports)} must authenticate: binary clients with SASL, and "
+        "text clients by first sending a `set` of the key `login` with the value USER PASSWORD, "
+        "such as `default secret`"
     ]
 
 
@@ -43,7 +48,8 @@ def notes_on_exposure(directory: ClusterDirectory, config: ClusterConfig) -> lis
     notes = [*_notes_on_strangers(directory, config), *_notes_on_console(directory, config)]
     if len(secrets_of(config.secret)) > 1:
         notes.append(
-            "until all nodes of the cluster run this version, who knows their password can log in as they do"
+            "until all nodes run this version, anyone who knows the nodes' password can "
+            "authenticate as a cluster node"
         )
     return notes
 

@@ -133,7 +133,7 @@ class FirstFile(abc.ABC):
         if is_at_work:
             self.heard_ms = now_ms
         elif now_ms - self.heard_ms >= PATIENCE_MS:
-            self.problem = "has not begun to write its data"
+            self.problem = "did not start writing its data"
 
     def begin_again(self) -> bool:
         """Retry the write if the file is incomplete. Return True if it has to be waited for. Blocks."""
@@ -199,7 +199,7 @@ class FirstLog(FirstFile):
         elif "1" in (fields.get("aof_rewrite_in_progress"), fields.get("aof_rewrite_scheduled")):
             self._count(fields)
         elif fields.get("aof_last_bgrewrite_status") == "err":
-            self.problem = "could not write its append-only file"
+            self.problem = "could not rewrite its append-only file"
         else:
             self._end()
         return True
@@ -250,7 +250,7 @@ def _wait(files: Sequence[FirstFile]) -> None:
         while left := unwritten(files):
             look(left)
             written, total = (sum(counts) for counts in zip(*(file.keys for file in files), strict=True))
-            progress.show(written, total, "keys are in the nodes' files")
+            progress.show(written, total, "keys written to disk")
             time.sleep(LOOK_INTERVAL_S)
 
 

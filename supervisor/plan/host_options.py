@@ -53,16 +53,20 @@ class HostOptions:
         """
         if not self.join:
             if self.primaries:
-                raise InputError("--primaries is for --join: the primaries of a new cluster have its slots")
+                raise InputError(
+                    "--primaries requires --join; in a new cluster, all primaries are assigned slots"
+                )
             return None
         if not self.secret:
-            raise InputError("--join needs --secret-file: the file `secret` in the directory of the cluster")
+            raise InputError(
+                "--join requires --secret-file; use a copy of the file `secret` from the cluster's directory"
+            )
 
         from pycluster.supervisor.plan.joining import Guest, Invitation
 
         bus_port = port + BUS_PORT_ABOVE if self.bus_port is None else self.bus_port
         if not 0 < bus_port <= PORT_MAX:
-            raise InputError("a host that joins needs --bus-port")
+            raise InputError("--join requires a valid bus port; set one with --bus-port")
         return Guest.arrive(
             Invitation.read(self.join, self.secret, settings, makes_certificate=makes_certificate),
             bind_host=bind_host,
@@ -77,7 +81,9 @@ class HostOptions:
             InputError: the options conflict with the cluster.
         """
         if self.secret and config.bus_secret not in ("", self.secret):
-            raise InputError("--secret-file has another secret than this cluster: it keeps the one it has")
+            raise InputError(
+                "the secret in --secret-file does not match this cluster's secret, which cannot be changed"
+            )
         bus_port = config.bus_port if self.bus_port is None else self.bus_port
         # The certificate authority is derived from the secret, and hosts that join later must share it.
         needs_secret = bool(bus_port) or config.makes_certificates
@@ -94,7 +100,7 @@ class HostOptions:
 def check_port_of_bus(config: ClusterConfig) -> None:
     """Raise `InputError` if the bus port is also a node port or a client port."""
     if config.bus_port in {*(plan.port for plan in config.nodes), *config.shared_ports} - {0}:
-        raise InputError(f"port {config.bus_port} is a node's: --bus-port has to be another")
+        raise InputError(f"port {config.bus_port} is already assigned to a node; choose another --bus-port")
 
 
 def read_secret(path: Path | None) -> str:
@@ -107,6 +113,6 @@ def read_secret(path: Path | None) -> str:
         raise InputError(str(exc).replace("cannot read", "cannot read --secret-file", 1)) from exc
     if len(secret) < SECRET_CHARS_MIN or not secret.isprintable():
         raise InputError(
-            f"--secret-file {path} has to hold one line of {SECRET_CHARS_MIN} characters or more"
+            f"--secret-file {path} must contain one line of at least {SECRET_CHARS_MIN} characters"
         )
     return secret

@@ -71,7 +71,7 @@ class Invitation:
         host, _, port = address.rpartition(":")
         host = host.removeprefix("[").removesuffix("]")
         if not host or not port.isdecimal() or not 0 < int(port) <= PORT_MAX:
-            raise InputError(f"--join {address!r}: it has to be HOST:BUSPORT")
+            raise InputError(f"--join {address!r}: expected HOST:BUSPORT")
         return cls(
             host=host,
             port=int(port),
@@ -122,8 +122,8 @@ class Guest:
             cluster = attrs.evolve(cluster, secret=told.secret, settings=told.settings)
         if not announce_host and is_loopback(bind_host) and not is_loopback(local_host):
             raise InputError(
-                f"the hosts of that cluster cannot reach nodes that listen on {bind_host}: "
-                f"add --bind {local_host}"
+                f"the cluster's other hosts cannot reach nodes that listen on {bind_host}; add "
+                f"--bind {local_host}"
             )
         host = announce_host or (local_host if bind_host in WILDCARD_HOSTS else bind_host)
         return cls(invitation, attrs.evolve(stranger, bus_host=host, bus_port=bus_port), cluster)
@@ -135,7 +135,7 @@ class Guest:
             there = shared.get(name, default)
             if up_options.get(name, there) != there:
                 raise InputError(
-                    f"--{name} has to be the same on all hosts: the cluster has --{name} {there}"
+                    f"--{name} must be the same on all hosts, and the cluster uses --{name} {there}"
                 )
         settings = {name: value for name, value in shared.items() if name not in OF_ONE_HOST} | {**up_options}
         if USERS in up_options:
@@ -216,7 +216,7 @@ class Guest:
             if not (is_undecided and self._learn_coordinator()):
                 break
         if answer.charter is None:
-            raise InputError(f"the cluster does not take this host in: {answer.problem}")
+            raise InputError(f"the cluster rejected this host: {answer.problem}")
         if told is not None:
             config = attrs.evolve(config, secret=told.secret, bus_secret=told.bus_secret)
         return answer.charter, attrs.evolve(config, cluster_id=answer.charter.cluster_id)
@@ -299,7 +299,7 @@ def _ask(
                 frame = await stream.receive()
         answer = None if frame is None else decode(frame)
         if not isinstance(answer, kind):
-            raise PeerError("it closed the connection")
+            raise PeerError("the peer closed the connection")
         hidden = getattr(answer, "hidden", b"")
         told = Confidences.from_text(stream.reveal(hidden)) if hidden else None
         return answer, told, stream.local_host
@@ -311,9 +311,9 @@ def _ask(
         kind_of_error = TlsNeededError if str(exc) == ONLY_TLS else InputError
         raise kind_of_error(f"cannot join the cluster at {there}: {exc}") from exc
     except (OSError, trio.TooSlowError) as exc:
-        reason = "no answer" if isinstance(exc, trio.TooSlowError) else reason_of(exc)
+        reason = "timed out" if isinstance(exc, trio.TooSlowError) else reason_of(exc)
         kind_of_error = InputError if is_connected else UnreachableError
-        raise kind_of_error(f"no bus of a cluster answers at {there}: {reason}") from exc
+        raise kind_of_error(f"cannot reach a cluster bus at {there}: {reason}") from exc
 
 
 def _tls_settings(there: Invitation) -> AbstractContextManager[Mapping[str, str]]:

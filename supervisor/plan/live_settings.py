@@ -98,7 +98,7 @@ def change_running(
             refusals = [f"{_BUSY} {exc}"]
         if busy := [text for text in refusals if text.startswith(_BUSY)]:
             reason = busy[0].removeprefix(_BUSY).strip()
-            refusals = [f"no answer ({reason}); it follows as soon as it answers"]
+            refusals = [f"not responding ({reason}); the settings will be applied once it responds"]
             missed[plan.node_id] = names
         if has_moved or plan in other_ports or any(_IMMUTABLE in text for text in refusals):
             to_restart.append(plan)

@@ -26,7 +26,9 @@ def check_open_files() -> None:
     """Raise `InputError` if the open file limit is too low to run a node."""
     _soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard != resource.RLIM_INFINITY and hard < OPEN_FILES_MIN:
-        raise InputError(f"only {hard} files may be open here, which is too few for a node: see `ulimit -Hn`")
+        raise InputError(
+            f"the open file limit of {hard} is too low to run a node; raise it (see `ulimit -Hn`)"
+        )
 
 
 def check_socket_group(settings: Mapping[str, str]) -> None:
@@ -55,7 +57,8 @@ def notes_on_owner(path: Path) -> list[str]:
         return []
     name = owner_of(path)
     return [
-        f"{path} is {name}'s, who can't use the files that root makes there: `up` is better run by {name}"
+        f"{path} belongs to {name}, who cannot access the files that root creates there; run `up` "
+        f"as {name} instead"
     ]
 
 
@@ -77,7 +80,8 @@ def _notes_on_backlog(settings: Sequence[Mapping[str, str]]) -> list[str]:
         if (limit := each.get("maxmemory", ""))
     }
     return [
-        f"maxmemory {limit} includes the replication backlog, so hardly any data has room: raise the limit"
+        f"maxmemory {limit} includes the replication backlog, which leaves almost no memory for "
+        "data; raise the limit"
         for limit, backlog in sorted(pairs)
         if 0 < size_of(limit) < backlog_bytes(size_of(backlog), size_of(limit)) + DATA_BYTES_MIN
     ]
@@ -89,8 +93,8 @@ def _notes_on_all(limits: Sequence[str], supervisor_pid: int | None) -> list[str
         return []
     each = f" with maxmemory {limits[0]}" if len(set(limits)) == 1 else ""
     return [
-        f"{len(limits)} nodes{each} may take {_gib(wanted)}, and there are "
-        f"{_gib(present)}: the system would end some of them"
+        f"{len(limits)} nodes{each} may use {_gib(wanted)}, but only {_gib(present)} is available, "
+        "so the OOM killer may terminate some of them"
     ]
 
 

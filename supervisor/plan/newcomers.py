@@ -39,7 +39,7 @@ class NewNodes:
         """Parse the request from a control message. Raises `InputError`."""
         count = fields.get("count")
         if not isinstance(count, int) or count < 1:
-            raise InputError("count has to be a number of nodes")
+            raise InputError("count must be a positive integer")
         others = {name: fields.get(name) for name in ("replicas", "replica_of", "port")}
         return cls(count=count, **others)
 
@@ -55,7 +55,9 @@ class NewNodes:
         """
         if self.replica_of is not None:
             if self.replicas is not None:
-                raise InputError("--replicas is for new primaries, and --replica-of for a replica")
+                raise InputError(
+                    "--replicas cannot be combined with --replica-of; it only applies to new primaries"
+                )
             shard = charter.shards_by_id[member_named(self.replica_of, config, charter).shard_id]
             return tuple(
                 NodePlan(
@@ -70,7 +72,10 @@ class NewNodes:
         replicas = max(config.replicas, wanted) if self.replicas is None else self.replicas
         # Other hosts can add the replicas later; slots do not move to the new shard before that.
         if replicas < wanted and len(charter.hosts) == 1:
-            raise InputError(f"writes cannot wait for {wanted} of {replicas} replicas: give more --replicas")
+            raise InputError(
+                f"writes must be acknowledged by {wanted} of the replicas, but each new primary would "
+                f"have {replicas}; increase --replicas"
+            )
         ports = self._ports(config, self.count * (1 + replicas))
         primaries = [NodePlan(node_id=clock.new_node_id(), port=port) for port in ports[: self.count]]
         copies = (
@@ -81,7 +86,7 @@ class NewNodes:
 
     def _ports(self, config: ClusterConfig, count: int) -> list[int]:
         if len(config.nodes) + count > NODE_COUNT_MAX:
-            raise InputError(f"a cluster has {NODE_COUNT_MAX} nodes at most")
+            raise InputError(f"a cluster can have at most {NODE_COUNT_MAX} nodes")
         taken = {*(plan.port for plan in config.nodes), *config.shared_ports}
         if self.port is None:
             first = config.port or PORT_DEFAULT
@@ -89,9 +94,9 @@ class NewNodes:
             return free_ports(count, config.bind, after=after, taken=taken)
         ports = list(range(self.port, self.port + count))
         if ports[-1] > PORT_MAX:
-            raise InputError(f"{count} nodes from port {self.port} on would need ports above {PORT_MAX}")
+            raise InputError(f"{count} nodes starting at port {self.port} would need ports above {PORT_MAX}")
         in_use = [str(port) for port in ports if port in taken or bind_problem(config.bind, port)]
         if in_use:
             what = f"port {in_use[0]} is" if len(in_use) == 1 else f"ports {few(in_use)} are"
-            raise InputError(f"{what} in use; --port chooses others")
+            raise InputError(f"{what} in use; choose other ports with --port")
         return ports

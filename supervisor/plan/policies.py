@@ -50,8 +50,8 @@ def check_none_begins_to_evict(
     for port in _following_all(before, after):
         if port not in but and policy_of(before, port) == NOEVICTION != policy_of(after, port):
             raise InputError(
-                f"port {port} would begin to evict, by {policy_of(after, port)}: "
-                f"`up --plain-port {port},{POLICY}=POLICY` says first what it is to do"
+                f"port {port} would start evicting keys under {policy_of(after, port)}; set its "
+                f"policy explicitly first with `up --plain-port {port},{POLICY}=POLICY`"
             )
 
 
@@ -61,9 +61,9 @@ def describe_policies(before: ClusterConfig, after: ClusterConfig) -> list[str]:
     is_told = named is not None and named != before.settings.get(POLICY)
     places = {port: f"port {port}" for port in _following_all(before, after)}
     if not is_told and after.sharded_nodes:
-        places = {0: "nodes with slots", **places}
+        places = {0: "sharded nodes", **places}
     return [
-        f"{place}: {POLICY} is {new} now, was {old}"
+        f"{place}: {POLICY} is now {new} (was {old})"
         for port, place in places.items()
         if (new := policy_of(after, port)) != (old := policy_of(before, port))
     ]
@@ -72,7 +72,8 @@ def describe_policies(before: ClusterConfig, after: ClusterConfig) -> list[str]:
 def describe_kept(ports: Iterable[int]) -> list[str]:
     """Return a message for each port that was given a `noeviction` override."""
     return [
-        f"port {port} keeps {NOEVICTION}, as a setting of its own: `--plain-port {port},{POLICY}=` ends that"
+        f"port {port} keeps {NOEVICTION} as a per-port override; remove it with `--plain-port "
+        f"{port},{POLICY}=`"
         for port in ports
     ]
 
@@ -95,7 +96,7 @@ def _ask_policy(config: ClusterConfig, port: int, primary: MemberRecord) -> str:
         reply = None
     if (policy := fields_of(reply).get(POLICY)) is None:
         raise InputError(
-            f"the primary of port {port} does not say whether it evicts: "
-            f"`--plain-port {port},{POLICY}=POLICY` says it for this host"
+            f"cannot get the eviction policy from the primary of port {port}; set it for this host "
+            f"with `--plain-port {port},{POLICY}=POLICY`"
         )
     return str(policy)

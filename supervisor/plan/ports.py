@@ -85,7 +85,7 @@ def check_bus_port(config: ClusterConfig) -> None:
     problem = bind_problem(config.bind, config.bus_port) if config.bus_port else None
     if problem == errno.EADDRINUSE:
         raise InputError(
-            f"port {config.bus_port} is in use{used_by(config.bus_port)}; --bus-port chooses another"
+            f"port {config.bus_port} is in use{used_by(config.bus_port)}; choose another port with --bus-port"
         )
     if problem is not None:
         raise _no_listening(config, config.bus_port, problem)
@@ -106,7 +106,7 @@ def with_pages(
     taken = {config.bus_port, *(plan.port for plan in config.nodes), *config.shared_ports}
     for option, port in (("--metrics-port", config.metrics_port), ("--console-port", config.console_port)):
         if port and port in taken:
-            raise InputError(f"port {port} is the cluster's own: {option} has to be another")
+            raise InputError(f"port {port} is already assigned in this cluster; choose another {option}")
         taken.add(port)
     return config
 
@@ -115,7 +115,7 @@ def read_console_port(text: str) -> tuple[str, int]:
     """Parse the value of `--console-port`, `[ADDRESS:]PORT`. Raises `InputError`."""
     address, _, port = text.rpartition(":")
     if not port.isdecimal() or int(port) > PORT_MAX:
-        raise InputError(f"--console-port {text!r}: it has to be PORT or ADDRESS:PORT")
+        raise InputError(f"--console-port {text!r}: expected PORT or ADDRESS:PORT")
     return address.removeprefix("[").removesuffix("]"), int(port)
 
 
@@ -142,7 +142,7 @@ def check_page_ports(before: ClusterConfig | None, config: ClusterConfig) -> Non
             continue
         problem = bind_problem(bind, port)
         if problem == errno.EADDRINUSE:
-            raise InputError(f"port {port} is in use{used_by(port)}; {option} chooses another")
+            raise InputError(f"port {port} is in use{used_by(port)}; choose another port with {option}")
         if problem is not None:
             raise _no_listening(attrs.evolve(config, bind=bind), port, problem)
 
@@ -150,9 +150,9 @@ def check_page_ports(before: ClusterConfig | None, config: ClusterConfig) -> Non
 def _no_listening(config: ClusterConfig, port: int, problem: int) -> SupervisorError:
     advice = ""
     if problem == errno.EADDRNOTAVAIL:
-        advice = "; --bind takes addresses of this machine, or * for all of them"
+        advice = "; --bind must be an address of this machine, or * for all addresses"
     elif problem == errno.EACCES:
-        advice = "; the system keeps ports below 1024 for root: --port chooses others"
+        advice = "; ports below 1024 require root, so choose other ports with --port"
     return port_error(f"cannot listen on {config.bind} port {port}: {os.strerror(problem)}{advice}", problem)
 
 
@@ -164,7 +164,7 @@ def free_ports(count: int, bind: str, *, after: int, taken: Collection[int]) -> 
             free.append(port)
             if len(free) == count:
                 return free
-    raise InputError(f"there are no {count} free ports above {after}")
+    raise InputError(f"cannot find {count} free ports above {after}")
 
 
 def free_port_range(count: int, host: str = "127.0.0.1") -> int:
@@ -180,7 +180,9 @@ def free_port_range(count: int, host: str = "127.0.0.1") -> int:
         start = _turn.next_start(count)
         if all(bind_problem(host, port) is None for port in range(start, start + count)):
             return start
-    raise StartError(f"no {count} free ports in a row between {FREE_PORTS[0]} and {FREE_PORTS[-1]}")
+    raise StartError(
+        f"cannot find {count} consecutive free ports between {FREE_PORTS[0]} and {FREE_PORTS[-1]}"
+    )
 
 
 def bind_problem(bind: str, port: int) -> int | None:

@@ -84,9 +84,9 @@ def give_secret(directory: ClusterDirectory, config: ClusterConfig, secret: str)
         try:
             [reply] = execute(Target.to(config, plan), [("AUTH", INTERNAL_USER, "SECRET", secret)])
         except OSError as exc:
-            raise StartError(f"{plan.name} does not take the cluster's secret: {exc}") from exc
+            raise StartError(f"cannot set the cluster secret on node {plan.name}: {exc}") from exc
         if isinstance(reply, hiredis.ReplyError):
-            raise StartError(f"{plan.name} does not take the cluster's secret: {reply}")
+            raise StartError(f"node {plan.name} rejected the cluster secret: {reply}")
 
 
 def _others(directory: ClusterDirectory, config: ClusterConfig) -> Iterable[Invitation]:

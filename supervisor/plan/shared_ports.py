@@ -45,7 +45,10 @@ def without_plain_ports(config: ClusterConfig, ports: Collection[int]) -> Cluste
     for port in ports:
         if doors := [str(door) for door in config.memcached_databases(port)]:
             closes = " ".join(f"{OPTION} {door}=0" for door in doors)
-            raise InputError(f"--plain-port {port}=0: memcached's clients use the data; `{closes}` ends that")
+            raise InputError(
+                f"--plain-port {port}=0: memcached clients still use this data; close their ports with "
+                f"`{closes}`"
+            )
     return _without_shards(config, ports) if ports else config
 
 
@@ -71,13 +74,13 @@ def with_memcached_ports(
             continue
         if given.is_closed:
             if given.port in config.plain_ports and before is None:
-                raise InputError(f"{OPTION} {given}: that is a plain port, not one of memcached's")
+                raise InputError(f"{OPTION} {given}: that is a plain port, not a memcached port")
             config = _without_memcached(config, [given.port])
             continue
         if before is not None and (given.is_own or before.is_own):
-            loss = ", with its data" if before.is_own else ""
-            closes = f"`{OPTION} {given.port}=0` closes it first{loss}"
-            raise InputError(f"{OPTION} {given}: the cluster has {before}, and {closes}")
+            loss = ", which deletes its data" if before.is_own else ""
+            closes = f"close it first with `{OPTION} {given.port}=0`{loss}"
+            raise InputError(f"{OPTION} {given}: the port is already configured as {before}; {closes}")
         if before is None:
             _check_free(config, given.port, OPTION)
         if given.is_own:
@@ -119,28 +122,28 @@ def _check_doors(config: ClusterConfig) -> None:
         if not each.is_own and each.plain_port not in plain_ports:
             there = listed(list(map(str, plain_ports))) or "none"
             raise InputError(
-                f"{OPTION} {each}: the cluster has no plain port {each.plain_port}; it has {there}"
+                f"{OPTION} {each}: the cluster has no plain port {each.plain_port} (plain ports: {there})"
             )
         if each.database >= count:
-            raise InputError(f"{OPTION} {each}: there are databases 0 to {count - 1}")
+            raise InputError(f"{OPTION} {each}: the database must be between 0 and {count - 1}")
 
 
 def _check_free(config: ClusterConfig, port: int, option: str) -> None:
     """Raise `InputError` if the port is already assigned in the cluster, or would exceed `PORTS_MAX`."""
     if port in config.shared_ports:
-        kind = "plain" if port not in (each.port for each in config.memcached_ports) else "memcached's"
-        raise InputError(f"port {port} is {kind} already: {option} has to be another")
+        kind = "plain" if port not in (each.port for each in config.memcached_ports) else "memcached"
+        raise InputError(f"port {port} is already a {kind} port; choose another {option}")
     if any(plan.port == port for plan in config.nodes):
-        raise InputError(f"port {port} is a node's own: {option} has to be another")
+        raise InputError(f"port {port} is already assigned to a node; choose another {option}")
     if len(config.shared_ports) >= PORTS_MAX:
-        raise InputError(f"a cluster has {PORTS_MAX} plain ports at most, those of memcached included")
+        raise InputError(f"a cluster can have at most {PORTS_MAX} plain and memcached ports in total")
 
 
 def _with_shard(config: ClusterConfig, plain_port: int, owner: str | None) -> ClusterConfig:
     """Return `config` with a new shard for a port, or with a replica of its remote primary `owner`."""
     count = 1 if owner else 1 + config.replicas
     if len(config.nodes) + count > NODE_COUNT_MAX:
-        raise InputError(f"a cluster has {NODE_COUNT_MAX} nodes at most")
+        raise InputError(f"a cluster can have at most {NODE_COUNT_MAX} nodes")
     taken = {plain_port, *config.shared_ports}
     after = max(plan.port for plan in config.nodes)
     ports = free_ports(count, config.bind, after=after, taken=taken)

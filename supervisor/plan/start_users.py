@@ -26,16 +26,20 @@ def without_changes_of_users(
     own = {name: line for name, line in named.items() if name not in common}
     new = [name for name in own if name not in {*present, DEFAULT_USER}]
     notes = [
-        f"the user {name} stays as it is, as there are other hosts: `{_acl(path, 'set', [name])}` changes it"
+        f"user {name} is unchanged, because the cluster has other hosts; change it with "
+        f"`{_acl(path, 'set', [name])}`"
         for name, line in own.items()
         if name not in new and line != present.get(name)
     ]
     if left_out := [name for name in _named_before(before) if name not in named]:
-        notes.append(f"a start removes no user, as there are other hosts: {_staying(path, left_out)}")
+        notes.append(
+            f"starting one host of a multi-host cluster does not delete users: {_staying(path, left_out)}"
+        )
     settings = {name: value for name, value in given.items() if name != USERS}
     if new:
         notes.append(
-            f"only this host gets {listed(new)}: `{_acl(path, 'set', new[:1])}` gives all hosts a user"
+            f"added {listed(new)} on this host only; to add a user on all hosts, run "
+            f"`{_acl(path, 'set', new[:1])}`"
         )
         # The default user's line is always preserved, with the password from these options if there is one.
         kept = [line for name, line in _lines_by_name(before.given).items() if name != DEFAULT_USER]
@@ -46,7 +50,11 @@ def without_changes_of_users(
 def notes_on_file(path: Path, config: ClusterConfig, given: Mapping[str, str]) -> list[str]:
     """Return a note if a config file defines no users although an earlier `up` defined some."""
     names = [] if USERS in given else _named_before(config)
-    return [f"a file without `user` lines removes no user: {_staying(path, names)}"] if names else []
+    return (
+        [f"a config file without `user` lines does not delete users: {_staying(path, names)}"]
+        if names
+        else []
+    )
 
 
 def _named_before(config: ClusterConfig) -> list[str]:
@@ -60,7 +68,10 @@ def _lines_by_name(settings: Mapping[str, str]) -> dict[str, str]:
 
 
 def _staying(path: Path, names: Sequence[str]) -> str:
-    return f"{listed(names)} {'stays' if len(names) == 1 else 'stay'} until `{_acl(path, 'delete', names)}`"
+    return (
+        f"{listed(names)} {'stays' if len(names) == 1 else 'stay'} until you run "
+        f"`{_acl(path, 'delete', names)}`"
+    )
 
 
 def _acl(path: Path, action: str, names: Sequence[str]) -> str:

@@ -76,7 +76,7 @@ class UpOptions:
         replicas = REPLICAS_DEFAULT if self.replicas is None else self.replicas
         port = PORT_DEFAULT if self.port is None else self.port
         if port + nodes - 1 > PORT_MAX:
-            raise InputError(f"{nodes} nodes from port {port} on would need ports above {PORT_MAX}")
+            raise InputError(f"{nodes} nodes starting at port {port} would need ports above {PORT_MAX}")
         self._check_settings()
         _check_consistency(self.settings, None if self.hosts.bus_port else replicas, up_options=self.settings)
         try:
@@ -91,7 +91,7 @@ class UpOptions:
         except PlanError as exc:
             raise InputError(f"{exc}: try {_what_fits(nodes, replicas)}") from exc
         except ValueError as exc:
-            raise InputError(f"cannot plan this cluster: {exc.args[0]}") from exc
+            raise InputError(f"invalid cluster layout: {exc.args[0]}") from exc
         config = self.with_certificate(attrs.evolve(config, takes_guests=self.hosts.takes_guests))
         config = self.hosts.applied_to(self.with_ports(self.with_memory(config)))
         check_share(config)
@@ -110,19 +110,17 @@ class UpOptions:
     def config_of(self, guest: Guest) -> ClusterConfig:
         """Build the config of a host that is joining a cluster. Raises `InputError`."""
         if self.replicas is not None or self.plain_ports or self.memcached_ports:
-            raise InputError(
-                "--replicas, --plain-port and --memcached-port are for new clusters, not for --join"
-            )
+            raise InputError("--replicas, --plain-port and --memcached-port cannot be combined with --join")
         if self.nodes is not None and self.nodes < self.hosts.primaries:
-            raise InputError(f"{self.nodes} nodes cannot be {self.hosts.primaries} primaries")
+            raise InputError(f"--primaries {self.hosts.primaries} cannot exceed --nodes {self.nodes}")
         self._check_settings()
         port = PORT_DEFAULT if self.port is None else self.port
         bind = self.bind or BIND_DEFAULT
         nodes = guest.plan(port=port, nodes=self.nodes, primaries=self.hosts.primaries)
         if not nodes:
-            raise InputError("a host that joins has a node at least")
+            raise InputError("--join needs at least one node")
         if port + len(nodes) - 1 > PORT_MAX:
-            raise InputError(f"{len(nodes)} nodes from port {port} on would need ports above {PORT_MAX}")
+            raise InputError(f"{len(nodes)} nodes starting at port {port} would need ports above {PORT_MAX}")
         config = ClusterConfig(
             cluster_id=guest.cluster.charter.cluster_id,
             secret=guest.cluster.secret,
@@ -145,7 +143,9 @@ class UpOptions:
         check_socket_group(config.settings)
         for plan in nodes:
             if plan.port in config.shared_ports:
-                raise InputError(f"port {plan.port} is a plain port of the cluster: --port chooses others")
+                raise InputError(
+                    f"port {plan.port} is a plain port of the cluster; choose other node ports with --port"
+                )
         if guest.identity.bus_host != config.host:
             config = attrs.evolve(config, announce_host=guest.identity.bus_host)
         check_port_of_bus(config)
@@ -164,15 +164,16 @@ class UpOptions:
         if self.nodes not in (None, count, config.nodes_first):
             command = "add-node" if (self.nodes or 0) > count else "remove-node"
             raise InputError(
-                f"the cluster in {directory.path} has {count} nodes, not {self.nodes}: "
-                f"`{command_words(command, directory.path)}` changes that while it is up"
+                f"the cluster in {directory.path} has {count} nodes, not {self.nodes}; to resize "
+                f"it, run `{command_words(command, directory.path)}` while it is running"
             )
         facts = {"replicas": config.replicas, "port": config.port}
         for name, fact in facts.items():
             wish = getattr(self, name)
             if wish not in (None, fact):
                 raise InputError(
-                    f"the cluster in {directory.path} was made with --{name} {fact}, not {wish}, and keeps it"
+                    f"the cluster in {directory.path} was created with --{name} {fact}, which "
+                    f"cannot be changed to {wish}"
                 )
         self._check_settings()
         changed = self.with_certificate(self.with_memory(config).with_settings(self.settings))
@@ -207,13 +208,15 @@ class UpOptions:
         """Return `config` with `--tls` and `--tls-name` applied. Raises `InputError`."""
         if self.makes_certificates:
             if any(self.settings.get(name) for name in FILES):
-                raise InputError("--tls makes a certificate: leave it out where --tls-cert-file names one")
+                raise InputError(
+                    "--tls generates a certificate, so it cannot be combined with --tls-cert-file"
+                )
             if config.takes_guests:
-                raise InputError("nodes that meet by their password need --tls-cert-file in place of --tls")
+                raise InputError("nodes that join by password cannot use --tls; use --tls-cert-file instead")
             return config.with_own_certificate(self.tls_names)
         if self.tls_names is not None:
             if not config.makes_certificates:
-                raise InputError("--tls-name is for certificates that --tls makes")
+                raise InputError("--tls-name requires --tls")
             return config.with_own_certificate(self.tls_names)
         return config
 
@@ -237,13 +240,15 @@ class UpOptions:
         """Raise `InputError` for a setting that is invalid or cannot be shared by several nodes."""
         if self.cache is not None and "maxmemory" in self.settings:
             raise InputError(
-                "--cache is what all nodes share, and --maxmemory what each one has: give one of them"
+                "--cache (shared by all nodes) and --maxmemory (per node) cannot be combined; pass only one"
             )
         check_settings(self.settings)
         check_together(self.settings)
         check_socket_group(self.settings)
         if self.settings.get("unixsocket"):
-            raise InputError("--unixsocket is not possible here: all nodes would listen on the same one")
+            raise InputError(
+                "--unixsocket is not supported for a cluster, because all nodes would listen on the same path"
+            )
 
 
 def _what_fits(nodes: int, replicas: int) -> str:
@@ -263,9 +268,10 @@ def _check_consistency(
     """
     acknowledged = settings.get("consistency") == "acknowledged"
     if "ack-replicas" in up_options and not acknowledged:
-        raise InputError("--ack-replicas is for --consistency acknowledged")
+        raise InputError("--ack-replicas requires --consistency acknowledged")
     wanted = int(settings.get("ack-replicas", "1"))
     if acknowledged and replicas is not None and wanted > replicas:
         raise InputError(
-            f"writes cannot wait for {wanted} of {replicas} replicas: change --ack-replicas or --replicas"
+            f"writes must be acknowledged by {wanted} of the replicas, but each primary has "
+            f"{replicas}; lower --ack-replicas or raise --replicas"
         )

@@ -30,10 +30,10 @@ def become(request: dict[str, Any], sockets: list[int], entries: Entries) -> int
     # The lock ensures that two processes never share a directory or a port.
     lock = FileLock(Path(request["record"]))
     if not lock.acquire():
-        print(f"{lock.path} belongs to a living process", file=sys.stderr)
+        print(f"{lock.path} is locked by a running process", file=sys.stderr)
         return STATUS_RECORD_LOCKED
     identity = ProcessIdentity.of(os.getpid())
-    assert identity is not None, "a process that runs has a start time"
+    assert identity is not None, "a running process has a start time"
     lock.write({**request["fields"], **release_record(), **identity.to_record()})
     _set_name(request["name"])
     _forgo_core_dumps()

@@ -27,10 +27,10 @@ class Deaths:
         """
         before, self._kills = self._kills, memory_kills()
         if exit_status == -signal.SIGKILL and self._kills > before:
-            return "the system ended it for want of memory: --maxmemory limits what its data takes"
+            return "killed by the OOM killer: limit its memory with --maxmemory"
         if failures < KEEPS_ENDING:
             return ""
-        return f"it keeps ending: {last_words(log) or describe_status(exit_status)} ({log})"
+        return f"crashing repeatedly: {last_words(log) or describe_status(exit_status)} ({log})"
 
 
 def memory_kills() -> int:

@@ -87,11 +87,11 @@ class Forker:
         try:
             await self._converse()
             while self._failure is None:
-                log.warning("the nursery has ended; starting another")
+                log.warning("the fork server exited; restarting it")
                 self._nursery.close()
                 self._nursery = NurseryProcess(self._log_file)
                 await self._converse()
-            log.error("cannot start processes any more: %s", self._failure)
+            log.error("can no longer start processes: %s", self._failure)
         finally:
             self._nursery.close()
 
@@ -121,7 +121,7 @@ class Forker:
                 await stream.send_encoded(frame[sent:])
             return await receiver.receive()
         except (trio.EndOfChannel, trio.BrokenResourceError, trio.ClosedResourceError) as exc:
-            raise StartError("the nursery ended before it forked") from exc
+            raise StartError("the fork server exited before it could start the process") from exc
 
     async def _send_with(self, frame: bytes, descriptors: Sequence[int]) -> int:
         """Send the start of a frame with the descriptors attached. Return the number of bytes sent."""
@@ -148,13 +148,13 @@ class Forker:
             while (message := await stream.receive()) is not None:
                 await self._handle(message, stream)
         except (trio.BrokenResourceError, FrameError) as exc:
-            log.warning("lost the nursery: %s", exc)
+            log.warning("lost the connection to the fork server: %s", exc)
         finally:
             self._stream = None
             self._children.clear()
             self._failures += 1
             if self._failures >= NURSERY_FAILURES_MAX and self._failure is None:
-                self._failure = "the nursery does not stay alive"
+                self._failure = "the fork server keeps exiting"
             self._tell_waiters()
             while self._pending:
                 self._pending.popleft().close()

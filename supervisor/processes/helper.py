@@ -107,7 +107,7 @@ class HelperKeeper(ABC):
             status = describe_status(await self._forker.exit_status(identity.pid))
             log.log(
                 logging.INFO if self._is_stopping else logging.WARNING,
-                "%s ended (%s), pid %d",
+                "%s exited (%s), pid %d",
                 self._name,
                 status,
                 identity.pid,

@@ -13,7 +13,7 @@ class MetricsKeeper(HelperKeeper):
     """Runs the metrics process on the configured ports."""
 
     def __init__(self, directory: ClusterDirectory, forker: Forker) -> None:
-        super().__init__("server of metrics", directory.metrics_pid_file, forker)
+        super().__init__("metrics server", directory.metrics_pid_file, forker)
         self._directory = directory
 
     def _request(self, config: ClusterConfig) -> dict[str, Any] | None:

@@ -74,7 +74,7 @@ def _listen(bind: str, port: int) -> list[socket.socket]:
     except OSError as exc:
         if exc.errno == errno.EADDRINUSE:
             raise InputError(f"port {port} is in use") from exc
-        raise port_error(f"cannot listen at port {port}: {exc.strerror}", exc.errno) from exc
+        raise port_error(f"cannot listen on port {port}: {exc.strerror}", exc.errno) from exc
 
 
 def _close(sockets: list[socket.socket]) -> None:
@@ -90,7 +90,7 @@ def _listen_on_this_host(
     try:
         return [listen_beside(directory.path, port, mode=mode, group=group)]
     except OSError as exc:
-        log.info("clients on this host come by port %d alone: %s", port, exc)
+        log.info("no Unix socket for port %d, so local clients use TCP: %s", port, exc)
         return []
 
 
@@ -103,7 +103,7 @@ def _follow_access(sockets: list[socket.socket], config: ClusterConfig) -> None:
         try:
             change_access(path, mode=mode, group=group)
         except OSError as exc:
-            log.warning("cannot change who may connect to %s: %s", path, exc)
+            log.warning("cannot change the permissions of %s: %s", path, exc)
 
 
 def _access(config: ClusterConfig) -> tuple[int, str]:

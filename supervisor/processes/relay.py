@@ -39,7 +39,7 @@ class RelayKeeper(HelperKeeper):
 
     def _descriptors(self) -> Sequence[int]:
         if not PROGRAM.exists():
-            raise StartError(f"{PROGRAM} is missing; install pycluster again")
+            raise StartError(f"{PROGRAM} is missing; reinstall pycluster")
         return self._sockets.descriptors()
 
     async def _end(self, identity: ProcessIdentity) -> None:

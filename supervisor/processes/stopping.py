@@ -41,7 +41,7 @@ def stop_nodes(
     """Send SIGTERM to nodes, then SIGKILL to those that are not exiting, saving or waiting for replicas.
     Blocks.
 
-    A node that fails to save would keep serving, so it is told to try once more and then exit regardless.
+    A node that fails to save would keep serving, so it is made to retry once and then exit regardless.
 
     Args:
         config: The cluster config.
@@ -74,7 +74,7 @@ def stop_nodes(
                 insisted.add(plan)
                 _insist(Target.to(config, plan), waiting[plan])
             elif now_ms - busy_ms[plan] >= STOP_TIMEOUT_MS:
-                killed.append(f"{plan.name} did not end by itself and was killed")
+                killed.append(f"{plan.name} did not exit in time and was killed")
                 identity = waiting.pop(plan)
                 identity.send_signal(signal.SIGKILL)
                 wait_ended([identity], timeout_ms=KILL_TIMEOUT_MS)
@@ -174,7 +174,7 @@ def leave_for_next_run(path: Path, config: ClusterConfig) -> None:
 def refused_to_end(directory: ClusterDirectory, plan: NodePlan, refusal: str) -> str:
     """Return the message for a node that refused to shut down."""
     if refusal.startswith("BUSY"):
-        return f"{plan.name} is busy with a script"
+        return f"{plan.name} is busy running a script"
     return could_not_save(directory, plan)
 
 

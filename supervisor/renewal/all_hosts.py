@@ -58,7 +58,7 @@ def restart_hosts(hosts: Sequence[HostRecord], tell: Tell, wait_until_whole: Wai
 def _restart_host(host: HostRecord, tell: Tell, say: Say) -> None:
     state = tell(RestartHost(host_id=host.host_id))
     if state.problem == EARLIER_VERSION:
-        raise SupervisorError(f"{state.problem}, which has to be told there: `pycluster restart --rolling`")
+        raise SupervisorError(f"{state.problem}; run `pycluster restart --rolling` on that host")
     if state.problem:
         raise SupervisorError(state.problem)
     said, heard_s = 0, time.monotonic()
@@ -71,7 +71,7 @@ def _restart_host(host: HostRecord, tell: Tell, say: Say) -> None:
         if state.is_over:
             break
         if time.monotonic() - heard_s > SILENCE_S_MAX:
-            raise SupervisorError(f"it has been silent for {SILENCE_S_MAX:.0f} s: {state.problem}")
+            raise SupervisorError(f"no response for {SILENCE_S_MAX:.0f} s: {state.problem}")
         time.sleep(LOOK_S)
         state = tell(RestartQuestion(host_id=host.host_id))
     if state.problem:
@@ -83,4 +83,4 @@ def tell_by_bus(directory: ClusterDirectory, message: RestartHost | RestartQuest
     try:
         return trio.run(partial(ask, directory.bus_socket, message, HostRestart, timeout_s=ANSWER_S))
     except NoStatusError:
-        return HostRestart(problem="this host's bus does not answer")
+        return HostRestart(problem="this host's bus is not responding")

@@ -36,7 +36,7 @@ def renew_host(directory: ClusterDirectory, config: ClusterConfig, done: Say, no
         seen = wait_until_whole(lambda: look_around(directory, config), note)
         if config.nodes or adoption.living_supervisor(directory) is not None:
             if alone := lone_primaries(seen):
-                note(f"{few(alone)}: no replica, so nobody serves its data while it restarts")
+                note(f"{few(alone)}: no replica exists, so the data is unavailable during the restart")
             with turn.replacing_supervisor():
                 replace_supervisor(directory)
             done("supervisor restarted")

@@ -45,8 +45,9 @@ def replace_supervisor(directory: ClusterDirectory) -> None:
     if before is None:
         pid = process.pid if process else "PID"
         raise SupervisorError(
-            "the supervisor is of a version that gives way to no other. Nodes go on without it: "
-            f"`kill -9 {pid}`, start `{command_words('up', directory.path)}` as it was started, and try again"
+            "the running supervisor is too old to be replaced in place. The nodes keep serving "
+            f"without it, so run `kill -9 {pid}`, start `{command_words('up', directory.path)}` "
+            "with its original options, and try again"
         )
     control.request(place, {"t": "GiveWay", **Successor.like_this(directory.path).to_plain()})
     end_s = time.monotonic() + REPLACED_TIMEOUT_S
@@ -57,9 +58,10 @@ def replace_supervisor(directory: ClusterDirectory) -> None:
             raise SupervisorError(STOPPED_MEANWHILE)
         if has_ended or time.monotonic() >= end_s:
             raise SupervisorError(
-                f"the new supervisor {'has ended' if has_ended else 'does not answer'}: "
-                f"{last_words(directory.supervisor_log)} ({directory.supervisor_log}). Nodes and bus go on; "
-                f"`{command_words('up', directory.path)}` starts another, of the version that it is called in"
+                f"the new supervisor {'has exited' if has_ended else 'is not responding'}: "
+                f"{last_words(directory.supervisor_log)} ({directory.supervisor_log}). The nodes "
+                "and the bus keep running; start a supervisor by running "
+                f"`{command_words('up', directory.path)}` from the version that you want"
             )
         time.sleep(LOOK_S)
     control.request(place, {"t": "Wait", "without_pids": []})
@@ -77,15 +79,16 @@ def replace_witness(directory: ClusterDirectory) -> None:
         trio.run(partial(ask, directory.bus_socket, request, RequestEnded, timeout_s=GIVE_WAY_S))
     except NoStatusError as exc:
         raise SupervisorError(
-            "the witness does not give way: it hangs, or is of an earlier version. End it, and start it again"
+            "cannot replace the witness, because it is hung or runs an older version; stop it and "
+            "start it again"
         ) from exc
     end_s = time.monotonic() + REPLACED_TIMEOUT_S
     while load_memory(directory).incarnation == before or ask_versions(directory) is None:
         has_ended = process is not None and not process.is_alive()
         if has_ended or time.monotonic() >= end_s:
             raise SupervisorError(
-                f"the new witness {'has ended' if has_ended else 'does not answer'}; its output says why. "
-                f"`{command_words('witness', directory.path)}` starts one"
+                f"the new witness {'has exited' if has_ended else 'is not responding'}; see its output "
+                f"for the cause, and start it with `{command_words('witness', directory.path)}`"
             )
         time.sleep(LOOK_S)
 
@@ -114,7 +117,8 @@ def _report_of_witness(directory: ClusterDirectory, config: ClusterConfig) -> Cl
     """Build the report for a host without nodes, which only covers its bus."""
     if (bus := adoption.living_bus(directory)) is None:
         raise SupervisorError(
-            f"no witness runs here: `{command_words('witness', directory.path)}` starts one"
+            "no witness is running in this directory; start one with "
+            f"`{command_words('witness', directory.path)}`"
         )
     return ClusterReport(
         cluster_id=config.cluster_id,

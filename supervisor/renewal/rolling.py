@@ -54,7 +54,7 @@ def wait_until_whole(look: Callable[[], Look], say: Callable[[str], None]) -> Lo
     while names := missing(seen := look()):
         waited_s = time.monotonic() - began_s
         if waited_s >= WHOLE_TIMEOUT_S:
-            raise SupervisorError(f"still missing after {WHOLE_TIMEOUT_S:.0f} s: {few(names)}")
+            raise SupervisorError(f"timed out after {WHOLE_TIMEOUT_S:.0f} s waiting for {few(names)}")
         if waited_s >= PATIENCE_S and said != (said := f"waiting for {few(names)}"):
             say(said)
         time.sleep(LOOK_S)

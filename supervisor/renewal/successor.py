@@ -15,7 +15,7 @@ import attrs
 from pycluster.supervisor.errors import InputError
 
 SEARCH_PATH = "PYTHONPATH"
-STOPPED_MEANWHILE = "the cluster was stopped while its supervisor was replaced"
+STOPPED_MEANWHILE = "the cluster was stopped while its supervisor was being replaced"
 
 
 @attrs.frozen(kw_only=True)
@@ -46,7 +46,7 @@ class Successor:
         """Parse the output of `to_plain`. Raises `InputError` if the interpreter is not executable."""
         words = tuple(map(str, fields["words"]))
         if not os.access(words[0], os.X_OK):
-            raise InputError(f"{words[0]} cannot be run here")
+            raise InputError(f"{words[0]} is not executable on this host")
         return cls(words=words, search_path=str(fields["search_path"]))
 
     def take_over(self, *, lifeline: int | None = None, pid_file: str = "") -> NoReturn:

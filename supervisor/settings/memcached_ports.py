@@ -9,7 +9,9 @@ from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.memory import added_up, is_port, read_own, split_port
 
 OPTION = "--memcached-port"
-FORMS = "it has to be PORT, PORT,maxmemory=2gb or PORT=PLAINPORT/DATABASE; PORT=0 closes it, 0 all"
+FORMS = (
+    "expected PORT, PORT,maxmemory=2gb or PORT=PLAINPORT/DATABASE; PORT=0 closes one port, and 0 closes all"
+)
 
 
 @attrs.frozen(kw_only=True)
@@ -67,7 +69,9 @@ def read_memcached_ports(words: Sequence[str]) -> GivenPorts:
         return GivenPorts()
     if "0" in words:
         if len(words) > 1:
-            raise InputError(f"{OPTION} 0 closes all of these ports: give it alone")
+            raise InputError(
+                f"{OPTION} 0 closes all memcached ports, so it cannot be combined with other values"
+            )
         return GivenPorts(())
     ports: dict[int, MemcachedPort] = {}
     own: dict[int, dict[str, str]] = {}
@@ -78,11 +82,12 @@ def read_memcached_ports(words: Sequence[str]) -> GivenPorts:
             raise InputError(f"{OPTION} {text!r}: {FORMS}")
         if given and not each.is_own:
             raise InputError(
-                f"{OPTION} {text!r}: the data is that of port {each.plain_port}, and so is the memory: "
-                f"--plain-port {each.plain_port},{next(iter(given))}=... changes it"
+                f"{OPTION} {text!r}: this port shares the data and memory of port "
+                f"{each.plain_port}; change the setting with --plain-port "
+                f"{each.plain_port},{next(iter(given))}=..."
             )
         if ports.setdefault(each.port, each) != each:
-            raise InputError(f"{OPTION} {each.port} can lead to one place only")
+            raise InputError(f"{OPTION} {each.port} was given more than once with different targets")
         if given:
             settings = read_own(f"{OPTION} {each.port}", given)
             own[each.port] = added_up([*own.get(each.port, {}).items(), *settings.items()])

@@ -63,9 +63,7 @@ def cache_bytes(cache: str, pid: int | None = None) -> int:
     except ValueError:
         percent = 0.0
     if not 0 < percent <= 100:
-        raise InputError(
-            f"--cache {cache!r}: it has to be a size or a part of the memory, such as 8gb or 60%"
-        )
+        raise InputError(f"--cache {cache!r}: expected a size or a percentage of memory, such as 8gb or 60%")
     return int(memory_bytes(pid) * percent / 100)
 
 
@@ -86,7 +84,7 @@ def read_plain_ports(words: Sequence[str]) -> dict[int, dict[str, str]]:
         port, given = split_port(text)
         if not is_port(port):
             raise InputError(
-                f"--plain-port {text!r}: it has to be PORT or PORT,maxmemory=2gb; PORT=0 closes it"
+                f"--plain-port {text!r}: expected PORT or PORT,maxmemory=2gb; PORT=0 closes the port"
             )
         own = read_own(f"--plain-port {port}", given)
         ports[int(port)] = added_up([*ports.get(int(port), {}).items(), *own.items()])
@@ -102,7 +100,7 @@ def split_closed(words: Sequence[str]) -> tuple[list[str], tuple[int, ...]]:
     ports = {text: int(port) for text, port in closed.items() if is_port(port)}
     wanted = [text for text in words if text not in ports]
     if both := {split_port(text)[0] for text in wanted} & set(map(str, ports.values())):
-        raise InputError(f"--plain-port {min(both)} can be open or closed, not both")
+        raise InputError(f"--plain-port {min(both)} cannot be both opened and closed")
     return wanted, tuple(ports.values())
 
 
@@ -134,8 +132,8 @@ def read_own(option: str, settings: Mapping[str, str]) -> dict[str, str]:
     for name in settings:
         if name not in OF_A_PORT:
             meant = next((each for each in OF_A_PORT if each.endswith(f"-{name}")), name)
-            known = suggest(meant, OF_A_PORT) or f"; it can have {listed(OF_A_PORT)}"
-            raise InputError(f"{option}: a port has no {name} of its own{known}")
+            known = suggest(meant, OF_A_PORT) or f"; the per-port settings are {listed(OF_A_PORT)}"
+            raise InputError(f"{option}: {name} cannot be set per port{known}")
     try:
         given = with_whole_sizes(settings)
         check_settings({name: value for name, value in given.items() if value})
@@ -148,8 +146,10 @@ def read_own(option: str, settings: Mapping[str, str]) -> dict[str, str]:
 def check_node_limit(maxmemory: str) -> None:
     """Raise InputError if a limit is below the minimum for a port or a share of `--cache`."""
     if 0 < size_of(maxmemory) < SHARE_BYTES_MIN:
-        unit = f"; a size has a unit, as {maxmemory}mb" if maxmemory.isdecimal() else ""
-        raise InputError(f"maxmemory {maxmemory} is too little, a node needs {SHARE_BYTES_MIN >> 20}mb{unit}")
+        unit = f"; add a unit, such as {maxmemory}mb" if maxmemory.isdecimal() else ""
+        raise InputError(
+            f"maxmemory {maxmemory} is too small, as a node needs at least {SHARE_BYTES_MIN >> 20}mb{unit}"
+        )
 
 
 def backlog_bytes(configured_bytes: int, limit_bytes: int) -> int:

@@ -30,8 +30,8 @@ def note_on_strangers(addresses: Sequence[str], users: Sequence[str], remedy: st
     if not addresses or not users:
         return ""
     if list(users) == [DEFAULT_USER]:
-        return f"whoever reaches {few(addresses)} needs no password: {remedy} sets one"
-    return f"whoever reaches {few(addresses)} can be {few(users)} without a password"
+        return f"anyone who can reach {few(addresses)} can connect without a password; set one with {remedy}"
+    return f"anyone who can reach {few(addresses)} can log in as {few(users)} without a password"
 
 
 def open_users(settings: Mapping[str, str]) -> list[str]:

@@ -17,7 +17,7 @@ STOP_WRITES = "stop-writes-on-bgsave-error"
 MAXCLIENTS_DEFAULT = 10_000
 # Example values for error messages.
 EXAMPLES = {
-    "save": '"900 1 300 10", which is seconds and changes twice',
+    "save": '"900 1 300 10" (pairs of seconds and changes)',
     "maxmemory": "100mb or 2gb",
     "bind": '"127.0.0.1 -::1"',
     "client-output-buffer-limit": '"replica 256mb 64mb 60"',
@@ -114,10 +114,10 @@ def describe_changes(before: Mapping[str, str], after: Mapping[str, str]) -> lis
         if name in SECRETS:
             lines.append(f"{name} has changed")
             if name == USERS and (lost := lost_users(before.get(name, ""), value)):
-                lines.append(f"no users any more: {few(lost)}")
+                lines.append(f"deleted users: {few(lost)}")
         else:
-            was = f", was {before[name] or 'none'}" if name in before else ""
-            lines.append(f"{name} is {value or 'none'} now{was}")
+            was = f" (was {before[name] or 'none'})" if name in before else ""
+            lines.append(f"{name} is now {value or 'none'}{was}")
     return lines
 
 
@@ -125,7 +125,7 @@ def check_names(names: Collection[str], *, others: Collection[str] = ()) -> None
     """Raise `InputError` for an unknown setting name, suggesting a similar setting or one of `others`."""
     for name in names:
         if name == "loadmodule":
-            raise InputError("--loadmodule: modules are not supported here")
+            raise InputError("--loadmodule: pycluster does not support modules")
         if name not in known_names():
             raise InputError(f"unknown option --{name}{suggest(name, [*others, *known_names()], '--')}")
 

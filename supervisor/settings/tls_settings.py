@@ -41,28 +41,29 @@ def check_tls(
     """
     if settings.get("tls-port", "0") != "0":
         raise InputError(
-            "--tls-port is for a server alone: with --tls-cert-file, all ports of a cluster take TLS"
+            "--tls-port is only for a standalone node; with --tls-cert-file, all ports of a "
+            "cluster accept TLS"
         )
     given = [name for name in FILES if settings.get(name)]
     names_users = settings.get("tls-auth-clients-user", "off").lower() != "off"
     if names_users and is_new and (not given or settings.get("tls-auth-clients") == "no"):
         raise InputError(
-            "--tls-auth-clients-user needs certificates of clients: --tls-cert-file, "
-            "and --tls-auth-clients yes or optional"
+            "--tls-auth-clients-user requires client certificates; pass --tls-cert-file, and "
+            "--tls-auth-clients yes or optional"
         )
     if not given:
         return []
     for name in ("tls-cert-file", "tls-key-file"):
         if name not in given:
-            raise InputError(f"--{given[0]} needs --{name}")
+            raise InputError(f"--{given[0]} requires --{name}")
     knows_authorities = "tls-ca-cert-file" in given or "tls-ca-cert-dir" in given
     has_secured_hosts = has_hosts and settings.get("tls-cluster", "yes") == "yes"
     if has_secured_hosts and not knows_authorities:
-        raise InputError("hosts check each other's certificates, which needs --tls-ca-cert-file")
+        raise InputError("--tls-ca-cert-file is required, because hosts verify each other's certificates")
     if not knows_authorities and settings.get("tls-auth-clients", "yes") != "no":
         raise InputError(
-            "clients have to show certificates, which needs --tls-ca-cert-file; "
-            "--tls-auth-clients no lets them in without"
+            "--tls-ca-cert-file is required to verify client certificates; to accept clients "
+            "without one, pass --tls-auth-clients no"
         )
     if not has_files:
         return []
@@ -72,9 +73,9 @@ def check_tls(
     try:
         warning, is_in_time = _look_at(settings, between_hosts=has_secured_hosts)
     except CertificateError as exc:
-        raise InputError(f"TLS is not possible: {exc}") from exc
+        raise InputError(f"cannot enable TLS: {exc}") from exc
     if is_new and not is_in_time:
-        raise InputError(f"TLS is not possible: {warning}")
+        raise InputError(f"cannot enable TLS: {warning}")
     return [warning] if warning else []
 
 
@@ -105,7 +106,7 @@ def _look_at(settings: Mapping[str, str], *, between_hosts: bool) -> tuple[str, 
     from pycluster.runtime.certificates import TlsFiles
 
     files, now_s = TlsFiles.of(settings), clock.unix_ms() / 1_000
-    assert files is not None, "a certificate is named"
+    assert files is not None, "the caller checked that a certificate is configured"
     validity = files.examine(between_hosts=between_hosts)
     warning = validity.warning(now_s)
     return f"the certificate {files.pair.cert_file} {warning}" if warning else "", not validity.problem(now_s)

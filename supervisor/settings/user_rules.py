@@ -7,7 +7,10 @@ from pycluster.runtime.user_lines import DEFAULT_USER, USERS, each_line, join_wo
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.settings import hash_passwords
 
-HINT = "a password is '>PASSWORD', keys are '~PATTERN', channels '&PATTERN', commands +NAME or +@CATEGORY"
+HINT = (
+    "use '>PASSWORD' for a password, '~PATTERN' for keys, '&PATTERN' for channels, and +NAME or "
+    "+@CATEGORY for commands"
+)
 _SIGNS = (">", "<", "#", "!", "~", "%", "&", "+", "-", "(")
 """The prefixes of rules that are not keywords."""
 _OPEN_SIGNS = ("~", "%", "&", "+", "-")
@@ -63,7 +66,7 @@ def _explained(name: str, before: str, rules: Sequence[str], problem: str) -> st
     shown.
     """
     if name.startswith(_SIGNS) or name in ("on", "off", "nopass", "reset"):
-        return "the user's name comes first, then the rules: `acl set ada on '>PASSWORD' '~*' +@read`"
+        return "give the user name first, then the rules: `acl set ada on '>PASSWORD' '~*' +@read`"
     number = next(end for end in range(1, len(rules) + 1) if _applied(name, before, rules[:end])[1])
     rule = rules[number - 1]
     shown = f" ({rule})" if rule.startswith(_OPEN_SIGNS) else ""

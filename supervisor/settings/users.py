@@ -52,8 +52,8 @@ def check_password(settings: Mapping[str, str], up_options: Mapping[str, str]) -
     """Raise `InputError` for a new password that the ACL file would override at the next start."""
     if "requirepass" in up_options and settings.get("aclfile") and default_line(settings):
         raise InputError(
-            f"the default user is in {settings['aclfile']}: change its password there, and have the nodes "
-            "read it by `ACL LOAD`"
+            f"the default user is defined in {settings['aclfile']}; change its password there and "
+            "run `ACL LOAD` on the nodes"
         )
 
 
@@ -66,9 +66,7 @@ def lets_in(settings: Mapping[str, str], password: str) -> bool:
 def check_no_acl_file(settings: Mapping[str, str]) -> None:
     """Raise `InputError` if the users come from an ACL file, which is then their only source."""
     if aclfile := settings.get("aclfile"):
-        raise InputError(
-            f"its users are in {aclfile}: change them there, and have its nodes read it by `ACL LOAD`"
-        )
+        raise InputError(f"users are defined in {aclfile}; change them there and run `ACL LOAD` on the nodes")
 
 
 def lost_users(before: str, after: str) -> list[str]:

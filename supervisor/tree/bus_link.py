@@ -83,7 +83,7 @@ class BusLink:
     async def _read_until_closed(self, stream: FrameStream, scope: trio.CancelScope) -> None:
         try:
             while (message := await stream.receive()) is not None:
-                log.debug("from the bus: %s", message.get("t"))
+                log.debug("received from the bus: %s", message.get("t"))
         except (trio.BrokenResourceError, FrameError) as exc:
             log.info("lost the connection to the bus: %s", exc)
         scope.cancel()

@@ -107,7 +107,9 @@ class ComingUp:
         if problem is not None:
             return StartError(f"cannot start processes: {problem} (see {self._directory.supervisor_log})")
         timeout_s = start_timeout_s(len(self._tree.nodes))
-        verbs = ("keeps ending", "does not serve") if len(late) == 1 else ("keep ending", "do not serve")
+        verbs = (
+            ("keeps crashing", "is not serving") if len(late) == 1 else ("keep crashing", "are not serving")
+        )
         reason = verbs[0] if self._broken.is_set() else f"{verbs[1]} after {timeout_s:.0f} s"
         return StartError(f"{few([each.name for each in late])} {reason}{self._last_words(late)}")
 

@@ -65,7 +65,7 @@ class CommonFollower:
                 async with FrameStream(await trio.open_unix_socket(self._directory.bus_socket)) as frames:
                     await self._listen(frames)
             except (OSError, trio.BrokenResourceError, FrameError, MessageError) as exc:
-                log.debug("waiting for news of settings: %s", exc)
+                log.debug("waiting for settings updates from the bus: %s", exc)
             await trio.sleep(RECONNECT_S)
 
     async def wait_followed(self, since: int) -> tuple[str, bool]:
@@ -77,7 +77,9 @@ class CommonFollower:
             while self._version <= since:
                 await self._has_followed.wait()
             return "; ".join(self._problems), self._is_refused
-        return "; ".join(self._problems) or "its nodes follow as soon as they can", self._is_refused
+        return "; ".join(
+            self._problems
+        ) or "its nodes will apply the change as soon as they can", self._is_refused
 
     async def _listen(self, frames: FrameStream) -> None:
         # An older bus closes the connection if the first message is unknown, but only replies with an error
@@ -99,7 +101,7 @@ class CommonFollower:
                     self._problems = await self._change(self._tree.config.with_common(common))
                     break
                 except (SupervisorError, OSError) as exc:
-                    log.error("cannot follow the cluster's settings: %s", exc)
+                    log.error("cannot apply the cluster-wide settings: %s", exc)
                     self._problems, self._is_refused = [str(exc)], True
             await trio.sleep(RETRY_S)
         self._version = common.version
@@ -118,7 +120,7 @@ class CommonFollower:
             if before.common.get(name) != after.common.get(name)
         }
         for line in describe_changes(before.settings, after.settings):
-            log.info("on all hosts: %s", line)
+            log.info("cluster-wide change: %s", line)
         # Processes that start in the meantime get the new settings. The file is written last, so that the
         # next supervisor redoes the change if this one exits early.
         self._tree.follow(after)

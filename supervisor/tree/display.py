@@ -55,17 +55,17 @@ class Display(ABC):
         took_s = (clock.monotonic_ms() - self._audience.started_ms) / 1000
         if report.nodes:
             serving = sum(node.state == SERVING for node in report.nodes) if problem else len(report.nodes)
-            count = "1 node serves" if serving == 1 else f"{serving} nodes serve"
+            count = "1 node is serving" if serving == 1 else f"{serving} nodes are serving"
             needed = Credentials(
                 needs_password=self._audience.needs_password,
                 tls_files=self._audience.tls_files,
                 metrics_port=self._audience.metrics_port,
             )
             connect = how_to_connect(report, needed)
-            without = f", and all data is served without the others\n{problem}" if problem else ""
+            without = f", and all data is available without the remaining nodes\n{problem}" if problem else ""
             state = f"{count} after {took_s:.2f} s{without}"
             if awaited:
-                state = f"this host is up, and serves when others are there\n{awaited}"
+                state = f"this host is up and will serve once the other hosts are reachable\n{awaited}"
             origin = [f"cluster   {self._audience.origin}"] if self._audience.origin else []
             limits = (
                 NodeLimit(node.name, node.plain_port, node.maxmemory_bytes, node.maxmemory_policy)
@@ -74,21 +74,21 @@ class Display(ABC):
             summary = [*origin, *describe_limits(limits, report.memcached_ports), connect]
             self._say("\n".join(["", state, "", *summary]))
         else:
-            self._say("this host has no nodes, and votes if it is needed for that\n")
+            self._say("this host has no nodes; it only acts as a voter when needed\n")
         keys = ", or Ctrl-C" if self._audience.stays else ""
         console = f"          {self._audience.console}\n" if self._audience.console else ""
-        self._say(f"look      {self._audience.look}\n{console}stop      {self._audience.stop}{keys}")
+        self._say(f"status    {self._audience.look}\n{console}stop      {self._audience.stop}{keys}")
         for line in unwritten:
             self._say(line)
         wanted = self._audience.maxclients
         clients = min((node.maxclients for node in report.nodes if node.maxclients), default=wanted)
         if clients < wanted:
-            self._say(f"\na node accepts {clients} clients, not {wanted}, as it may open no more files")
-            self._say("(ulimit -n raises the limit for the next start)")
+            self._say(f"\nthe open file limit restricts a node to {clients} clients instead of {wanted}")
+            self._say("(raise it with ulimit -n before the next start)")
 
     def stopping(self, *, saves: bool, notes: Sequence[str] = ()) -> None:
         """Announce the shutdown. With `saves`, the nodes write their data to disk first."""
-        how = "; the nodes save their data first (Ctrl-C again stops them at once)" if saves else ""
+        how = "; nodes are saving their data (press Ctrl-C again to kill them)" if saves else ""
         self.close()
         self._say_later(f"stopping{how}")
         for note in notes:
@@ -98,7 +98,7 @@ class Display(ABC):
         """Announce that all processes have exited."""
         self._say_later("stopped")
 
-    def close(self) -> None:  # noqa: B027 - only a live table has something to let go of
+    def close(self) -> None:  # noqa: B027 - only the live display needs cleanup
         """Restore the terminal. Idempotent."""
 
     @abstractmethod
@@ -184,11 +184,11 @@ def describe(child: "Child", happening: "Happening") -> str:
         case "LOADING":
             text = "is loading its data"
         case "SERVING":
-            text = "serves"
+            text = "is serving"
         case "LEFT":
             text = "has left the cluster"
         case "EXITED":
-            text = f"ended ({describe_status(child.exit_status)})"
+            text = f"exited ({describe_status(child.exit_status)})"
         case _:
             text = "could not be started"
     return f"{child.name} {text}"

@@ -37,7 +37,7 @@ def hand_over_early(directory: ClusterDirectory, config: ClusterConfig, plan: No
     try:
         charter = load_charter(directory)
     except SupervisorError as exc:
-        log.warning("nobody can take over from %s early: %s", plan.name, exc)
+        log.warning("cannot switch over from %s before stopping it: %s", plan.name, exc)
         return False
     shard = charter.shard_of(plan.node_id)
     if shard is None or shard.plain_port or shard.owner != plan.node_id or not shard.sync_set:
@@ -50,6 +50,8 @@ def hand_over_early(directory: ClusterDirectory, config: ClusterConfig, plan: No
         reply = exc
     has_taken_over = not isinstance(reply, OSError | hiredis.ReplyError)
     log.info(
-        "%s %s", heir.name, f"leads before {plan.name} ends" if has_taken_over else f"cannot lead: {reply}"
+        "%s %s",
+        heir.name,
+        f"was promoted before {plan.name} stops" if has_taken_over else f"could not be promoted: {reply}",
     )
     return has_taken_over

@@ -40,4 +40,7 @@ async def ask_to_restart(
     if refusal := await trio.to_thread.run_sync(end):
         node.restart_wanted = False
         reason = refused_to_end(directory, plan, refusal)
-        raise StartError(f"{reason}; it serves on, and `restart --force` would lose that")
+        raise StartError(
+            f"{reason}; the node is still serving. To restart it anyway and lose its unsaved data, use "
+            "`restart --force`"
+        )

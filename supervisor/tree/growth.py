@@ -96,8 +96,8 @@ class Growth:
         except SupervisorError as exc:
             if not moved:
                 raise
-            done = listed([f"{replica} replicates {primary}" for replica, primary in moved.items()])
-            raise SupervisorError(f"{exc}; {done} by now") from exc
+            done = listed([f"{replica} now replicates {primary}" for replica, primary in moved.items()])
+            raise SupervisorError(f"{exc}; already applied: {done}") from exc
         return {"t": "Done", "left": names(departure.leaving), "moved": moved}
 
     async def _move(self, replica: MemberRecord, primary: MemberRecord, *, is_away: bool) -> None:
@@ -152,7 +152,7 @@ class Growth:
             return
         await self.remove(plans)
         timeout_s = f"{START_TIMEOUT_S:.0f} s"
-        raise StartError(f"{few(names(plans))} did not serve after {timeout_s}, and have left again")
+        raise StartError(f"removed {few(names(plans))} again: not serving after {timeout_s}")
 
     async def remove(self, plans: Sequence[NodePlan], *, drops_data: bool = False) -> None:
         """Remove nodes and delete their files. Removing a plain port's shard requires `drops_data`.
@@ -179,11 +179,11 @@ class Growth:
             )
         except NoStatusError as exc:
             # The bus that replaces this one will know the nodes from its state file.
-            log.info("the bus does not say who is a member: %s", exc)
+            log.info("cannot get the member list from the bus: %s", exc)
             return
         members = {each.record.node_id for each in status.nodes}
         if missing := [plan for plan in config.staying_nodes if plan.node_id not in members]:
-            log.info("%s join now", few(names(missing)))
+            log.info("resuming the addition of %s", few(names(missing)))
             await self._ask(AdmitNodes(nodes=tuple(planned(config, missing))))
             await self._share_anew(config.without_nodes([plan.node_id for plan in missing]))
 
@@ -194,7 +194,7 @@ class Growth:
             SupervisorError: the cluster now needs the nodes.
         """
         if leaving := [plan for plan in self._tree.config.nodes if plan.is_leaving]:
-            log.info("%s leave now", few(names(leaving)))
+            log.info("resuming the removal of %s", few(names(leaving)))
             await self._complete_removal(leaving)
 
     async def _complete_removal(self, leaving: Sequence[NodePlan], *, drops_data: bool = False) -> None:
@@ -240,7 +240,7 @@ class Growth:
                 # A previous supervisor already deleted them.
                 pass
             except OSError as exc:
-                log.warning("files of %s are left: %s", plan.name, exc)
+                log.warning("cannot delete the files of %s: %s", plan.name, exc)
             remove_dead(self._directory.path, [plan.port])
 
     async def _ask(self, question: AdmitNodes | ReleaseNodes | MoveReplica) -> None:
@@ -255,12 +255,12 @@ class Growth:
         try:
             answer = await self._ask_once(question)
         except NoStatusError as exc:
-            log.warning("the bus does not answer, and is replaced: %s", exc)
+            log.warning("restarting the bus, which is not responding: %s", exc)
             await self._tree.restart_bus()
             try:
                 answer = await self._ask_once(question)
             except NoStatusError as again:
-                raise SupervisorError(f"the bus does not answer: {again}") from again
+                raise SupervisorError(f"the bus is not responding: {again}") from again
         if answer.problem:
             raise RefusedError(answer.problem)
 
@@ -279,6 +279,8 @@ def replicate(config: ClusterConfig, replica: MemberRecord, primary: MemberRecor
     try:
         [reply] = execute(target, [command], timeout_s=DECISION_TIMEOUT_S)
     except OSError as exc:
-        raise SupervisorError(f"{name} does not answer, and cannot get another primary: {exc}") from exc
+        raise SupervisorError(
+            f"cannot move replica {name} to another primary, because it is not responding: {exc}"
+        ) from exc
     if isinstance(reply, hiredis.ReplyError):
         raise SupervisorError(f"{name} cannot replicate {name_of_member(primary, config)}: {reply}")

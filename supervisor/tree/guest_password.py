@@ -8,11 +8,12 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.links.probe import Target, execute, fields_of
 
-NOT_BY_PASSWORD = "it is joined by `pycluster up --join`, with its secret"
+NOT_BY_PASSWORD = "this cluster can only be joined with `pycluster up --join` and its secret"
 NO_PASSWORD = (
-    "nodes join by a password: --requirepass, if the default user may do everything, or --primaryauth"
+    "joining requires a password: set --primaryauth, or --requirepass if the default user has full "
+    "permissions"
 )
-PROTECTED = "without a password and in protected mode, it is joined from its own host only"
+PROTECTED = "a node in protected mode without a password can only be joined from its own host"
 
 
 def guest_password(config: ClusterConfig, address: str = "") -> str:
@@ -35,7 +36,7 @@ def guest_password(config: ClusterConfig, address: str = "") -> str:
     try:
         settings, user = map(fields_of, execute(Target.to(config, config.staying_nodes[0]), questions))
     except OSError as exc:
-        raise SupervisorError(f"its node does not answer: {exc}") from exc
+        raise SupervisorError(f"the host's node is not responding: {exc}") from exc
     return password_of(settings, user, address)
 
 

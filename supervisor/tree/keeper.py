@@ -156,7 +156,7 @@ class Keeper:
         child.exit_status = await self._forker.exit_status(identity.pid)
         is_wanted = self.is_stopping or child.restart_wanted or child.left.is_set()
         level = logging.INFO if is_wanted else logging.WARNING
-        log.log(level, "%s ended (%s), pid %d", child.name, describe_status(child.exit_status), identity.pid)
+        log.log(level, "%s exited (%s), pid %d", child.name, describe_status(child.exit_status), identity.pid)
         child.ended.set()
         if child.left.is_set():
             return
@@ -180,7 +180,7 @@ class Keeper:
             try:
                 node_reply = await ask(target)
             except ProbeError as exc:
-                log.debug("%s does not serve yet: %s", child.name, exc)
+                log.debug("%s is not serving yet: %s", child.name, exc)
             else:
                 # Another program may be listening on the port, so verify the node id.
                 is_node = node_reply.myself == plan.node_id
@@ -193,7 +193,7 @@ class Keeper:
                     break
             await trio.sleep(delay_s)
             delay_s = min(PROBE_GROWTH * delay_s, PROBE_MAX_S)
-        log.info("%s serves as %s", child.name, node_reply.roles[plan.node_id].role)
+        log.info("%s is serving as %s", child.name, node_reply.roles[plan.node_id].role)
         child.state = State.SERVING
         child.serving_since_ms = clock.monotonic_ms()
         child.node_reply = node_reply

@@ -38,7 +38,7 @@ def meet(directory: ClusterDirectory, config: ClusterConfig, host: str, bus_port
         InputError: this host has keys, or the clusters' slots overlap. Nothing was changed.
     """
     if not config.bus_port:
-        raise InputError("this cluster has no --bus-port: no other host could reach it")
+        raise InputError("this cluster has no --bus-port, so other hosts could not reach it")
     is_guest = config.takes_guests
     secret = guest_password(config) if is_guest else config.bus_secret
     guest = Guest.arrive(
@@ -50,13 +50,18 @@ def meet(directory: ClusterDirectory, config: ClusterConfig, host: str, bus_port
     if guest.cluster.charter.cluster_id == config.cluster_id:
         return None
     _state_file, memory = load(directory.path / STATE_NAME)
-    assert isinstance(memory, Memory), "a bus that runs has written its own kind"
+    assert isinstance(memory, Memory), "a running bus has written the state in the current format"
     if len(memory.known.hosts) > 1:
-        raise InputError("this cluster has other hosts already: the other one has to join it")
+        raise InputError(
+            "this cluster already has other hosts; run CLUSTER MEET from the other cluster instead"
+        )
     for plan in config.nodes:
         (count,) = execute(Target.to(config, plan), [("DBSIZE",)])
         if count != 0:
-            raise InputError(f"node {plan.name} has keys, which it would lose: the other cluster has to join")
+            raise InputError(
+                f"node {plan.name} has keys, which it would lose by joining; run CLUSTER MEET from the "
+                "other cluster instead"
+            )
     told = attrs.evolve(config, secret=guest.cluster.secret or config.secret)
     charter, joined = guest.join(told, _slots_of(memory.known))
     return Acceptance(charter, guest.identity.host_id, joined)

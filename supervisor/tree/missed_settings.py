@@ -74,7 +74,7 @@ class MissedSettings:
                 outcome = await self._change(each.plan, names)
                 self.note(outcome.missed)
                 if not outcome.missed:
-                    lines.append(f"{each.name} has the settings that it had missed")
+                    lines.append(f"{each.name} has applied its pending settings")
                 lines += [*outcome.problems, *await self._restart_each(outcome.to_restart)]
         return lines
 

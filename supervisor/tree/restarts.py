@@ -63,7 +63,7 @@ class Restarts:
             with trio.move_on_after(timeout_s) as scope:
                 await self._tree.restart(node, is_alone=is_alone, is_forced=is_forced)
             if scope.cancelled_caught:
-                raise StartError(f"{node.name} does not serve {timeout_s} s after its restart")
+                raise StartError(f"{node.name} is still not serving {timeout_s} s after its restart")
         return await self._wait_whole(node)
 
     async def restart_each(self, plans: Sequence[NodePlan]) -> list[str]:
@@ -79,7 +79,7 @@ class Restarts:
                 nodes = () if look is None else look.report.nodes
                 replicas = [node.node_id for node in nodes if node.role == "replica" and node.node_id in left]
                 plan = left.pop((replicas or list(left))[0])
-                log.info("restarting %s for its new settings", plan.name)
+                log.info("restarting %s to apply its new settings", plan.name)
                 await self.restart(plan.name)
             except SupervisorError as exc:
                 log.error("%s", exc)
@@ -90,7 +90,7 @@ class Restarts:
         for node in self._tree.nodes:
             if node.plan and node.plan.node_id == plan.node_id:
                 return node
-        raise InputError(f"{plan.name} is leaving the cluster")
+        raise InputError(f"node {plan.name} is being removed from the cluster")
 
     async def _wait_for_copies(self, node: Child, *, is_forced: bool) -> bool:
         """Wait until the other replicas of the node's shard are up to date or have stopped making progress.
@@ -98,16 +98,16 @@ class Restarts:
         Returns True if no replica can take over from the node.
         """
         timeout_ms = FORCED_TIMEOUT_MS if is_forced else SYNC_TIMEOUT_MS
-        look, copies = await self._wait(node, missing_copies, "before it restarts", timeout_ms=timeout_ms)
+        look, copies = await self._wait(node, missing_copies, "before restarting it", timeout_ms=timeout_ms)
         if copies:
-            log.warning("%s restarts without %s", node.name, few(copies))
+            log.warning("restarting %s without waiting any longer for %s", node.name, few(copies))
             return True
         return look is None or node.name in lone_primaries(look)
 
     async def _wait_whole(self, node: Child) -> str:
         """Wait until a restarted node is in sync. Return a warning if it stops making progress."""
-        _look, copies = await self._wait(node, missing_copy, "to have all data", timeout_ms=SYNC_TIMEOUT_MS)
-        return f"{node.name} does not have all data yet: `status` shows how it gets on" if copies else ""
+        _look, copies = await self._wait(node, missing_copy, "to finish syncing", timeout_ms=SYNC_TIMEOUT_MS)
+        return f"{node.name} has not finished syncing; check its progress with `status`" if copies else ""
 
     async def _wait(
         self,
@@ -120,7 +120,7 @@ class Restarts:
         """Wait until no replica is lagging, or the lagging ones stall. Return the last cluster state and
         their names.
         """
-        assert node.plan is not None, "it is a node's place"
+        assert node.plan is not None, "the child is a node, not the bus"
         began_ms = got_on_ms = clock.monotonic_ms()
         said = ""
         while (look := await self._look()) and (copies := missing(look, node.plan.node_id)):
@@ -142,5 +142,5 @@ class Restarts:
         try:
             return await trio.to_thread.run_sync(look, abandon_on_cancel=True)
         except SupervisorError as exc:
-            log.warning("cannot see how the others are: %s", exc)
+            log.warning("cannot get the state of the other nodes: %s", exc)
             return None

@@ -246,7 +246,7 @@ class SupervisorRun:
             except OSError:
                 data = b""
             if not data:
-                log.info("stopping: the process that started this cluster has ended")
+                log.info("stopping: the process that started this cluster has exited")
                 self._stop_wanted.set()
                 return
 
@@ -297,7 +297,7 @@ class SupervisorRun:
             case "Recover":
                 return await self._recover([str(each) for each in request["lost"]])
             case "Down":
-                log.info("stopping, as asked by the command line")
+                log.info("stopping on request from the command line")
                 self.successor = None
                 self._stop_wanted.set()
                 await self._ended.wait()
@@ -309,8 +309,8 @@ class SupervisorRun:
         """Exit so that `successor` can replace this supervisor. The bus and the nodes keep running."""
         async with self._changing:
             if not self._serving or self._stop_wanted.is_set():
-                raise StartError("the cluster is coming up, or ending")
-            log.info("giving way to %s", successor.words[0])
+                raise StartError("cannot replace the supervisor while the cluster is starting or stopping")
+            log.info("replacing this supervisor with %s", successor.words[0])
             self.successor = successor
             self._stop_wanted.set()
         return {"t": "Done"}
@@ -329,7 +329,7 @@ class SupervisorRun:
     async def _recover(self, lost: Sequence[str]) -> dict[str, Any]:
         """Drop the `lost` hosts, so that this host has a quorum by itself."""
         async with self._changing:
-            log.warning("this host decides alone from now on, without %s", ", ".join(lost))
+            log.warning("forcing a quorum on this host alone, without %s", ", ".join(lost))
             if problems := await self._restart_bus(partial(recover_state, self._directory, lost)):
                 raise StartError(problems[0])
         return {"t": "Done"}
@@ -342,7 +342,7 @@ class SupervisorRun:
         with trio.move_on_after(RESTART_TIMEOUT_S) as scope:
             await self._tree.restart_bus(prepare)
         return (
-            [f"the bus does not serve {RESTART_TIMEOUT_S} s after its restart"]
+            [f"the bus is still not serving {RESTART_TIMEOUT_S} s after its restart"]
             if scope.cancelled_caught
             else []
         )
@@ -418,7 +418,7 @@ class SupervisorRun:
 
     async def _wait(self, without_pids: object) -> dict[str, Any]:
         if not isinstance(without_pids, list):
-            raise InputError("without_pids has to be a list")
+            raise InputError("without_pids must be a list")
         with trio.move_on_after(start_timeout_s(len(self._config.nodes))) as scope:
             await self._tree.wait_serving(without_pids=without_pids)
         if scope.cancelled_caught:

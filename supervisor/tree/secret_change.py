@@ -81,9 +81,9 @@ class SecretChange:
                 async with self._changing:
                     if after is not None and self._tree.config is before:
                         await self.follow(after, partial(self._directory.write, after))
-                        log.info("the cluster has another secret")
+                        log.info("rotated the cluster secret")
                         interval_s = INTERVAL_FIRST_S
             except SupervisorError as exc:
-                log.debug("the cluster's secret cannot be changed yet: %s", exc)
+                log.debug("cannot rotate the cluster secret yet: %s", exc)
             await trio.sleep(interval_s)
             interval_s = min(2 * interval_s, INTERVAL_MAX_S)

@@ -45,7 +45,7 @@ class Starter:
             each.identity = adoption.living_bus(self._directory)
             if each.identity is None or adoption.bus_follows(self._directory, config):
                 return each.identity is not None
-            log.info("restarting the bus for its new settings")
+            log.info("restarting the bus to apply its new settings")
             await trio.to_thread.run_sync(stop_all, [each.identity])
             return False
         living = adoption.living_node(self._directory, each.plan)

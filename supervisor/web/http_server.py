@@ -74,9 +74,9 @@ class HttpServer:
                 while await self._answer_next(stream, connection, is_local=is_local):
                     connection.start_next_cycle()
             except trio.BrokenResourceError:
-                log.debug("a reader has left")
+                log.debug("an HTTP client disconnected")
             except trio.TooSlowError:
-                self._complaints.warning("closed the connection of a reader that does not read")
+                self._complaints.warning("closed the connection of an HTTP client that stopped reading")
             finally:
                 self._readers.pop(number, None)
 
@@ -111,8 +111,10 @@ class HttpServer:
         try:
             return await self._respond(request)
         except Exception as exc:
-            self._complaints.warning("cannot answer %r: %r", request.path, exc)
-            return Response(status=HTTPStatus.INTERNAL_SERVER_ERROR, body=b"see metrics.log\n")
+            self._complaints.warning("request for %r failed: %r", request.path, exc)
+            return Response(
+                status=HTTPStatus.INTERNAL_SERVER_ERROR, body=b"internal error; see metrics.log\n"
+            )
 
 
 async def _read_head(stream: trio.abc.Stream, connection: h11.Connection) -> h11.Request | None:
@@ -122,7 +124,9 @@ async def _read_head(stream: trio.abc.Stream, connection: h11.Connection) -> h11
             # h11 limits only incomplete heads, so never buffer enough to complete an oversized one.
             capacity = HEAD_BYTES_MAX - len(connection.trailing_data[0])
             if capacity <= 0:
-                raise h11.RemoteProtocolError("head too long", HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE)
+                raise h11.RemoteProtocolError(
+                    "request head too long", HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE
+                )
             connection.receive_data(bytes(await stream.receive_some(capacity)))
         return event if isinstance(event, h11.Request) else None
     return None

@@ -50,9 +50,9 @@ class Reception:
                     await self._server.serve(secured or stream, is_local=is_local)
             except trio.TooSlowError:
                 # Browsers open connections speculatively.
-                log.debug("closed a connection that was silent")
+                log.debug("closed an idle connection")
             except (OSError, CertificateError, SupervisorError, trio.BrokenResourceError) as exc:
-                self._complaints.warning("closed a connection: %s", str(exc) or "it broke")
+                self._complaints.warning("closed a connection: %s", str(exc) or "connection lost")
 
     @property
     def _needs_tls(self) -> bool:
@@ -63,7 +63,7 @@ class Reception:
         settings = self._config().settings
         files = TlsFiles.of(settings)
         if files is None:
-            raise CertificateError("it speaks TLS, and this host has no --tls-cert-file")
+            raise CertificateError("the client uses TLS, but this host has no --tls-cert-file")
         wanted = settings.get("tls-auth-clients", "yes")
         facts = (files, wanted, files.stamps)
         if self._tls is None or self._tls[0] != facts:
