@@ -1,4 +1,4 @@
-"""The command line, and the processes of one host."""
+"""The `pycluster` command line and the supervisor, which manages the processes of one host."""
 
 from typing import TYPE_CHECKING
 
@@ -10,8 +10,7 @@ __all__ = ["LocalCluster", "LocalServer"]
 
 
 def __getattr__(name: str) -> object:
-    # Imported late: the command line and every node's process import this package, and need none of the
-    # classes.
+    # Imported lazily: the command line and every node process import this package but need neither class.
     if name == "LocalCluster":
         from pycluster.supervisor.testing.local_cluster import LocalCluster
 

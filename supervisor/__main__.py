@@ -1,8 +1,8 @@
-"""``python -m pycluster.supervisor``: the command line."""
+"""Entry point of `python -m pycluster.supervisor`, which runs the command line."""
 
 import signal
 
-# Until `main` can handle an interrupt, it ends the process at once, without a traceback.
+# Until `main` installs its handler, Ctrl-C terminates the process immediately, without a traceback.
 if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
     signal.signal(signal.SIGINT, signal.SIG_DFL)
 

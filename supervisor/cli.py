@@ -1,4 +1,4 @@
-"""The command line: ``pycluster COMMAND``; every command has a module of its own, loaded when it is used."""
+"""The `pycluster COMMAND` entry point. Each command has its own module, which is imported on first use."""
 
 import ast
 import contextlib
@@ -27,7 +27,7 @@ STATUS_FAILED = 1
 STATUS_WRONG_INPUT = 2
 STATUS_INTERRUPTED = 130
 
-# For each command, its module and the click command in it, in the order of `pycluster --help`.
+# Maps each command name to its module and attribute, in the order of `pycluster --help`.
 COMMANDS = {
     "up": ("pycluster.supervisor.commands.up", "up"),
     "down": ("pycluster.supervisor.commands.down", "down"),
@@ -58,7 +58,7 @@ COMMANDS = {
 }
 
 
-# Names that other tools have for our commands.
+# Hints for users who type the name that another tool uses for one of our commands.
 MEANT = {
     **dict.fromkeys(("start", "run", "create", "serve"), "`up` starts a cluster, `node` a single node"),
     **dict.fromkeys(("stop", "kill", "shutdown"), "`down` stops a cluster"),
@@ -70,14 +70,18 @@ MEANT = {
 
 
 class LazyGroup(click.Group):
-    """A group that imports a command's module when the command is used. Listing them imports none."""
+    """A command group that imports a command's module only to run it. Listing the commands imports
+    nothing.
+    """
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        """Names of all commands."""
+        """Return the names of all commands."""
         return list(COMMANDS)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        """The command of that name; raises UsageError if there is none. Shells that complete get None."""
+        """Import and return a command. An unknown name raises `UsageError`, or returns None during shell
+        completion.
+        """
         if cmd_name not in COMMANDS:
             if ctx.resilient_parsing:
                 return None
@@ -91,13 +95,13 @@ class LazyGroup(click.Group):
         return command
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write the list of commands in help."""
+        """Write the command list of the help page."""
         width = formatter.width - 6 - max(map(len, COMMANDS))
         with formatter.section("Commands"):
             formatter.write_dl([(name, _described(name).get_short_help_str(width)) for name in COMMANDS])
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> "list[CompletionItem]":
-        """Commands and options that begin like this."""
+        """Return the commands and options that start with `incomplete`."""
         from click.shell_completion import CompletionItem
 
         found = [name for name in COMMANDS if name.startswith(incomplete)]
@@ -105,18 +109,20 @@ class LazyGroup(click.Group):
         return [*items, *click.Command.shell_complete(self, ctx, incomplete)]
 
     def make_context(self, *args: Any, **kwargs: Any) -> click.Context:
-        """Read the command line; ``--help`` is answered here."""
+        """Parse the command line. `--help` is printed during this step."""
         with _reader_may_leave():
             return super().make_context(*args, **kwargs)
 
     def invoke(self, ctx: click.Context) -> object:
-        """Run the command that was typed."""
+        """Run the selected command."""
         with _reader_may_leave():
             return super().invoke(ctx)
 
 
 def _described(name: str) -> click.Command:
-    """A command's name and description, which is read from its source: to import all takes a second."""
+    """Return a stub command with the help text parsed from its source, as importing all commands takes a
+    second.
+    """
     module, attribute = COMMANDS[name]
     found = importlib.util.find_spec(module)
     assert found is not None
@@ -129,12 +135,12 @@ def _described(name: str) -> click.Command:
 
 @contextlib.contextmanager
 def _reader_may_leave() -> Iterator[None]:
-    """End the command with status 0 when the reader of its output (head, less) has seen enough."""
+    """Exit with status 0 if the output pipe is closed early, for example by `head` or `less`."""
     try:
         yield
         sys.stdout.flush()
     except BrokenPipeError:
-        # Python would log an error when it closes the stream.
+        # Otherwise Python logs an error when it closes the stream at exit.
         sys.stdout = None
         raise click.exceptions.Exit(0) from None
 
@@ -142,21 +148,30 @@ def _reader_may_leave() -> Iterator[None]:
 @click.group(
     cls=LazyGroup,
     invoke_without_command=True,
-    # With `color`, click leaves escape sequences in user text for the standard streams to escape.
+    # With `color`, click does not strip escape sequences from user text; the standard streams escape them.
     context_settings={"help_option_names": ["-h", "--help"], "color": True},
 )
 @click.version_option(None, "-v", "--version", package_name="pycluster", message="%(package)s %(version)s")
 @click.pass_context
 def cli(ctx: click.Context) -> None:
-    """A Redis-compatible, sharded, replicated in-memory cache cluster."""
+    """Run and manage a Redis-compatible, sharded, replicated cache cluster.
+
+    Run `pycluster COMMAND --help` for the options of a command.
+
+    \b
+    Examples:
+      pycluster up --detach --cache 2gb   # start a cache cluster
+      pycluster status                    # check its health
+      pycluster down                      # stop it
+    """
     if ctx.invoked_subcommand is None:
         click.echo(ctx.get_help())
 
 
 def main(arguments: Sequence[str] | None = None) -> NoReturn:
-    """Run the command line; every error is one line on standard error.
+    """Run the command line and exit. Each error is printed as one line on standard error.
 
-    Exit status: 0 done, 1 failed, 2 wrong input, 130 interrupted.
+    Exit status: 0 on success, 1 on failure, 2 for invalid input, 130 if interrupted.
     """
     hide_from_others()
     if signal.getsignal(signal.SIGINT) is signal.SIG_DFL:
@@ -176,14 +191,14 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
     except (click.Abort, KeyboardInterrupt):
         sys.exit(STATUS_INTERRUPTED)
     except OSError as exc:
-        # A full or read-only disk, or no more processes or descriptors: a traceback would explain nothing.
+        # Typically a full or read-only disk, or a process or descriptor limit. A traceback would not help.
         _complain(f"{exc.filename}: {exc.strerror}" if exc.filename else str(exc))
         sys.exit(STATUS_FAILED)
     sys.exit(result if isinstance(result, int) else 0)
 
 
 def _open_missing_streams() -> None:
-    """Open closed standard streams (``>&-``) to nowhere, before other files get their numbers."""
+    """Point closed standard streams (`>&-`) at `/dev/null`, so that no other file gets their descriptors."""
     for number, name, mode in ((0, "stdin", "r"), (1, "stdout", "w"), (2, "stderr", "w")):
         if getattr(sys, name) is None:
             null = os.open(os.devnull, os.O_RDWR)

@@ -1,4 +1,4 @@
-"""Words that a shell completes: the script that has it ask, and names of nodes and settings."""
+"""Shell completion: the setup script, and completers for node and setting names."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -10,11 +10,13 @@ if TYPE_CHECKING:
 
 SHELLS = ("bash", "zsh", "fish")
 COMPLETE_VARIABLE = "_PYCLUSTER_COMPLETE"
-"""By this variable of the environment a shell's script asks; it is the same however the program is called."""
+"""The environment variable through which the shell requests completions. It does not depend on the program
+name.
+"""
 
 
 def script(command: "click.Command", shell: str) -> str:
-    """What a shell has to read once, to complete the words behind ``pycluster``."""
+    """Return the script that a shell sources to enable completion for `pycluster`."""
     from click.shell_completion import get_completion_class
 
     found = get_completion_class(shell)
@@ -23,27 +25,27 @@ def script(command: "click.Command", shell: str) -> str:
 
 
 def complete_node(ctx: "click.Context", param: "click.Parameter", incomplete: str) -> list[str]:
-    """Names of the nodes of the cluster that ``--dir`` names; none if there is no cluster."""
+    """Complete node names of the cluster selected by `--dir`, if there is one."""
     from pycluster.supervisor.directory.layout import ClusterDirectory
     from pycluster.supervisor.errors import SupervisorError
 
     try:
         config = ClusterDirectory(Path(ctx.params.get("path") or DIRECTORY_DEFAULT)).load()
     except SupervisorError:
-        # There is no place to say so: the shell shows nothing but words.
+        # Completion has no way to display an error.
         return []
     names = [plan.name for plan in config.nodes] if config else []
     return [name for name in names if name.startswith(incomplete)]
 
 
 def complete_setting(ctx: "click.Context", param: "click.Parameter", incomplete: str) -> list[str]:
-    """Names of settings."""
+    """Complete setting names."""
     from pycluster.supervisor.settings.settings import known_names
 
     return [name for name in sorted(known_names()) if name.startswith(incomplete)]
 
 
 def complete_log(ctx: "click.Context", param: "click.Parameter", incomplete: str) -> list[str]:
-    """Names of all that has a log."""
+    """Complete the names of processes that have a log."""
     others = [name for name in ("bus", "supervisor") if name.startswith(incomplete)]
     return [*complete_node(ctx, param, incomplete), *others]

@@ -1,11 +1,12 @@
-"""The parent of bus and nodes: a small process that has imported what they need, and forks them on request.
+"""The fork server: a small process that preloads the bus and node modules and forks those processes on
+request.
 
-A fork costs a millisecond or two, where a new interpreter would spend a fifth of a second on imports, and the
-pages of all that was imported stay shared. So the nursery must stay single-threaded and small: it runs no
-event loop and imports neither the command line nor the client.
+A fork takes a millisecond or two, whereas a new interpreter spends 200 ms on imports, and the imported pages
+stay shared copy-on-write. The fork server must therefore stay single-threaded and small: it runs no event
+loop and imports neither the command line nor the client.
 
-It serves one peer, the supervisor, over a socket pair (frames). It ends when the supervisor is gone, and
-leaves its children running: the next supervisor adopts them.
+Its only peer is the supervisor, with which it exchanges frames over a socket pair. It exits when the
+supervisor does, and leaves its children running for the next supervisor to adopt.
 """
 
 import importlib
@@ -25,18 +26,18 @@ PRELOADED = (
     "pycluster.bus.process",
     "pycluster.node.member.process",
     "pycluster.supervisor.directory.formats",
-    # What Python loads to look up the address of another node.
+    # Python imports this codec on demand to resolve another node's address.
     "encodings.idna",
 )
 
 
 def main() -> NoReturn:
-    """Entry point of the process: ``argv[1]`` is the number of the inherited socket."""
+    """Run the fork server. `argv[1]` is the descriptor of the inherited socket."""
     channel = socket.socket(fileno=int(sys.argv[1]))
     channel.set_inheritable(False)
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     try:
-        # Imported here, so that a failure (no engine was built) can be reported to the supervisor.
+        # Imported here, so that a failure such as an unbuilt engine can be reported to the supervisor.
         load()
     except Exception as exc:
         traceback.print_exc()
@@ -52,7 +53,7 @@ def main() -> NoReturn:
 
 
 def load() -> None:
-    """Import and work out all that the children share."""
+    """Import and precompute everything that the children share."""
     with lean_imports():
         for module in PRELOADED:
             importlib.import_module(module)
@@ -83,7 +84,7 @@ def _run_node(spec: dict[str, Any], log_file: Path, core: int | None) -> None:
 def _run_metrics(spec: dict[str, Any], log_file: Path, _core: int | None) -> None:
     from pycluster.supervisor.metrics.process import MetricsSpec, run
 
-    # Whoever looks at the nodes should not hold them up.
+    # Monitoring must not take CPU time from the nodes.
     os.nice(10)
     del spec["plain_sockets"]
     run(MetricsSpec(**{**spec, "directory": Path(spec["directory"]), "log_file": log_file}))

@@ -1,6 +1,6 @@
-"""Shows the progress of a change: a bar on a terminal, and elsewhere a line every few seconds.
+"""Progress reporting: a bar on a terminal, and otherwise a line every few seconds.
 
-Both go to standard error, as only the result belongs on standard output.
+Progress goes to standard error, as standard output is reserved for the result.
 """
 
 import sys
@@ -15,15 +15,15 @@ LINE_INTERVAL_MS = 5_000
 
 
 class Progress:
-    """Prints a line every few seconds; to be used as a context."""
+    """A context manager that prints a progress line every few seconds."""
 
     def __init__(self, what: str) -> None:
-        """``what`` is being done, such as ``moving``."""
+        """`what` names the activity, such as `moving`."""
         self._what = what
         self._said_ms = clock.monotonic_ms()
 
     def show(self, done: int, total: int, text: str) -> None:
-        """Show that this much is done; ``text`` says of what, and what else there is to know."""
+        """Report that `done` of `total` units are complete. `text` names the unit and may add details."""
         now_ms = clock.monotonic_ms()
         if now_ms - self._said_ms >= LINE_INTERVAL_MS:
             self._said_ms = now_ms
@@ -48,7 +48,7 @@ class BarProgress(Progress):
 
         from pycluster.supervisor.terminal import Terminal
 
-        # Redrawn when there is something new, and not by a thread: nothing may run beside an event loop.
+        # Refresh explicitly on each update: a refresh thread must not run alongside the event loop.
         self._bar = RichProgress(
             TextColumn("{task.description}", markup=False),
             BarColumn(),
@@ -60,7 +60,7 @@ class BarProgress(Progress):
         self._task = self._bar.add_task(what, total=None, figures="")
 
     def show(self, done: int, total: int, text: str) -> None:
-        """See :class:`Progress`."""
+        """Update and redraw the bar."""
         self._bar.update(self._task, completed=done, total=max(total, 1), figures=f"{done} of {total} {text}")
         self._bar.refresh()
 
@@ -76,5 +76,5 @@ class BarProgress(Progress):
 
 
 def make_progress(what: str) -> Progress:
-    """The kind of progress that suits standard error."""
+    """Return a progress bar if standard error is a terminal, and line-based progress otherwise."""
     return BarProgress(what) if sys.stderr.isatty() else Progress(what)

@@ -1,8 +1,7 @@
-"""Fixtures for test suites that need a server or a cluster; loaded by pytest wherever pycluster is installed.
+"""Pytest fixtures that provide a server or a cluster. Pytest loads them wherever pycluster is installed.
 
-Both are started once for the whole session, when the first test asks for them. How large the cluster is
-(``pycluster_nodes``, ``pycluster_replicas``) and what the server is set to (``pycluster_settings``) stands in
-the pytest configuration.
+Each starts once per session, on first use. The ini options `pycluster_nodes` and `pycluster_replicas` size
+the cluster, and `pycluster_settings` configures the server.
 """
 
 from collections.abc import Iterator
@@ -10,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-# Every pytest run on the machine imports this module, so expensive imports are in the fixtures.
+# Every pytest run in the environment imports this module, so expensive imports are deferred to the fixtures.
 if TYPE_CHECKING:
     from pycluster.supervisor.testing.local_cluster import LocalCluster
     from pycluster.supervisor.testing.local_server import LocalServer
@@ -20,7 +19,7 @@ REPLICAS_DEFAULT = 0
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Declare the settings of the configuration file."""
+    """Register the ini options."""
     parser.addini(
         "pycluster_nodes", "nodes of the cluster that pycluster_cluster starts", default=str(NODES_DEFAULT)
     )
@@ -32,7 +31,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 @pytest.fixture(scope="session")
 def pycluster_session_server(pytestconfig: pytest.Config) -> "Iterator[LocalServer]":
-    """A single node, the same for the whole session, with what earlier tests have left in it."""
+    """A standalone node shared by the whole session. It keeps the data of earlier tests."""
     from pycluster.supervisor.testing.local_server import LocalServer
 
     lines = [line.partition(" ") for line in pytestconfig.getini("pycluster_settings")]
@@ -42,20 +41,20 @@ def pycluster_session_server(pytestconfig: pytest.Config) -> "Iterator[LocalServ
 
 @pytest.fixture
 def pycluster_server(pycluster_session_server: "LocalServer") -> "LocalServer":
-    """The session's single node, without any keys."""
+    """The session's standalone node, flushed before the test."""
     pycluster_session_server.empty()
     return pycluster_session_server
 
 
 @pytest.fixture
 def pycluster_server_url(pycluster_server: "LocalServer") -> str:
-    """The address of the session's single node as ``redis://HOST:PORT``."""
+    """The URL of the session's standalone node, as `redis://HOST:PORT`."""
     return pycluster_server.url
 
 
 @pytest.fixture(scope="session")
 def pycluster_cluster(pytestconfig: pytest.Config) -> "Iterator[LocalCluster]":
-    """A running cluster, the same for the whole session."""
+    """A running cluster shared by the whole session."""
     from pycluster.supervisor.testing.local_cluster import LocalCluster
 
     nodes, replicas = (
@@ -68,11 +67,11 @@ def pycluster_cluster(pytestconfig: pytest.Config) -> "Iterator[LocalCluster]":
 
 @pytest.fixture
 def pycluster_address(pycluster_cluster: "LocalCluster") -> tuple[str, int]:
-    """Host and port of one node of the session's cluster."""
+    """The host and port of one node of the session's cluster."""
     return pycluster_cluster.address
 
 
 @pytest.fixture
 def pycluster_url(pycluster_cluster: "LocalCluster") -> str:
-    """The address of one node of the session's cluster as ``redis://HOST:PORT``."""
+    """The URL of one node of the session's cluster, as `redis://HOST:PORT`."""
     return pycluster_cluster.url

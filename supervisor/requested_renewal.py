@@ -1,7 +1,7 @@
-"""``python -m pycluster.supervisor.requested_renewal DIR``: restarts this host as another one has asked.
+"""`python -m pycluster.supervisor.requested_renewal DIR`: a rolling restart requested by another host.
 
-The bus starts this (:mod:`pycluster.bus.requests.host_restart`), and tells the other host what is recorded
-here.
+The bus starts this process (`pycluster.bus.requests.host_restart`) and relays the recorded progress to the
+requesting host.
 """
 
 import os
@@ -17,7 +17,7 @@ from pycluster.supervisor.renewal.renewal import renew_host
 
 
 def main(path: Path) -> None:
-    """Restart all processes of a directory, and record the progress."""
+    """Restart all processes of the cluster in `path`, and record the progress."""
     identity = ProcessIdentity.of(os.getpid())
     assert identity is not None, "a process that runs has a start time"
     record = RestartRecord(path, identity)

@@ -1,1 +1,1 @@
-"""The commands of ``pycluster``, one file each, and the options that they share."""
+"""The `pycluster` commands, one per module, and their shared options."""

@@ -1,4 +1,4 @@
-"""``pycluster acl``: users of all nodes of all hosts."""
+"""`pycluster acl`: manages cluster-wide ACL users."""
 
 import json
 from collections.abc import Sequence
@@ -32,19 +32,26 @@ if TYPE_CHECKING:
     from pycluster.supervisor.look.common_settings import SeenSetting
 
 
-# A rule may begin with a dash: `acl set ada -@dangerous`.
+# A rule may start with a dash, as in `acl set ada -@dangerous`.
 @click.command(context_settings={"ignore_unknown_options": True})
 @click.argument("action", type=click.Choice(["list", "set", "delete"]))
 @click.argument("words", nargs=-1, type=click.UNPROCESSED, metavar="[USER [RULE]...]")
 @click.option("--json", "as_json", is_flag=True, help="Print what `list` finds as JSON.")
 @directory_option
 def acl(*, action: str, words: tuple[str, ...], as_json: bool, path: Path) -> None:
-    """Show or change the users of all nodes of all hosts.
+    """Show or change ACL users on all nodes.
 
-    `acl set ada on '>secret' '~orders:*' +@read` makes or changes a user as ACL SETUSER does, on all nodes or
-    none; those that are away follow when they are back. Passwords are kept as hashes. `acl delete ada`
-    removes the user from all nodes, also one that only some have. `acl list ada` shows that user, and
-    `acl list` all.
+    `set` creates or changes a user, with the rules of ACL SETUSER. The change applies to all nodes or to
+    none; offline nodes apply it when they return. Passwords are stored as hashes.
+
+    `delete` removes a user from all nodes, even a user that exists only on some of them. `list` shows the
+    named users, or all users.
+
+    \b
+    Examples:
+      pycluster acl set ada on '>secret' '~orders:*' +@read
+      pycluster acl list
+      pycluster acl delete ada
     """
     if action == "list":
         _list(path, words, as_json=as_json)
@@ -88,11 +95,11 @@ def _delete(path: Path, names: Sequence[str]) -> None:
     def change_of(common: "CommonSettings") -> "ChangeSettings":
         known = {user_name(line) for line in each_line(config.with_common(common).settings.get(USERS, ""))}
         if not known.issuperset(join_words([name]) for name in names):
-            # ACL SETUSER may have made them on some nodes.
+            # The users may have been created on individual nodes with ACL SETUSER.
             known |= {each.name for each in look_at_users(config, load_charter(directory))[0]}
         if missing := [name for name in names if join_words([name]) not in known]:
             raise InputError(f"there is no user {few(missing)}")
-        # Without rules, a user is none, though `up` may have named it on some host.
+        # An empty rule list deletes the user, even on a host where `up` defined it.
         return ChangeSettings(since=common.version, given={COMMON_USER + name: "" for name in names})
 
     late = change_all(directory, change_of)
@@ -123,7 +130,7 @@ def _list(path: Path, names: Sequence[str], *, as_json: bool) -> None:
 
 
 def _line(user: "SeenSetting") -> str:
-    """The user's rules, and which nodes have others."""
+    """Format the user's rules, and name the nodes on which they differ."""
     if not user.value:
         return f"{next(iter(user.others.values()))}  (only on {few([*user.others])})"
     missing = [node for node, line in user.others.items() if not line]

@@ -61,10 +61,18 @@ def add_node(
     path: Path,
     as_json: bool,
 ) -> None:
-    """Add a primary with its replicas, or a replica of another node.
+    """Add a primary with its replicas, or add a replica.
 
-    Returns once they serve. A new primary has no slots: `rebalance` or `move-slots` gives it some.
-    With --cache, every node's share shrinks; the command first reports the new limits and any eviction.
+    Returns once the new nodes are serving. A new primary owns no slots until you run `rebalance` or
+    `move-slots`.
+
+    With `up --cache`, adding nodes lowers the memory limit of every node. The command first reports the new
+    limits and any eviction they cause.
+
+    \b
+    Examples:
+      pycluster add-node && pycluster rebalance
+      pycluster add-node --replica-of 7000
     """
     outlive_the_terminal()
     directory, config = open_cluster(path)
@@ -82,7 +90,7 @@ def add_node(
     progress = make_progress("starting")
 
     def show() -> None:
-        """Show how many of the new nodes serve."""
+        """Show how many of the new nodes are serving."""
         with contextlib.suppress(SupervisorError):
             nodes = control.request_report(directory.control_socket).nodes
             new = [node for node in nodes if node.node_id not in known]
@@ -99,7 +107,7 @@ def add_node(
     if as_json:
         click.echo(json.dumps({"joined": joined}))
     elif replica_of is not None:
-        # A supervisor of an earlier version does not say whose data they have.
+        # Older supervisors do not report which primary the new nodes replicate.
         click.echo(f"{listed(joined)} {_verb(joined, 'replicates')} {reply.get('replicated', replica_of)}")
     else:
         click.echo(f"{listed(joined)} {_verb(joined, 'has')} joined")
@@ -110,7 +118,7 @@ def add_node(
 
 
 def _impact(directory: ClusterDirectory, config: ClusterConfig, new_nodes: NewNodes) -> Impact:
-    """Predict the effect on memory. Raises InputError for nodes that the supervisor would refuse."""
+    """Predict the effect on memory. Raise `InputError` if the supervisor would reject the new nodes."""
     after = config.with_nodes(new_nodes.plans(config, load_charter(directory)))
     check_share(after)
     check_shares(directory, config, after)

@@ -1,4 +1,4 @@
-"""``pycluster check``: examines a node's file without loading it."""
+"""`pycluster check`: verifies an RDB file or AOF without loading it."""
 
 import json
 import sys
@@ -24,7 +24,9 @@ Plain = dict[str, object]
 
 @attrs.frozen
 class Finding:
-    """The result for a file: text for people, the same for machines, and whether the file is intact."""
+    """The result of checking a file: tables and a verdict for display, JSON fields, and whether it is
+    intact.
+    """
 
     tables: list[Table]
     plain: Plain
@@ -37,10 +39,17 @@ class Finding:
 @click.option("--fix", is_flag=True, help="Cut off an incomplete command at the end of an append-only file.")
 @click.option("--json", "as_json", is_flag=True, help="For machines: one JSON object.")
 def check(*, path: Path, fix: bool, as_json: bool) -> None:
-    """Examine an RDB file or an append-only file.
+    """Verify an RDB file or append-only file (AOF).
 
-    FILE can also be the manifest of append-only files. Says what is in it and where it is damaged. Changes
-    nothing without --fix. Exit status: 0 if the file is whole, 1 if not.
+    Reports the contents of FILE and the offset of any corruption. FILE can also be an AOF manifest. Nothing
+    is modified without --fix.
+
+    Exit status: 0 if the file is intact, 1 otherwise.
+
+    \b
+    Examples:
+      pycluster check dump.rdb
+      pycluster check --fix appendonlydir/appendonly.aof.manifest
     """
     try:
         finding = _examine(path, fix=fix)
@@ -57,7 +66,7 @@ def check(*, path: Path, fix: bool, as_json: bool) -> None:
 
 
 def check_rdb_file(path: Path) -> Finding:
-    """Examine an RDB file; raises OSError."""
+    """Check an RDB file. Raise `OSError` if it cannot be read."""
     report = check_rdb(path)
     maker = "Valkey" if report["valkey"] else "Redis"
     version = f"{maker}'s, version {report['version']}" if report["version"] else "none"
@@ -101,7 +110,9 @@ def check_rdb_file(path: Path) -> Finding:
 
 
 def check_aof_files(path: Path, *, fix: bool) -> Finding:
-    """Examine an append-only file, or all that a manifest names; raises OSError, InputError."""
+    """Check an AOF, or all files listed in a manifest. Raise `OSError` if one is unreadable, or `InputError`
+    for an invalid manifest.
+    """
     try:
         files = check_aof(path, fix)
     except ValueError as exc:
@@ -138,7 +149,7 @@ def check_aof_files(path: Path, *, fix: bool) -> Finding:
 
 
 def _plain_place(place: "DataPlace | None") -> Plain | None:
-    """The place of the data in its shard, as the file has it."""
+    """Convert the replication position stored in a file to JSON fields."""
     if place is None:
         return None
     version, history, offset, shard_id = place
@@ -151,7 +162,7 @@ def _place_table(place: "DataPlace | None") -> Table:
 
 
 def _period(seconds: tuple[int, int] | None) -> str:
-    """The time from the first to the last command, if the file has times."""
+    """Format the time span from the first to the last command, if the file has timestamps."""
     if seconds is None:
         return "-"
     first, last = (f"{datetime.fromtimestamp(second, UTC):%Y-%m-%d %H:%M:%S}" for second in seconds)
@@ -160,7 +171,7 @@ def _period(seconds: tuple[int, int] | None) -> str:
 
 _RDB_MAGIC = (b"REDIS", b"VALKEY")
 _COMMAND_SIGNS = (b"*", b"#")
-"""The first characters of a command, or of a line with a time."""
+"""The first byte of a RESP command or of a timestamp annotation."""
 
 
 def _examine(path: Path, *, fix: bool) -> Finding:

@@ -1,4 +1,4 @@
-"""``pycluster node --cluster-enabled yes``: a node that is a cluster of its own until it meets others."""
+"""`pycluster node --cluster-enabled yes`: a single-node cluster that can join another with CLUSTER MEET."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -20,19 +20,19 @@ from pycluster.supervisor.plan.up_options import UpOptions
 from pycluster.supervisor.tree.audience import Audience
 
 OF_THE_CLUSTER = ("cluster-enabled", "cluster-port", "cluster-config-file")
-"""Redis's settings about a node's part in a cluster, which are handled here."""
+"""Redis's cluster settings, which this module handles instead of the engine."""
 
 
 def run_cluster_node(
     settings: Mapping[str, str], *, bind: str, port: int, path: Path, log_format: logs.LogFormat
 ) -> None:
-    """Run a node without slots, with a bus of its own, until SIGTERM or Ctrl-C.
+    """Run a node without slots, and a bus for it, until SIGTERM or Ctrl-C.
 
-    Its files are in a folder of ``path`` with the node's port in its name.
+    The files are stored in `path/cluster-PORT`.
 
     Raises:
-        InputError: the port is taken, or a setting is wrong.
-        SupervisorError: it does not start, or could not save its data at the end.
+        InputError: the port is in use, or a setting is invalid.
+        SupervisorError: the node failed to start, or to save its data at shutdown.
     """
     bus_port = int(settings.get("cluster-port", "0")) or port + BUS_PORT_ABOVE
     if not 0 < port < bus_port <= PORT_MAX:
@@ -69,7 +69,7 @@ def run_cluster_node(
 
 
 def _claim(directory: ClusterDirectory, up_options: UpOptions) -> Claim | None:
-    """Call :func:`claim`, and have its errors name the option that a node has for its bus."""
+    """Call `claim`, replacing `--bus-port` in its errors with this command's `--cluster-port`."""
     try:
         return claim(directory, up_options, may_be_up=False)
     except InputError as exc:

@@ -1,4 +1,4 @@
-"""``pycluster completion``: has a shell complete the words of a command line."""
+"""`pycluster completion`: prints a shell completion script."""
 
 import click
 
@@ -9,12 +9,15 @@ from pycluster.supervisor.completion import SHELLS, script
 @click.argument("shell", type=click.Choice(SHELLS))
 @click.pass_context
 def completion(ctx: click.Context, *, shell: str) -> None:
-    """Print a script by which a shell completes commands.
+    """Print a tab completion script for your shell.
 
-    For bash, add to ~/.bashrc: eval "$(pycluster completion bash)"
+    For bash, add the first example to ~/.bashrc. For zsh, add the second to ~/.zshrc, after compinit. For
+    fish, run the third once.
 
-    For zsh, add to ~/.zshrc, below compinit: eval "$(pycluster completion zsh)"
-
-    For fish, once: pycluster completion fish > ~/.config/fish/completions/pycluster.fish
+    \b
+    Examples:
+      eval "$(pycluster completion bash)"
+      eval "$(pycluster completion zsh)"
+      pycluster completion fish > ~/.config/fish/completions/pycluster.fish
     """
     click.echo(script(ctx.find_root().command, shell), nl=False)

@@ -1,4 +1,4 @@
-"""``pycluster config``: settings of all nodes of all hosts."""
+"""`pycluster config`: manages cluster-wide settings."""
 
 import json
 from collections.abc import Sequence
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from pycluster.supervisor.look.common_settings import SeenSetting
 
 
-# A value may begin with a dash: `config set list-max-listpack-size -2`.
+# A value may start with a dash, as in `config set list-max-listpack-size -2`.
 @click.command(context_settings={"ignore_unknown_options": True})
 @click.argument("action", type=click.Choice(["get", "set", "unset"]))
 @click.argument(
@@ -39,11 +39,18 @@ if TYPE_CHECKING:
 @yes_option
 @directory_option
 def config(*, action: str, words: tuple[str, ...], as_json: bool, yes: bool, path: Path) -> None:
-    """Show or change settings of all nodes of all hosts.
+    """Show or change settings on all nodes.
 
-    `config get maxmemory*` shows them, and nodes that differ. `config set maxmemory 2gb` changes all nodes or
-    none; those that are away follow when they are back. `config unset maxmemory` takes that back: each host
-    has again what `up` has given it.
+    `get` shows the settings that match a pattern, and any nodes whose value differs.
+
+    `set` applies a change to all nodes of all hosts or to none; offline nodes apply it when they return.
+    `unset` removes the cluster-wide value, so that each host reverts to the value given to its `up`.
+
+    \b
+    Examples:
+      pycluster config get 'maxmemory*'
+      pycluster config set maxmemory 2gb
+      pycluster config unset maxmemory
     """
     if action == "get":
         _get(path, words or ("*",), as_json=as_json)
@@ -60,7 +67,7 @@ def config(*, action: str, words: tuple[str, ...], as_json: bool, yes: bool, pat
 
 
 def _with_one_value(words: tuple[str, ...]) -> tuple[str, ...]:
-    """The words, with several that are one setting's value as one: ``save 900 1``."""
+    """Join the arguments of a multi-value setting, such as `save 900 1`, into one value."""
     from pycluster.node.setting_facts import facts_by_name
 
     name, *values = words
@@ -77,7 +84,7 @@ def _pairs(words: Sequence[str]) -> list[tuple[str, str]]:
 
 
 def _current_name(name: str) -> str:
-    """The name that a setting has now, for an older one; raises InputError for one that is none."""
+    """Resolve an alias to the setting's current name. Raise `InputError` for an unknown setting."""
     from pycluster.node.setting_facts import facts_by_name
 
     known = facts_by_name()
@@ -144,7 +151,7 @@ def _fields(seen: "SeenSetting") -> dict[str, object]:
 
 
 def _line(seen: "SeenSetting") -> str:
-    """The value, whether it is that of all hosts, and who has another one."""
+    """Format a setting's value, whether it is cluster-wide, and the nodes on which it differs."""
     by_value: dict[str, list[str]] = {}
     for node, value in seen.others.items():
         by_value.setdefault(value, []).append(node)

@@ -1,7 +1,7 @@
-"""Reads the options of a command from a file in the syntax of redis.conf: `up --config FILE`.
+"""Reads command options from a file in redis.conf syntax, for `up --config FILE`.
 
-A line has the name of an option or setting and its values. Each is checked by itself, so that the error for a
-wrong one names it.
+Each line holds an option or setting name followed by its values. Lines are validated one at a time, so that
+an error can name the offending line.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -29,20 +29,20 @@ NOT_HERE = {
     "replicaof": "who replicates whom is up to the cluster",
     "slaveof": "who replicates whom is up to the cluster",
 }
-"""Lines that have no place in such a file, and what to do instead."""
+"""Directives that are not allowed in the file, with the error message for each."""
 _CHECKS: Mapping[str, Callable[[str], object]] = {
     "cache": read_cache,
     "memcached-port": lambda value: read_memcached_ports([value]),
     "plain-port": lambda value: read_plain_ports(split_closed([value])[0]),
 }
-"""Checks of own options whose type is any text."""
+"""Validators for command options that click accepts as arbitrary strings."""
 
 
 def read_config_file(path: str, own: Mapping[str, click.Option], ctx: click.Context) -> list[GivenOption]:
-    """The options in a file, in its order; ``own`` are those of the command, by name.
+    """Return the options in a config file, in file order. `own` maps names to the command's own options.
 
     Raises:
-        InputError: a file cannot be read, or a line is wrong; the text names it.
+        InputError: a file is unreadable or a line is invalid. The message gives the location.
     """
     options = []
     for file, line in _lines(Path(path), _text(Path(path)), 0):
@@ -67,7 +67,7 @@ def _error(file: Path, number: int, reason: str, line: Directive | None = None) 
 
 
 def _text(path: Path, place: str = "") -> str:
-    """The text of a file, which is named at this ``place`` of another one."""
+    """Read a config file. `place` prefixes errors with the location of the `include` line, if any."""
     try:
         return decode_text(path.read_bytes())
     except TextEncodingError as exc:
@@ -77,7 +77,7 @@ def _text(path: Path, place: str = "") -> str:
 
 
 def _lines(path: Path, text: str, depth: int) -> Iterator[tuple[Path, Directive]]:
-    """All lines of a file and of those that it includes, each with its file."""
+    """Yield each directive of a file and of its includes, with the file that contains it."""
     try:
         for line in parse(text):
             if line.name != "include":
@@ -89,12 +89,12 @@ def _lines(path: Path, text: str, depth: int) -> Iterator[tuple[Path, Directive]
                 text_there = _text(included, f"{path}, line {line.number}: ")
                 yield from _lines(included, text_there, depth + 1)
     except ConfigFileError as exc:
-        # The line itself may have a password.
+        # Do not quote the line, which may contain a password.
         raise _error(path, exc.number, exc.reason) from exc
 
 
 def _included(path: Path, line: Directive) -> Sequence[Path]:
-    """The files that ``include`` means: one, or all that match a pattern; beside the file that names them."""
+    """Resolve the file name or glob pattern of an `include`, relative to the including file."""
     if len(line.values) != 1:
         raise _error(path, line.number, "include takes the name of one file")
     name = Path(line.values[0])
@@ -105,7 +105,9 @@ def _included(path: Path, line: Directive) -> Sequence[Path]:
 
 
 def _option_of(line: Directive, own: Mapping[str, click.Option], ctx: click.Context) -> list[GivenOption]:
-    """The option that a line gives, or none; raises one of several errors if it is wrong."""
+    """Convert a directive to zero or one option. An invalid one raises an error that `read_config_file`
+    handles.
+    """
     from pycluster.node.setting_facts import facts_by_name
 
     name, values = line.name, [*line.values]
@@ -133,7 +135,7 @@ def _option_of(line: Directive, own: Mapping[str, click.Option], ctx: click.Cont
 
 
 def _check_setting(name: str, values: Sequence[str], names: Sequence[str]) -> None:
-    """Have the engine check a setting; raises InputError or ValueError."""
+    """Validate a setting with the engine. Raise `InputError` or `ValueError` if it is invalid."""
     from pycluster.node._engine import read_setting
     from pycluster.node.setting_facts import facts_by_name
 

@@ -1,5 +1,4 @@
-"""``pycluster doctor``: compares what hosts, nodes and files know, and repairs what can be repaired
-safely."""
+"""`pycluster doctor`: cross-checks hosts, nodes and files, and applies the repairs that are safe."""
 
 import json
 import sys
@@ -29,10 +28,11 @@ from pycluster.supervisor.look.remedies import Remedy, Words
 from pycluster.supervisor.plan.exposure import notes_on_exposure
 
 LOOK_AGAIN_S = 2.0
-"""While a change is under way, much differs for a moment. Only what still differs after this time is
-reported."""
+"""Delay before the second check. Only findings that persist are reported, as a change in progress causes
+transient inconsistencies.
+"""
 CHANGE_S = 10.0
-"""How long to wait for the bus, which takes less for a change."""
+"""Timeout for a change request to the bus; longer than the bus needs to complete one."""
 
 
 @click.command()
@@ -42,12 +42,19 @@ CHANGE_S = 10.0
 @directory_option
 @click.option("--json", "as_json", is_flag=True, help="For machines: one JSON object.")
 def doctor(*, fix: bool, path: Path, as_json: bool) -> None:
-    """Compare what all hosts, nodes and files know of the cluster.
+    """Diagnose problems and suggest a fix for each.
 
-    Reports each problem with its remedy. Changes nothing without --fix. Of a
-    cluster that is down, only the files are examined.
-    A node that was given a setting of its own by CONFIG SET is mentioned, and no problem.
-    Exit status: 0 if all is well, 1 if not.
+    Cross-checks the state of all hosts, nodes and files. If the cluster is down, only its files are checked.
+    Nothing is modified without --fix.
+
+    A setting overridden on one node with CONFIG SET is reported, but does not count as a problem.
+
+    Exit status: 0 if no problems are found, 1 otherwise.
+
+    \b
+    Examples:
+      pycluster doctor
+      pycluster doctor --fix
     """
     directory, config = open_cluster(path)
     findings = _look(directory, config)
@@ -69,7 +76,7 @@ def doctor(*, fix: bool, path: Path, as_json: bool) -> None:
         for line in [*problems, *map(str, notes)]:
             click.echo(escape_line(line))
         for note in exposure:
-            # Most of these warnings name a command already.
+            # Most of these warnings already include a command.
             click.echo(escape_line(note.problem if "`" in note.problem else str(note)), err=True)
     sys.exit(1 if findings else 0)
 
@@ -99,7 +106,7 @@ def _plain(findings: Sequence[Finding]) -> list[dict[str, str]]:
 
 
 def _look(directory: ClusterDirectory, config: ClusterConfig) -> list[Finding]:
-    """All findings that are still there a moment later."""
+    """Run the checks and return the findings that persist in a second run."""
     words = partial(_words, directory.path)
     findings = examine(directory, config, words)
     if not findings:
@@ -113,7 +120,7 @@ def _words(path: Path, command: str) -> str:
 
 
 def mend(directory: ClusterDirectory, config: ClusterConfig, findings: Sequence[Finding]) -> list[str]:
-    """Repair what can be repaired safely; returns what was done."""
+    """Apply the safe repairs and return a description of each."""
     done = [f"{each.where}: closed" for each in findings if each.closes and _close(directory, each)]
     if any(each.kind == "state" for each in findings) and _rebuild(directory, config):
         done.append("bus.state: made again from what the nodes have kept")
@@ -121,7 +128,7 @@ def mend(directory: ClusterDirectory, config: ClusterConfig, findings: Sequence[
 
 
 def _close(directory: ClusterDirectory, finding: Finding) -> bool:
-    """Have the bus close open slots; prints the reason if it does not."""
+    """Request that the bus close a finding's open slots. On failure, print the reason and return False."""
     assert finding.closes is not None, "only such findings are closed"
     request = ChangeSlots(number=1, close=(finding.closes,))
     try:
@@ -135,9 +142,9 @@ def _close(directory: ClusterDirectory, finding: Finding) -> bool:
 
 
 def _rebuild(directory: ClusterDirectory, config: ClusterConfig) -> bool:
-    """Restore a lost state as `up --rebuild-state` does; prints the reason if that is not possible."""
+    """Rebuild a lost `bus.state` like `up --rebuild-state`. On failure, print the reason and return False."""
     if config.bus_port:
-        # The state would contain this host alone, which might then lead shards that others lead already.
+        # The rebuilt state would contain only this host, which could cause a split brain.
         click.echo("bus.state: not made again, as other hosts may go on without this one", err=True)
         return False
     lock = FileLock(directory.lock_file)

@@ -32,14 +32,23 @@ from pycluster.supervisor.processes.process import (
 from pycluster.supervisor.processes.stopping import have_saved, stop_nodes, unsaved
 from pycluster.supervisor.wording import few
 
-# How often a lock is checked that is about to be released.
+# Polling interval while waiting for a lock to be released.
 RELEASE_INTERVAL_S = 0.01
 
 
 @click.command()
 @directory_option
 def down(*, path: Path) -> None:
-    """Stop a cluster."""
+    """Stop all processes of the cluster on this host.
+
+    Waits until the nodes have saved their data, if persistence is enabled. Also works if the supervisor has
+    died or hangs.
+
+    \b
+    Examples:
+      pycluster down
+      pycluster down --dir /var/lib/pycluster
+    """
     outlive_the_terminal()
     stop_deleted(ClusterDirectory(path))
     directory, config = open_cluster(path)
@@ -56,11 +65,13 @@ def down(*, path: Path) -> None:
 
 
 def stop_deleted(directory: ClusterDirectory) -> None:
-    """Stop a cluster whose files were deleted while it ran; raises SupervisorError if there was one."""
+    """Stop a cluster whose files were deleted while it was running, and raise `SupervisorError` if there was
+    one.
+    """
     if directory.config_file.exists() or not (processes := adoption.deleted(directory)):
         return
     supervisor = processes.get(directory.lock_file.name)
-    # The supervisor ends the others, each with the time that it needs.
+    # The supervisor stops its children, giving each the time that it needs.
     stop_all([supervisor] if supervisor else [], timeout_ms=2 * (STOP_TIMEOUT_MS + KILL_TIMEOUT_MS))
     stop_all(adoption.deleted(directory).values())
     raise SupervisorError(f"stopped, but not saved: the files in {directory.path} had been deleted")
@@ -69,15 +80,16 @@ def stop_deleted(directory: ClusterDirectory) -> None:
 def stop_cluster(directory: ClusterDirectory, config: ClusterConfig) -> list[str] | None:
     """Stop all processes of a cluster.
 
-    A supervisor that hangs is killed, and its processes are stopped without it.
+    A hung supervisor is killed, and its processes are stopped directly.
 
     Returns:
-        One line for each node that did not end properly; None if nothing was alive.
+        One message per node that did not shut down cleanly, or None if nothing was running.
+
     Raises:
-        SupervisorError: some processes cannot be reached from here.
+        SupervisorError: some processes are not reachable from this PID namespace.
     """
     if config.was_made_to_forget and not has_other_hosts(directory):
-        # The supervisor may be of the version that made such clusters, which would lose all data.
+        # The supervisor may be from the release that created such clusters, which exits without saving.
         have_saved(directory, config)
     progress = Progress(directory, config)
     _wait_for_record(directory)
@@ -99,9 +111,9 @@ def stop_cluster(directory: ClusterDirectory, config: ClusterConfig) -> list[str
 
 
 def _wait_for_record(directory: ClusterDirectory) -> None:
-    """Wait until a process that holds the lock without a name has finished.
+    """Wait while the lock is held by a process that has not written its pid to the file.
 
-    It is another `down` that works without a supervisor, or a supervisor that has only just begun.
+    That is either another `down` that is stopping orphaned processes, or a supervisor that has just started.
     """
     end_ms = clock.monotonic_ms() + STOP_TIMEOUT_MS
     while (
@@ -114,14 +126,14 @@ def _wait_for_record(directory: ClusterDirectory) -> None:
 
 @attrs.define
 class Progress:
-    """Prints to standard error what a stop still waits for, whenever that changes."""
+    """Reports shutdown progress on standard error whenever it changes."""
 
     _directory: ClusterDirectory
     _config: ClusterConfig
     _said: str = attrs.field(default="", init=False)
 
     def show(self) -> None:
-        """Print the nodes that still run."""
+        """Print the nodes that are still running."""
         alive = adoption.living_nodes(self._directory, self._config)
         names = [plan.name for plan in self._config.nodes if plan.node_id in alive]
         if names:
@@ -129,7 +141,7 @@ class Progress:
             self.say(f"waiting for {few(names)} {reason}")
 
     def say(self, text: str) -> None:
-        """Print a line, unless it was also the last one."""
+        """Print a line unless it repeats the previous one."""
         if text != self._said:
             self._said = text
             click.echo(text, err=True)
@@ -138,17 +150,19 @@ class Progress:
 def _stop_supervisor(
     directory: ClusterDirectory, supervisor: ProcessIdentity | None, progress: Progress
 ) -> list[str]:
-    """Have the supervisor stop everything, itself included.
+    """Request that the supervisor stop all processes, including itself.
 
     Args:
-        directory: the cluster's.
-        supervisor: None if its process is invisible here: it is in another PID namespace, or has just begun.
-        progress: shows what is waited for.
+        directory: The cluster directory.
+        supervisor: None if its process is not visible, because it is in another PID namespace or has just
+            started.
+        progress: Reports the nodes that are still running.
+
     Raises:
-        NoAnswerError: it does not do it.
+        NoAnswerError: the supervisor does not respond or does not exit.
     """
     if supervisor is not None:
-        # A suspended supervisor (Ctrl-Z, SIGSTOP) would not react.
+        # A suspended supervisor (Ctrl-Z, SIGSTOP) could not respond.
         supervisor.send_signal(signal.SIGCONT)
     problems: list[str] = []
     try:
@@ -161,7 +175,7 @@ def _stop_supervisor(
             raise NoAnswerError(
                 f"{adoption.OUT_OF_SIGHT} has locked {directory.lock_file}, and {exc}"
             ) from exc
-        # It has just begun, is ending already, or is of another version: a signal has the same effect.
+        # The supervisor is starting, is already stopping, or is another version. SIGTERM has the same effect.
         supervisor.send_signal(signal.SIGTERM)
     return _wait_released(directory, supervisor, progress) or problems
 
@@ -169,7 +183,7 @@ def _stop_supervisor(
 def _wait_released(
     directory: ClusterDirectory, supervisor: ProcessIdentity | None, progress: Progress
 ) -> list[str]:
-    """Wait for the supervisor's end, and return what went wrong; raises NoAnswerError if it hangs."""
+    """Wait for the supervisor to exit and return its shutdown problems. Raise `NoAnswerError` if it hangs."""
     problems: list[str] = []
     answered_ms = looked_ms = clock.monotonic_ms()
     while supervisor.is_alive() if supervisor else is_locked(directory.lock_file):
@@ -178,8 +192,8 @@ def _wait_released(
             continue
         progress.show()
         looked_ms = clock.monotonic_ms()
-        # It answers however long the nodes take, and only its very last moments are without a socket. If it
-        # was replaced by another program in the same process, that one has not been asked yet.
+        # The supervisor keeps responding while the nodes stop, and closes its socket only just before it
+        # exits. Repeat the request, because a supervisor that has re-executed itself has not received it.
         try:
             reply = control.request(directory.control_socket, {"t": "Down"}, watcher=progress.show)
             problems, answered_ms = reply.get("problems", []), clock.monotonic_ms()
@@ -190,7 +204,7 @@ def _wait_released(
 
 
 def _stop_orphans(directory: ClusterDirectory, config: ClusterConfig, progress: Progress) -> list[str] | None:
-    """Stop processes that live without a supervisor; the bus first, so that it sees no failures."""
+    """Stop processes that have no supervisor. The bus stops first, so that it does not detect failures."""
     lock = FileLock(directory.lock_file)
     if not lock.acquire():
         _wait_for_record(directory)

@@ -1,4 +1,4 @@
-"""``pycluster history``: which node took over from which, why, and how long that took."""
+"""`pycluster history`: lists failovers with their causes and timings."""
 
 import json
 import sys
@@ -29,12 +29,18 @@ FOLLOW_INTERVAL_S = 0.2
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object a line.")
 @click.option("-f", "--follow", is_flag=True, help="Go on with all that happens, until Ctrl-C.")
 def history(*, path: Path, as_json: bool, follow: bool) -> None:
-    """Show each change of a shard's primary: why, what was lost, and the time of each step.
+    """Show past failovers with their cause, data loss and timing.
 
-    With --follow, also slots that move, nodes that join, leave or start again, and hosts that vote or are
-    lost.
+    Lists every change of a shard's primary, and failed scheduled backups. With --json, failed backups appear
+    only with --follow.
 
-    Backups by schedule that failed are shown as well, but with --json only by --follow.
+    --follow also reports slot migrations, nodes that join, leave or restart, changes of the voting hosts, and
+    unreachable hosts.
+
+    \b
+    Examples:
+      pycluster history
+      pycluster history --follow --json
     """
     directory, _config = open_cluster(path)
     if follow:
@@ -43,7 +49,7 @@ def history(*, path: Path, as_json: bool, follow: bool) -> None:
         from pycluster.supervisor.look.news import News
 
         news = News(directory)
-        # What comes after this look is new.
+        # The first poll sets the baseline; later polls return only new events.
         trio.run(news.look)
     past = past_of_all(directory, bytes_max=HISTORY_BYTES_MAX)
     if as_json:
@@ -63,7 +69,7 @@ def history(*, path: Path, as_json: bool, follow: bool) -> None:
 
 
 async def _follow(news: "News", shown: Sequence[Passage], as_json: bool) -> None:
-    """Print what happens, until a signal comes."""
+    """Print new events until a signal arrives."""
     import trio
 
     from pycluster.supervisor.commands.until_signal import until_signal
@@ -80,7 +86,7 @@ async def _follow(news: "News", shown: Sequence[Passage], as_json: bool) -> None
 
 
 def _json_of(happening: "Happening") -> str:
-    """A change of primary looks as it does without ``--follow``."""
+    """Format an event as JSON. A failover has the same format as without `--follow`."""
     if happening.passage is not None:
         return json.dumps(attrs.asdict(happening.passage), ensure_ascii=False)
     fields = attrs.asdict(happening, filter=attrs.filters.exclude("passage"))
@@ -98,7 +104,7 @@ def _time_of(unix_ms: int) -> str:
 
 
 def line_of(passage: Passage) -> str:
-    """One line of text about a change."""
+    """Format a failover record as one line."""
     when = _time_of(passage.unix_ms)
     before, after = passage.before_at or passage.before, passage.after_at or passage.after
     what = f"{before} -> {after}" if before and passage.reason != "started" else after

@@ -1,4 +1,4 @@
-"""``pycluster hotkeys``: the keys that are used the most, and the biggest."""
+"""`pycluster hotkeys`: lists the most frequently used keys or the largest keys."""
 
 import json
 from collections.abc import Sequence
@@ -20,7 +20,9 @@ COUNT_DEFAULT = 10
 COUNT_MAX = 100
 KEY_WIDTH_MIN = 16
 KEY_WIDTH_PADDED_MAX = 60
-"""Where names are not cut, other lines are not made as long as the longest."""
+"""Maximum padding of the key column when names are not truncated, so that one long key does not widen every
+row.
+"""
 TITLES = ("key", "reads/s", "writes/s", "size", "slot", "owner")
 
 
@@ -37,10 +39,15 @@ TITLES = ("key", "reads/s", "writes/s", "size", "slot", "owner")
 )
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object a line.")
 def hotkeys(*, path: Path, big: bool, count: int, as_json: bool) -> None:
-    """Show the keys that are used the most, over all nodes of all hosts.
+    """Show the most frequently used keys, or the largest keys.
 
-    Nodes count a sample of all requests at all times. A key is named when it has some part in them, and
-    forgotten within half a minute.
+    Covers all nodes of all hosts. Nodes sample requests continuously. A key is listed once it receives a
+    significant share of them, and drops out within 30 seconds after that stops.
+
+    \b
+    Examples:
+      pycluster hotkeys
+      pycluster hotkeys --big --count 20
     """
     import trio
 
@@ -69,7 +76,7 @@ def hotkeys(*, path: Path, big: bool, count: int, as_json: bool) -> None:
 
 
 def lines_of(keys: Sequence["OwnedKey"], *, width: int | None) -> list[str]:
-    """The keys as a table; where lines have a ``width``, names that are too long are cut."""
+    """Format the keys as a table, truncating names to fit `width` if it is given."""
     from rich.cells import cell_len, set_cell_size
 
     from pycluster.supervisor.figures.overview import short
@@ -100,7 +107,7 @@ def lines_of(keys: Sequence["OwnedKey"], *, width: int | None) -> list[str]:
 
 
 def _place(each: "OwnedKey") -> str:
-    """The slot of a key, or the plain port and the database."""
+    """Format a key's slot, or its plain port and database."""
     if not each.plain_port:
         return str(each.key.slot)
     return f"port {each.plain_port}" + (f", db {each.key.db}" if each.key.db else "")

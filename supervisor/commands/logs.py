@@ -1,4 +1,4 @@
-"""``pycluster logs``: shows what the processes of a cluster have logged."""
+"""`pycluster logs`: prints the logs of a cluster's processes."""
 
 import heapq
 import re
@@ -20,9 +20,9 @@ from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.look.tail import Tail
 
 LINES_DEFAULT = 20
-# How often the files are checked for new lines while following.
+# Polling interval for new lines with `--follow`.
 FOLLOW_INTERVAL_MS = 200
-# The beginning of a line in both formats. The times are in UTC and of one length, so they sort as text.
+# Matches the leading timestamp in both log formats. Timestamps are fixed-width UTC, so they sort as text.
 _TIME = re.compile(r'(?:\{"time": ")?(\d{4}-\d\d-\d\dT[\d:.]+Z)')
 _SOURCE = re.compile(r"^(\S+ [A-Z]+ )(?:node:\d+|bus|supervisor) ")
 
@@ -40,9 +40,14 @@ _SOURCE = re.compile(r"^(\S+ [A-Z]+ )(?:node:\d+|bus|supervisor) ")
     help="How many of the last lines of each log to show.",
 )
 def logs(*, node: str | None, path: Path, follow: bool, lines: int) -> None:
-    """Show the logs of one process or of all.
+    """Show the logs of one process or of all processes.
 
-    NODE is a port, an id, `bus` or `supervisor`. Without it, all logs are merged by time.
+    NODE is a port, a node id, `bus` or `supervisor`. Without NODE, all logs of this host are merged by time.
+
+    \b
+    Examples:
+      pycluster logs --follow
+      pycluster logs 7001 --lines 100
     """
     directory, config = open_cluster(path)
     tails = [Tail(name, file) for name, file in log_files(directory, config, node)]
@@ -50,14 +55,14 @@ def logs(*, node: str | None, path: Path, follow: bool, lines: int) -> None:
     _print_lines({tail.name: tail.last_lines(lines) for tail in tails}, width)
     reader = select.poll()
     reader.register(sys.stdout, 0)
-    # Besides the reader's end, only time can be waited for: not every file system reports that a file has
-    # grown.
+    # Wait for stdout to close or for the interval to pass. Not every file system reports file growth, so
+    # poll.
     while follow and not reader.poll(FOLLOW_INTERVAL_MS):
         _print_lines({tail.name: tail.new_lines() for tail in tails}, width)
 
 
 def log_files(directory: ClusterDirectory, config: ClusterConfig, name: str | None) -> list[tuple[str, Path]]:
-    """The name and log file of one process, or of all; raises InputError if there is no such process."""
+    """Return the name and log file of one process, or of all. Raise `InputError` for an unknown process."""
     hosts = [("supervisor", directory.supervisor_log), ("bus", directory.bus_log)]
     if config.metrics_port or config.console_port:
         hosts.append(("metrics", directory.metrics_log))
@@ -74,16 +79,16 @@ def log_files(directory: ClusterDirectory, config: ClusterConfig, name: str | No
 
 
 def in_order(logs_lines: Mapping[str, Sequence[str]]) -> Iterator[tuple[str, str]]:
-    """Merge the lines of several logs by their times; a line without a time (as in a traceback) stays in
-    place.
+    """Merge several logs by timestamp. A line without one, as in a traceback, stays with the preceding line.
 
     Args:
-        logs_lines: Lines of each log, by its name.
+        logs_lines: The lines of each log, by log name.
+
     Returns:
-        Name and line.
+        Pairs of log name and line.
     """
     timed = (_timed(name, lines) for name, lines in logs_lines.items())
-    # Sorted by time alone, so that lines of one moment keep the order of their log.
+    # Sort by timestamp only, so that simultaneous lines keep their order within a log.
     for _time, name, line in heapq.merge(*timed, key=itemgetter(0)):
         yield name, line
 

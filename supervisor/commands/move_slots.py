@@ -29,9 +29,15 @@ from pycluster.supervisor.slots.slot_change import open_change
 @directory_option
 @click.option("--json", "as_json", is_flag=True, help="For machines: one JSON object.")
 def move_slots(*, slots: tuple[str, ...], node: str, path: Path, as_json: bool) -> None:
-    """Move SLOTS, such as 0-100 or 7,9, to the shard of a node, with all their keys.
+    """Migrate slots and their keys to another shard.
 
-    Clients go on meanwhile. Ctrl-C stops: what has moved by then stays moved.
+    SLOTS are slot numbers or ranges, such as 0-100 or 7,9. The cluster keeps serving clients during the
+    migration. Ctrl-C cancels it; slots that have already moved stay on the target.
+
+    \b
+    Examples:
+      pycluster move-slots 0-100 --to 7002
+      pycluster move-slots 7,9 --to 7001
     """
     outlive_the_terminal()
     wanted = parse_slots(slots)
@@ -51,7 +57,9 @@ def move_slots(*, slots: tuple[str, ...], node: str, path: Path, as_json: bool) 
 def plan_transfers(
     wanted: tuple[SlotRange, ...], target: Shard, shards: tuple[Shard, ...]
 ) -> tuple[Transfer, ...]:
-    """The transfers that bring the target the slots it lacks; raises InputError if a slot has no owner."""
+    """Plan the transfers of the wanted slots that `target` does not own yet. Raise `InputError` for
+    unassigned slots.
+    """
     slots = {slot for each in wanted for slot in each}
     held = {shard.shard_id: {slot for each in shard.slots for slot in each} & slots for shard in shards}
     if unassigned := slots.difference(*held.values()):

@@ -1,4 +1,4 @@
-"""``pycluster node``: runs a single node in the foreground, like redis-server."""
+"""`pycluster node`: runs a standalone node in the foreground, like redis-server."""
 
 import logging
 import os
@@ -26,8 +26,8 @@ PORT_DEFAULT = 6379
 
 PATH_SETTINGS = ("logfile", "pidfile", "unixsocket", "aclfile")
 
-# Options of redis-server about its process, which are handled here and not by the engine, with the values
-# that mean what happens anyway: staying in the foreground, and telling systemd if it asks for that.
+# Process options of redis-server that this module handles instead of the engine. Only values that match our
+# fixed behaviour are accepted: stay in the foreground, and notify systemd if it requests that.
 _FOREGROUND_VALUES = {
     "daemonize": ("no",),
     "supervised": ("no", "auto", "systemd"),
@@ -74,16 +74,23 @@ def node(
     is_check: bool,
     options: tuple[str, ...],
 ) -> None:
-    """Run a single node in the foreground, without a cluster.
+    """Run a standalone node in the foreground, like redis-server.
 
-    It takes redis-server's options by name, such as --maxmemory 100mb or --save "", loads the files in its
-    directory, if there are any, and runs until SIGTERM or Ctrl-C. With --cluster-enabled yes it is a cluster
-    of its own, without slots, which CLUSTER MEET has join another.
+    Accepts redis-server's settings as options, loads any data files in its directory, and runs until SIGTERM
+    or Ctrl-C.
+
+    With --cluster-enabled yes, the node starts as a single-node cluster without slots, and can join another
+    cluster with CLUSTER MEET.
+
+    \b
+    Examples:
+      pycluster node
+      pycluster node --port 6380 --maxmemory 100mb --save ""
     """
     settings = with_whole_sizes(take_from_environment() | parse_options(options))
     primary = _take_primary(settings)
     level = settings.get("loglevel", "notice").lower()
-    # Relative paths are relative to the present folder, but the node runs in another one.
+    # Resolve relative paths now, because the node changes its working directory.
     for name in PATH_SETTINGS:
         if given := settings.get(name, "").strip("\"'"):
             settings[name] = str(Path(given).absolute())
@@ -152,8 +159,7 @@ def node(
 
 
 def _check_process_options(settings: dict[str, str], level: str) -> None:
-    """Remove options about the process from the settings; raises InputError for values that are not
-    supported."""
+    """Remove the process options from `settings`. Raise `InputError` for an unsupported value."""
     if level not in logs.LEVELS:
         raise InputError(f"--loglevel has to be one of {', '.join(logs.LEVELS)}, not {level!r}")
     for name, allowed in _FOREGROUND_VALUES.items():
@@ -163,8 +169,9 @@ def _check_process_options(settings: dict[str, str], level: str) -> None:
 
 
 def _take_primary(settings: dict[str, str]) -> tuple[str, int] | None:
-    """Remove `--replicaof HOST PORT` from the settings and return it; None if it is not there. Raises
-    InputError."""
+    """Remove `--replicaof HOST PORT` from `settings` and return the address, if any. Raise `InputError` if it
+    is malformed.
+    """
     texts = [settings.pop(name) for name in ("replicaof", "slaveof") if name in settings]
     words = texts[-1].strip("\"'").split() if texts else []
     if not words or [word.lower() for word in words] == ["no", "one"]:
@@ -175,9 +182,9 @@ def _take_primary(settings: dict[str, str]) -> tuple[str, int] | None:
 
 
 def _keep_own_words() -> None:
-    """Keep the present standard error for this command's own messages to the user.
+    """Duplicate standard error, so that this command's own messages still reach the user.
 
-    The descriptor itself will lead to the log file, for the engine's messages.
+    Descriptor 2 is later redirected to the log file, to capture the engine's messages.
     """
     if sys.stderr is not None:
         sys.stderr = os.fdopen(os.dup(sys.stderr.fileno()), "w", buffering=1)

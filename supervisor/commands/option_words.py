@@ -1,4 +1,4 @@
-"""Reads options from the command line as redis-server does: ``--name value ...``."""
+"""Parses command-line options in redis-server style: `--name value ...`."""
 
 import shlex
 from collections.abc import Collection, Sequence
@@ -11,32 +11,34 @@ from pycluster.runtime.user_lines import USERS, add_user, user_line
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.wording import suggest
 
-# The name for values that belong to no option.
+# The pseudo option name for arguments that belong to no option.
 STRAY = ""
 
 
 @attrs.frozen
 class GivenOption:
-    """An option from the command line: its name without dashes, in lower case, and its values."""
+    """A command-line option: its lowercase name without dashes, and its values."""
 
     name: str
     values: list[str] = attrs.field(factory=list)
 
 
 def read_words(words: Sequence[str], *, flags: Collection[str] = ()) -> list[GivenOption]:
-    """Read ``--name value ...`` as redis-server does: all words up to the next option are the option's
-    values.
+    """Parse `--name value ...` like redis-server: all arguments up to the next option are values.
 
-    The first word after a name is its value whatever it begins with (a password may be ``-dash``), but
-    ``--save`` without a value means none. ``--name=value`` and ``"--name value"`` in one word work as well.
+    The first argument after a name is always a value, even if it starts with a dash, as a password may. The
+    exception is a bare `--save`, which means no save points. `--name=value` and a single argument
+    `"--name value"` are also accepted.
 
     Args:
-        words: The command line.
-        flags: Names of options that take no value; a single letter stands for ``-x``.
+        words: The command-line arguments.
+        flags: Names of options that take no value. A single letter stands for `-x`.
+
     Returns:
-        The options in their order; words without an option are the values of ``STRAY``.
+        The options in order. Arguments that belong to no option are values of `STRAY`.
+
     Raises:
-        InputError: a quotation mark is missing.
+        InputError: quotes are unbalanced.
     """
     options: list[GivenOption] = []
     waits = False
@@ -62,13 +64,13 @@ def read_words(words: Sequence[str], *, flags: Collection[str] = ()) -> list[Giv
 
 
 def parse_options(words: Sequence[str]) -> dict[str, str]:
-    """Read settings from the command line (see :func:`read_words`), by name.
+    """Parse command-line settings into a dict by name (see `read_words`).
 
-    Several values (``--save 900 1``) are joined by blanks. If an option is given twice, its last value
-    counts; those in ``ADDING_UP`` have both.
+    Multiple values (`--save 900 1`) are joined with spaces. If an option is repeated, the last value wins,
+    except that the settings in `ADDING_UP` accumulate.
 
     Raises:
-        InputError: a word is no option's value, or an option has no value.
+        InputError: an argument belongs to no option, or an option has no value.
     """
     settings: dict[str, str] = {}
     for option in read_words(words):
@@ -77,7 +79,7 @@ def parse_options(words: Sequence[str]) -> dict[str, str]:
         if not option.values:
             raise InputError(f"option --{option.name} needs a value")
         if option.name == USERS and option.values in ([""], ['""']):
-            # An empty value means the default user alone, so earlier values are dropped.
+            # An empty value means only the default user, so earlier values are dropped.
             settings[USERS] = ""
             continue
         if option.name == USERS:
@@ -91,13 +93,13 @@ def parse_options(words: Sequence[str]) -> dict[str, str]:
 
 
 def joined_values(name: str, values: Sequence[str]) -> str:
-    """The values of a setting in the form of CONFIG SET.
+    """Join a setting's values into the format of CONFIG SET.
 
     Raises:
-        InputError: a quotation mark is missing, or a password is followed by another word.
+        InputError: quotes are unbalanced, or a password is followed by another argument.
     """
     if name in SECRET_SETTINGS and len(values) > 1:
-        # Joined, they would be another password than the one that was meant.
+        # Joining the values would silently set a different password.
         raise stray_word(values[1])
     try:
         return " ".join(split_value(name, values))
@@ -106,7 +108,7 @@ def joined_values(name: str, values: Sequence[str]) -> str:
 
 
 def stray_word(word: str, names: Collection[str] = ()) -> InputError:
-    """The error for a word that belongs to no option; ``names`` are those that may have been meant."""
+    """Build the error for an argument that belongs to no option, suggesting a close match from `names`."""
     hint = suggest(word.lstrip("-"), names, "--") if word.startswith("-") else ""
     if word.isdecimal() and len(word) in (4, 5):
         hint = f"; did you mean --port {word}?"
@@ -118,7 +120,7 @@ def stray_word(word: str, names: Collection[str] = ()) -> InputError:
 
 
 def _read_name(word: str) -> GivenOption:
-    """Read an option's first word, which may contain values."""
+    """Parse an option's first argument, which may also contain values."""
     name, *rest = word[2:].split(maxsplit=1)
     start, equals, _ = name.partition("=")
     if equals:

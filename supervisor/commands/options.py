@@ -18,7 +18,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 class ClusterPath(click.Path):
-    """The type of ``--dir``: a directory that only the user who made it can use."""
+    """The parameter type of `--dir`: a cluster directory, which only its owner can access."""
 
     def __init__(self) -> None:
         super().__init__(path_type=Path, file_okay=False, readable=False)
@@ -26,7 +26,7 @@ class ClusterPath(click.Path):
     def convert(
         self, value: str | os.PathLike[str], param: click.Parameter | None, ctx: click.Context | None
     ) -> str | bytes | os.PathLike[str]:
-        """Raises InputError if the directory is another user's."""
+        """Convert to a path. Raise `InputError` if the current user cannot read the directory."""
         from pycluster.supervisor.directory.layout import ClusterDirectory
 
         path = Path(value)
@@ -34,7 +34,7 @@ class ClusterPath(click.Path):
             files = (path, ClusterDirectory(path).config_file)
             is_closed = any(each.exists() and not _can_read(each) for each in files)
         except OSError:
-            # The directory above cannot be read.
+            # The parent directory is not readable.
             is_closed = True
         if is_closed:
             raise InputError(_why_closed(path.absolute()))
@@ -56,7 +56,7 @@ def _why_closed(path: Path) -> str:
 
 
 def directory_option(command: F) -> F:
-    """Adds ``--dir``, which selects one of this host's clusters."""
+    """Add `--dir`, which selects one of the clusters on this host."""
     return click.option(
         "--dir",
         "path",
@@ -67,7 +67,7 @@ def directory_option(command: F) -> F:
 
 
 def tls_options(command: F) -> F:
-    """Adds the options for TLS."""
+    """Add the TLS options."""
     command = click.option(
         "--tls-name",
         "tls_names",
@@ -94,10 +94,12 @@ def tls_options(command: F) -> F:
 def _read_tls_names(
     _ctx: click.Context, _option: click.Parameter, values: tuple[str, ...]
 ) -> tuple[str, ...] | None:
-    """The names, without an empty one, which takes earlier ones back; None if there are none."""
+    """Validate the `--tls-name` values; None if there are none. An empty value clears the stored names and is
+    dropped.
+    """
     if not values:
         return None
-    # Most commands have no use for it, and each start waits for its imports.
+    # Imported lazily to keep startup fast; most commands do not need it.
     from pycluster.runtime.own_certificate import is_certifiable
 
     for value in values:
@@ -107,7 +109,7 @@ def _read_tls_names(
 
 
 def host_options(command: F) -> F:
-    """Adds the options for a host's address, its connections with others, and its logs."""
+    """Add the options for joining a cluster, the host's addresses, its directory and its log format."""
     options = (
         click.option(
             "--join", metavar="HOST:BUSPORT", default="", help="Become part of a cluster on other hosts."
@@ -134,7 +136,7 @@ def host_options(command: F) -> F:
 
 
 def read_bind(_ctx: click.Context, _option: click.Parameter, value: str | None) -> str | None:
-    """The value of ``--bind`` with single blanks: one address or several, as in redis.conf."""
+    """Validate `--bind`, which holds one or more addresses as in redis.conf, and normalize its whitespace."""
     if value is None or not value.strip():
         return None if value is None else BIND_DEFAULT
     try:

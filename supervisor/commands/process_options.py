@@ -1,4 +1,4 @@
-"""Redis's options about the server's process, which for `up` apply to one run, not to the cluster."""
+"""Redis's process options, which apply to one invocation of `up` and are not stored with the cluster."""
 
 from pathlib import Path
 from typing import Self
@@ -10,10 +10,12 @@ from pycluster.supervisor.errors import InputError
 
 @attrs.frozen
 class ProcessOptions:
-    """The options about the process of one run.
+    """The process options of one invocation.
 
-    ``pid_file`` gets the supervisor's pid, if it is not empty; ``detach`` is ``--daemonize yes``; ``notes``
-    name options without effect.
+    Attributes:
+        pid_file: The file that receives the supervisor's pid; empty for none.
+        detach: True for `--daemonize yes`.
+        notes: Warnings about options that have no effect.
     """
 
     pid_file: str
@@ -22,7 +24,7 @@ class ProcessOptions:
 
     @classmethod
     def take_from(cls, settings: dict[str, str]) -> Self:
-        """Remove these options from the settings; raises InputError for an invalid value."""
+        """Remove the process options from `settings`. Raise `InputError` for an invalid value."""
         daemonize = settings.pop("daemonize", "no").lower()
         if daemonize not in ("yes", "no"):
             raise InputError(f"--daemonize has to be yes or no, not {daemonize!r}")

@@ -1,4 +1,4 @@
-"""``pycluster rebalance``: gives each primary its share of the slots."""
+"""`pycluster rebalance`: distributes the slots evenly over the primaries."""
 
 from collections.abc import Container, Sequence
 from pathlib import Path
@@ -16,7 +16,7 @@ from pycluster.supervisor.slots.slot_change import SlotChange, open_change
 from pycluster.supervisor.slots.slot_costs import costs_of_keys, costs_of_load
 
 TOLERANCES = {"slots": 0.0, "keys": 0.02, "load": 0.1}
-"""How far a shard may be off its share before anything moves, as measured values are never quite even."""
+"""Relative imbalance that is tolerated before slots move, as measured values are never exactly even."""
 
 
 @click.command("rebalance")
@@ -37,11 +37,18 @@ TOLERANCES = {"slots": 0.0, "keys": 0.02, "load": 0.1}
 @directory_option
 @click.option("--json", "as_json", is_flag=True, help="For machines: one JSON object.")
 def rebalance_command(*, by: str, weights: tuple[str, ...], dry_run: bool, path: Path, as_json: bool) -> None:
-    """Move slots so that each primary has its share of them, of the keys, or of the load.
+    """Balance slots, keys or load across the primaries.
 
-    On several hosts, replicas take over where one host has more primaries than another.
-    No more slots move than that takes, and clients go on meanwhile. Ctrl-C stops: what has moved by then
-    stays moved.
+    Moves as few slots as necessary, while the cluster keeps serving clients. Ctrl-C cancels the migration;
+    slots that have already moved stay on their new shard.
+
+    In a multi-host cluster, it also promotes replicas to spread the primaries evenly over the hosts.
+
+    \b
+    Examples:
+      pycluster rebalance
+      pycluster rebalance --by keys --dry-run
+      pycluster rebalance --weight 7000=2
     """
     outlive_the_terminal()
     change, config = open_change(path)
@@ -51,7 +58,7 @@ def rebalance_command(*, by: str, weights: tuple[str, ...], dry_run: bool, path:
         options = "".join(f" --weight {each}" for each in weights)
         again = command_words(f"rebalance{'' if by == 'slots' else f' --by {by}'}{options}", path)
         moved = change.carry_out(transfers, again=again)
-    # Other nodes may have taken over meanwhile.
+    # A failover may have happened during the migration.
     takeovers = _choose_takeovers(ask_shards(config) if moved else change.shards)
     if not dry_run:
         for node, _before in takeovers:
@@ -72,7 +79,9 @@ def rebalance_command(*, by: str, weights: tuple[str, ...], dry_run: bool, path:
 
 
 def _choose_takeovers(shards: Sequence[Shard]) -> list[tuple[ShardNode, ShardNode]]:
-    """The take-overs of :func:`plan_takeovers`, without replicas that may lead only if a person says so."""
+    """Plan switchovers with `plan_takeovers`, excluding replicas that have
+    `cluster-replica-no-failover` set.
+    """
     barred: set[str] = set()
     while True:
         takeovers = plan_takeovers(shards, barred)
@@ -88,8 +97,9 @@ def _is_barred(node: ShardNode) -> bool:
 
 
 def plan_takeovers(shards: Sequence[Shard], barred: Container[str] = ()) -> list[tuple[ShardNode, ShardNode]]:
-    """Choose replicas that should lead, so that primaries are spread over hosts; each with the present
-    primary."""
+    """Choose the replicas to promote to spread primaries over hosts. Return pairs of replica and current
+    primary.
+    """
     led = [
         Led(
             shard_id=shard.shard_id,

@@ -1,4 +1,4 @@
-"""``pycluster recover``: lets a cluster continue without hosts that are gone for good."""
+"""`pycluster recover`: removes permanently lost hosts so that the cluster can continue."""
 
 import time
 from collections.abc import Sequence
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 ID_DIGITS_MIN = 4
 LOOK_S = 0.02
 RELEASE_S = 30.0
-"""How long to wait for the bus, which takes less for any answer."""
+"""Timeout for a request to the bus; longer than the bus needs for any reply."""
 
 
 @click.command()
@@ -38,10 +38,17 @@ RELEASE_S = 30.0
 @click.option("--yes", is_flag=True, help="Do not ask.")
 @directory_option
 def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
-    """Have hosts leave the cluster that are lost.
+    """Remove permanently lost hosts and restore the quorum.
 
-    If the others can't decide without them, and accept no writes for that reason, this host decides alone
-    from now on. A lost host that is not off would go on accepting writes then, and they would be lost.
+    If the remaining hosts have no quorum and therefore refuse writes, this host becomes the only voter.
+
+    Make sure that the lost hosts are really off. One that is still running could keep accepting writes, and
+    those writes would be lost.
+
+    \b
+    Examples:
+      pycluster recover --lost 10.0.0.3
+      pycluster recover --lost 10.0.0.2 --lost 10.0.0.3
     """
     from pycluster.cluster.votes.memory import Memory
     from pycluster.cluster.votes.recovery import lost_shards
@@ -75,11 +82,12 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
 
 
 def has_lease(path: Path, *, renewed: bool) -> bool:
-    """Whether the voters give this host its lease.
+    """Return whether this host holds a lease from the voters.
 
     Args:
-        path: The host's directory.
-        renewed: Wait until the lease is renewed or over, a second at most: it outlives those who gave it.
+        path: The host's cluster directory.
+        renewed: Wait up to a second for the lease to be renewed or to expire, as a lease outlives the voters
+            that granted it.
     """
     from pycluster.cluster.votes.leases import LEASE_MS
     from pycluster.files.lease_page import read_page
@@ -95,7 +103,7 @@ def has_lease(path: Path, *, renewed: bool) -> bool:
 
 
 def _release(directory: ClusterDirectory, lost: Sequence["HostRecord"]) -> None:
-    """Have the coordinator remove hosts."""
+    """Request that the coordinator remove the lost hosts."""
     import trio
 
     from pycluster.bus.runner.shared_lease import name_of
@@ -135,7 +143,7 @@ def _consequences(charter: "Charter", lost: Sequence["HostRecord"]) -> list[str]
 
 
 def _host_named(name: str, charter: "Charter", host_id: str) -> "HostRecord":
-    """The host whose id begins so, or that has this address; raises InputError."""
+    """Find a host by address or id prefix. Raise `InputError` unless exactly one other host matches."""
     found = [
         host
         for host in charter.hosts

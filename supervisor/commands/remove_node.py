@@ -27,11 +27,16 @@ from pycluster.supervisor.wording import listed
 @directory_option
 @click.option("--json", "as_json", is_flag=True, help="For machines: one JSON object.")
 def remove_node(*, node: str, force: bool, path: Path, as_json: bool) -> None:
-    """Remove a node, and delete its files.
+    """Remove a node and delete its files.
 
-    NODE is its port or its id. The slots of a primary move to the others first, with their keys. Its
-    replicas go to primaries that have too few, or leave too. Ctrl-C stops: the node stays then, with the
-    slots that have not moved yet.
+    NODE is a port or a node id. A primary's slots and keys first migrate to the other primaries. Its replicas
+    are reassigned to primaries that have too few, or are removed as well.
+
+    Ctrl-C cancels the removal; the node keeps the slots that have not moved yet.
+
+    \b
+    Examples:
+      pycluster remove-node 7006
     """
     outlive_the_terminal()
     directory, config = open_cluster(path)
@@ -39,7 +44,8 @@ def remove_node(*, node: str, force: bool, path: Path, as_json: bool) -> None:
     again, moved_count = command_words(f"remove-node {node}{' --force' if force else ''}", path), 0
     with control.supervisor_needed(path, "no node can be removed"):
         control.request(directory.control_socket, {"t": "Ping"})
-        # This is planned again when the slots have moved; planning now shows errors before that.
+        # The removal is planned again after the migration. Planning it now reports errors before any slot
+        # moves.
         charter = load_charter(directory)
         plan_departure(config, charter, plan, is_forced=force)
         if any(shard.slots for shard in charter.shards if shard.owner == plan.node_id):

@@ -1,4 +1,4 @@
-"""``pycluster restart``: restarts one node gracefully, or all processes of a host one after the other."""
+"""`pycluster restart`: restarts one node gracefully, or performs a rolling restart."""
 
 from functools import partial
 from pathlib import Path
@@ -40,11 +40,17 @@ from pycluster.supervisor.settings.settings import check_together
 )
 @directory_option
 def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, path: Path) -> None:
-    """Restart a node gracefully.
+    """Restart a node, or upgrade with a rolling restart.
 
-    NODE is its port or its id. A primary first hands its slots over to a replica. If none has all data, it
-    writes that to a file, and has it again when it serves; if it can't, it goes on as it was. Returns once
-    the node serves again and has all data.
+    NODE is a port or a node id. A primary first switches over to a replica. If no replica is in sync, the
+    primary saves its data and reloads it after the restart; if the save fails, it keeps running.
+
+    Returns once the node is serving again and has all its data.
+
+    \b
+    Examples:
+      pycluster restart 7001
+      pycluster restart --rolling --all-hosts
     """
     outlive_the_terminal()
     if all_hosts and not rolling:
@@ -76,8 +82,9 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
 
 
 def _roll(directory: ClusterDirectory, config: ClusterConfig, *, all_hosts: bool) -> None:
-    """Restart all processes of this host in this version, and those of the others in the version installed
-    there."""
+    """Perform a rolling restart of this host and, with `all_hosts`, of the others. Each uses its installed
+    version.
+    """
     from pycluster.supervisor.renewal.all_hosts import others_in_order, restart_hosts, tell_by_bus
     from pycluster.supervisor.renewal.renewal import renew_host
     from pycluster.supervisor.renewal.replacement import look_around

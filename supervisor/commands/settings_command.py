@@ -1,4 +1,4 @@
-"""A kind of command that takes Redis's settings beside its own options, in redis-server's manner."""
+"""A click command class that accepts Redis settings as options, like redis-server."""
 
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
@@ -20,30 +20,29 @@ from pycluster.supervisor.settings.settings import check_names, known_names
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
-# Options of the command itself that take several words, as settings do.
+# The command's own options that take multiple values, as settings do.
 SEVERAL_WORDS = frozenset({"bind"})
 
 HAS_FILES = "pycluster.has_files"
-"""Is in the ``meta`` of a command's context if its options have been read from files."""
+"""Key in the click context's `meta` that is set if options were read from a config file."""
 
 
 class SettingsCommand(click.Command):
-    """A command whose last argument gets all options that are not its own, as pairs of ``--name`` and value.
+    """A command that collects unknown options in its last argument, as `--name`, value pairs.
 
-    If it has an option ``--config``, that names files with more; those on the command line replace them.
-
-    click alone would take a value that begins with a dash for an option, and ``--bind 127.0.0.1 -::1`` for an
-    option and a stray word.
+    If the command has a `--config` option, more options are read from those files; the command line overrides
+    them. Plain click would parse a value that starts with a dash as an option, and so would reject
+    `--bind 127.0.0.1 -::1`.
     """
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Separate the command's own options from settings, and have click read them.
+        """Separate the command's own options from Redis settings, and pass both to click.
 
         Raises:
-            InputError: a word belongs to no option, or an option is unknown or lacks a value.
+            InputError: an argument belongs to no option, or an option is unknown or has no value.
         """
         if ctx.resilient_parsing:
-            # A shell completes what is typed so far, which need not be right.
+            # During shell completion the command line is incomplete and may be invalid.
             return super().parse_args(ctx, args)
         own = self._own_options(ctx)
         flags = [name for name, option in own.items() if option.is_flag]
@@ -79,7 +78,7 @@ class SettingsCommand(click.Command):
         return super().parse_args(ctx, [*own_words, "--", *settings])
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> "list[CompletionItem]":
-        """Options that begin like this, and settings."""
+        """Return the options and settings that start with `incomplete`."""
         from click.shell_completion import CompletionItem
 
         found = super().shell_complete(ctx, incomplete)
@@ -101,11 +100,13 @@ class SettingsCommand(click.Command):
 def _with_files(
     given: Sequence[GivenOption], own: Mapping[str, click.Option], ctx: click.Context
 ) -> list[GivenOption]:
-    """The options that were given, after those of configuration files that they don't replace."""
+    """Return the config file options that the command line does not override, followed by the command-line
+    options.
+    """
     files = [option for option in given if option.name == "config"] if "config" in own else []
     if not files or any(option.name in ("help", "h") for option in given):
         return [*given]
-    # Only few commands take files.
+    # Imported lazily, as few invocations use config files.
     from pycluster.supervisor.commands.config_file import read_config_file
 
     ctx.meta[HAS_FILES] = True

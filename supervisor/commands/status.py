@@ -1,4 +1,4 @@
-"""``pycluster status``: how a cluster is doing, with or without its supervisor."""
+"""`pycluster status`: shows the state of a cluster, with or without its supervisor."""
 
 import json
 import sys
@@ -74,9 +74,16 @@ BUS_TIMEOUT_S = 2.0
 @directory_option
 @click.option("--json", "as_json", is_flag=True, help="For machines: one JSON object.")
 def status(*, path: Path, as_json: bool) -> None:
-    """Show the nodes: roles, slots, processes, CPU and memory.
+    """Show cluster health and each node's role, slots and usage.
 
-    Exit status: 0 if all is well, 1 if not.
+    Lists the nodes with their processes, replication state, CPU and memory, followed by any problems.
+
+    Exit status: 0 if the cluster is healthy, 1 if it is degraded or down.
+
+    \b
+    Examples:
+      pycluster status
+      pycluster status --json
     """
     directory, config = open_cluster(path)
     report = cluster_report(directory, config)
@@ -97,7 +104,7 @@ def status(*, path: Path, as_json: bool) -> None:
 
 
 def notes_on_slots(report: ClusterReport, path: Path) -> list[str]:
-    """Notes on slots without an owner, if some slots have one."""
+    """Warn about unassigned slots, unless no slot is assigned at all."""
     everywhere = (*report.nodes, *report.elsewhere)
     owned = bits_of(SlotRange(start, end) for node in everywhere for start, end in node.slots)
     free = ranges_of(((1 << SLOT_COUNT) - 1) & ~owned)
@@ -107,14 +114,14 @@ def notes_on_slots(report: ClusterReport, path: Path) -> list[str]:
 
 
 def notes_on_copies(report: ClusterReport, config: ClusterConfig, path: Path) -> list[str]:
-    """Notes on primaries without a copy, in a cluster that was made with replicas."""
+    """Warn about primaries without a replica, in a cluster that was created with replicas."""
     replicated = {node.primary for node in (*report.nodes, *report.elsewhere) if node.role == "replica"}
     alone = [
         node.name
         for node in report.nodes
         if node.role == "primary" and (node.slots or node.plain_port) and node.name not in replicated
     ]
-    # A node that does not answer may be the missing replica, and is reported by itself.
+    # An unresponsive node may be the missing replica, and is reported separately.
     if not alone or not config.replicas or any(node.role is None for node in report.nodes):
         return []
     command = command_words("add-node", path)
@@ -122,7 +129,7 @@ def notes_on_copies(report: ClusterReport, config: ClusterConfig, path: Path) ->
 
 
 def cluster_report(directory: ClusterDirectory, config: ClusterConfig) -> ClusterReport:
-    """Gather the state of the cluster, what it waits for, and its past changes."""
+    """Collect the cluster's current state, its unavailable shards and its failover history."""
     report = _present_report(directory, config)
     bus = None if report.bus.pid is None else _ask_bus(directory, with_nodes=bool(config.bus_port))
     if bus is not None and bus.nodes:
@@ -148,7 +155,7 @@ def cluster_report(directory: ClusterDirectory, config: ClusterConfig) -> Cluste
 
 
 def _ask_bus(directory: ClusterDirectory, *, with_nodes: bool) -> "BusStatus | None":
-    """Query the bus for its status; None if it does not answer."""
+    """Query the bus for its status. Return None if it does not respond."""
     import trio
 
     from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
@@ -162,19 +169,21 @@ def _ask_bus(directory: ClusterDirectory, *, with_nodes: bool) -> "BusStatus | N
 
 
 def _waits(status: "BusStatus") -> tuple[WaitReport, ...]:
-    """The shards that cannot be written to."""
+    """Return the shards that cannot accept writes."""
     return tuple(
         WaitReport(slots=" ".join(map(str, each.slots)), waits_for=each.waits_for, plain_port=each.plain_port)
         for each in status.waits
-        # A shard that has just begun has no data that could be written to.
+        # A newly created shard has no slots or port yet, so no writes are affected.
         if each.slots or each.plain_port
     )
 
 
 def _present_report(directory: ClusterDirectory, config: ClusterConfig) -> ClusterReport:
-    """The supervisor's report; if there is none, what the processes themselves say."""
+    """Return the supervisor's report or, if it is unavailable, build one by querying the processes
+    directly.
+    """
     supervisor = adoption.living_supervisor(directory)
-    # A suspended supervisor (Ctrl-Z) will not answer, however long this waits.
+    # A suspended supervisor (Ctrl-Z) cannot respond, so do not wait for the timeout.
     if supervisor is None or not supervisor.is_suspended():
         try:
             return control.request_report(directory.control_socket)
@@ -188,13 +197,13 @@ def _present_report(directory: ClusterDirectory, config: ClusterConfig) -> Clust
 def status_text(
     report: ClusterReport, *, up: str, width: int | None = None, notes: Sequence[str] = ()
 ) -> str:
-    """Format the report for people.
+    """Format the report as text.
 
     Args:
         report: The state of the cluster.
-        up: The command that brings the cluster up.
-        width: Of the terminal; None: lines may be of any length.
-        notes: What else there is to know of this cluster.
+        up: The command that starts the cluster.
+        width: The terminal width, or None for no limit.
+        notes: Additional lines to print after the problems.
     """
     lines = [f"cluster {report.cluster_id:.8} is {report.state}: {report.host}, {report.directory}"]
     bus = f"bus {report.bus.state}" + (f", pid {report.bus.pid}" if report.bus.pid else "")
@@ -209,9 +218,9 @@ def status_text(
         lines.append(f"no supervisor, {bus}; `{up}` {outlook}")
     if report.unix_sockets:
         lines.append(f"on this host, without TCP: redis-cli -s {report.unix_sockets}/PORT.sock")
-    # A cluster without replicas has no links.
+    # Omit the replication columns if there are no replicas.
     replication = REPLICATION_COLUMNS if any(node.primary for node in report.nodes) else ()
-    # Nor has it a past if no node ever took over.
+    # Omit the failover column if there has never been a failover.
     past = PAST_COLUMNS if any(map(_took_over, (*report.nodes, *report.elsewhere))) else ()
     limits = LIMIT_COLUMNS if any(node.maxmemory_bytes for node in report.nodes) else ()
     columns = (*COLUMNS, *replication, *past, *limits, *USAGE_COLUMNS)
@@ -283,7 +292,7 @@ def _report_without_supervisor(
 def _bus_state(directory: ClusterDirectory, config: ClusterConfig, bus: ProcessIdentity | None) -> str:
     if bus is None:
         return STOPPED
-    # A host with nodes is judged by these.
+    # Only a witness is reported as cut off. On other hosts, the node states show a partition.
     return CUT_OFF if not config.nodes and others_needed(directory) else SERVING
 
 

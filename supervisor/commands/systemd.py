@@ -1,4 +1,4 @@
-"""``pycluster systemd``: prints a unit for systemd."""
+"""`pycluster systemd`: prints a systemd unit."""
 
 import getpass
 import importlib
@@ -16,7 +16,7 @@ from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.commands.option_words import parse_options, read_words
 from pycluster.supervisor.errors import InputError
 
-# The commands that serve until they are told to end; only those that can say when they serve do so.
+# The long-running commands and their service types. `notify` is for those that signal readiness.
 NOTIFYING = {"up": "notify", "node": "notify", "witness": "exec"}
 
 UNIT = """\
@@ -52,10 +52,15 @@ WantedBy=multi-user.target
 @click.option("--user", metavar="USER", default=getpass.getuser, help="Who runs it.  [default: you]")
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
 def systemd(*, user: str, command: tuple[str, ...]) -> None:
-    """Print a systemd unit that runs COMMAND in this folder.
+    """Print a systemd unit that runs COMMAND in this directory.
 
-    COMMAND is `up`, `witness` or `node` with its options, `up` by default. The unit starts it with the
-    machine, and again when it fails. Its place is /etc/systemd/system/pycluster.service, say.
+    COMMAND is `up` (the default), `witness` or `node`, followed by its options. The unit starts it at boot
+    and restarts it on failure. Save the output as /etc/systemd/system/pycluster.service, for example.
+
+    \b
+    Examples:
+      pycluster systemd up --cache 8gb > pycluster.service
+      pycluster systemd --user cache node --port 6379
     """
     name, *options = command or ("up",)
     if name not in NOTIFYING:
@@ -78,7 +83,7 @@ def systemd(*, user: str, command: tuple[str, ...]) -> None:
 
 
 def check(name: str, options: list[str]) -> None:
-    """Have the command read its options, without running it; raises what it raises if one is wrong."""
+    """Validate the command's options without running it. Invalid options raise the command's own errors."""
     command = _command(name)
     with command.make_context(name, list(options)) as context:
         if context.params.get("detach"):
@@ -91,8 +96,9 @@ def check(name: str, options: list[str]) -> None:
 
 
 def notes_on_program(environment: Path) -> list[str]:
-    """A warning if this environment lies in a cache, as those of `uvx` and `pipx run` do."""
-    # Both mark their caches by this file. uv puts one into each environment too, which says nothing.
+    """Warn if the Python environment is inside a cache directory, as with `uvx` and `pipx run`."""
+    # Both tools mark their caches with this file. uv also puts one in every environment, so check only the
+    # parents.
     if not any(os.access(folder / "CACHEDIR.TAG", os.F_OK) for folder in environment.resolve().parents):
         return []
     return [
@@ -102,7 +108,7 @@ def notes_on_program(environment: Path) -> list[str]:
 
 
 def notes_on_secrets(name: str, options: list[str]) -> list[str]:
-    """A warning for each option with a password: every user of the machine can read a unit."""
+    """Warn about each option that contains a password, as unit files are world-readable."""
     notes = []
     flags = [
         word.lstrip("-")
@@ -122,7 +128,7 @@ def notes_on_secrets(name: str, options: list[str]) -> list[str]:
 
 
 def own_program() -> list[str]:
-    """The words that start this installation, wherever the unit runs."""
+    """Return the command line that runs this installation from any directory."""
     installed = Path(sys.executable).with_name("pycluster")
     return [str(installed)] if os.access(installed, os.X_OK) else [sys.executable, "-m", "pycluster"]
 
@@ -136,7 +142,9 @@ def _command(name: str) -> click.Command:
 
 
 def _directory_value(path: Path) -> str:
-    """The value for ``WorkingDirectory=``, which has no quoting or escapes; raises InputError."""
+    """Format the value of `WorkingDirectory=`, which supports no quoting. Raise `InputError` if that is
+    impossible.
+    """
     text = str(path)
     if not _is_literal(text):
         raise InputError(
@@ -148,14 +156,18 @@ def _directory_value(path: Path) -> str:
 
 
 def _user_value(user: str) -> str:
-    """The value for ``User=``; raises InputError. An empty value would run the service as root."""
+    """Format the value of `User=`. Raise `InputError` if it is invalid or empty, which would run the service
+    as root.
+    """
     if not user or user != user.strip() or user.endswith("\\") or not _is_literal(user):
         raise InputError(f"--user {user!r} is not a valid user name")
     return _escaped(user)
 
 
 def _program_word(path: str) -> str:
-    """The first word of ``ExecStart=``, in which systemd expands no variables; raises InputError."""
+    """Format the executable of `ExecStart=`, where systemd expands no variables. Raise `InputError` if
+    systemd would reject it.
+    """
     if not _is_literal(path) or re.search(r"[\"'\\]", path):
         raise InputError(
             f"systemd refuses to run {path!r}, which contains a quote, a backslash or a control character: "
@@ -165,7 +177,7 @@ def _program_word(path: str) -> str:
 
 
 def _argument_word(word: str) -> str:
-    """An argument in ``ExecStart=``."""
+    """Format an argument of `ExecStart=`."""
     return _quoted(word.replace("$", "$$"))
 
 
@@ -175,11 +187,11 @@ def _is_literal(text: str) -> bool:
 
 
 def _escaped(text: str) -> str:
-    """A text in which systemd replaces no specifiers."""
+    """Escape `%`, so that systemd expands no specifiers."""
     return text.replace("%", "%%")
 
 
 def _quoted(word: str) -> str:
-    """A word of a command line. systemd has the same quoting and C escapes as redis.conf."""
+    """Quote a command-line argument. systemd uses the same quoting and C escapes as redis.conf."""
     word = _escaped(word)
     return word if re.fullmatch(r"[\w@%+=:,./$-]+", word, re.ASCII) else quote(word)

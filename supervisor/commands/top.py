@@ -1,4 +1,4 @@
-"""``pycluster top``: all nodes with what they do, again and again."""
+"""`pycluster top`: a live view of the activity of all nodes."""
 
 import json
 import shutil
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 INTERVAL_S_DEFAULT = 1.0
 FIRST_INTERVAL_S = 0.5
-"""Between the two looks that the first figures need."""
+"""Interval between the first two samples, from which the initial rates are computed."""
 NODE_TIMEOUT_S = 0.5
 EVENTS_KEPT = 20
 
@@ -45,9 +45,14 @@ EVENTS_KEPT = 20
     help="The time between two refreshes, such as 2 or 500ms.",
 )
 def top(*, path: Path, once: bool, as_json: bool, interval_s: float) -> None:
-    """Show what all nodes do: operations, hits, memory, latencies, lag, and what happens.
+    """Monitor throughput, hit rate, memory, latency and lag.
 
-    The nodes of other hosts are shown too. Press q or Ctrl-C to quit.
+    Shows the nodes of all hosts, and recent events. Press q or Ctrl-C to quit.
+
+    \b
+    Examples:
+      pycluster top
+      pycluster top --once --json
     """
     import trio
 
@@ -69,7 +74,7 @@ async def _refresh(directory: ClusterDirectory, interval_s: float, show: "Show",
     """Query the cluster and call `show` at every interval, until cancelled."""
     import trio
 
-    # Loaded here, as other commands have no use for it.
+    # Imported lazily, as other commands do not need these modules.
     from pycluster.supervisor.figures.gathering import Gatherer
     from pycluster.supervisor.figures.node_figures import FiguresQuestion
     from pycluster.supervisor.figures.overview import overview
@@ -84,7 +89,7 @@ async def _refresh(directory: ClusterDirectory, interval_s: float, show: "Show",
         now = await gatherer.look()
         now_ms = clock.monotonic_ms()
         events.extend(await news.look())
-        # Where nobody answers, a second look has no more to say.
+        # If no node responds, there is no point in waiting for a second sample.
         if not is_first or not any(answer.figures for answer in now.answers):
             show(overview(before, now, (now_ms - looked_ms) / 1_000), tuple(events))
             wait_s = interval_s

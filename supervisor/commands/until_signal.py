@@ -1,4 +1,4 @@
-"""Commands that go on until Ctrl-C, which is their usual end."""
+"""Runs commands that normally continue until Ctrl-C."""
 
 import signal
 from collections.abc import Awaitable, Callable, Collection
@@ -15,13 +15,13 @@ async def until_signal(
     on_suspend: Callable[[], None] | None = None,
     more_signals: Collection[signal.Signals] = (),
 ) -> None:
-    """Do this until it is done, or until SIGINT, SIGTERM or one of `more_signals` arrives.
+    """Run `work` until it returns, or until SIGINT, SIGTERM or one of `more_signals` arrives.
 
     `on_suspend` replaces the default action of SIGTSTP (Ctrl-Z).
 
     Raises:
-        OSError: as ``work`` does, and not as one of several tasks' errors.
-        SupervisorError: likewise.
+        OSError: raised by `work`; not wrapped in an exception group.
+        SupervisorError: raised by `work`; not wrapped in an exception group.
     """
     failures: list[Exception] = []
 

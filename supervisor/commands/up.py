@@ -1,4 +1,4 @@
-"""``pycluster up``: starts a cluster and looks after it."""
+"""`pycluster up`: starts and supervises a cluster."""
 
 import os
 import sys
@@ -194,12 +194,22 @@ def up(
     is_check: bool,
     options: tuple[str, ...],
 ) -> None:
-    """Start a cluster and look after it until Ctrl-C.
+    """Start a cluster, or reconfigure a running one.
 
-    The options are stored in the cluster's directory, so starting it again needs only --dir. Settings that
-    are given later change those of the cluster, also while it is up. Processes that are still alive are
-    adopted. Any other setting of Redis can be given by its name, such as --save 900 1 (repeat it, or give all
-    at once: --save "900 1 300 10"); it applies to all nodes.
+    Supervises the cluster in the foreground until Ctrl-C, unless --detach is given. Processes that are still
+    running from an earlier `up` are adopted.
+
+    Options are stored in the cluster directory, so a later start needs only --dir. Options given later update
+    the stored ones, even while the cluster is running.
+
+    Any other Redis setting can be passed as --NAME VALUE and applies to all nodes, such as --save 900 1.
+    Repeat --save for more save points, or pass them together: --save "900 1 300 10".
+
+    \b
+    Examples:
+      pycluster up --nodes 6 --replicas 1
+      pycluster up --detach --cache 8gb --plain-port 6379
+      pycluster up --bind 10.0.0.2 --join 10.0.0.1:17000 --secret-file secret
     """
     started_ms = clock.monotonic_ms()
     settings = take_from_environment() | parse_options(options)
@@ -219,7 +229,7 @@ def up(
     settings |= {name: value for name, value in named.items() if value is not None}
     settings = with_absolute_files(with_whole_sizes(settings))
     if aclfile := settings.get("aclfile"):
-        # Relative paths are relative to the present folder, but each node runs in a folder of its own.
+        # Resolve a relative path now, because each node runs in its own directory.
         settings["aclfile"] = str(Path(aclfile).absolute())
     wanted_ports, closed_ports = split_closed(plain_ports)
     ports, for_memcached = read_plain_ports(wanted_ports), read_memcached_ports(memcached_ports)
@@ -271,7 +281,7 @@ def up(
     )
     config = directory.load() if claimed is None else claimed.config
     if _prints_to(directory.supervisor_log):
-        # This process has replaced a daemon, and the log has all lines already, in its own format.
+        # This process replaced a daemonized supervisor. The logger already writes every line to the log file.
         sys.stdout = Path(os.devnull).open("w")  # noqa: SIM115 - it stays open
     elif config is not None:
         notes = [
@@ -316,9 +326,11 @@ def up(
 
 
 def _check(directory: ClusterDirectory, up_options: UpOptions, backups: BackupOptions) -> None:
-    """Raises InputError for options that a start would refuse; changes nothing, and asks no other host."""
+    """Raise `InputError` for options that a start would reject, without changing anything or contacting other
+    hosts.
+    """
     directory.check_socket_paths()
-    # The cluster may be another user's.
+    # The cluster may belong to another user.
     is_closed = os.access(directory.path, os.F_OK) and not os.access(directory.path, os.X_OK)
     config = None if is_closed else directory.load()
     if config is not None:
@@ -332,7 +344,7 @@ def _check(directory: ClusterDirectory, up_options: UpOptions, backups: BackupOp
 
 
 def _prints_to(log_file: Path) -> bool:
-    """Whether standard output is this file."""
+    """Return whether standard output is redirected to `log_file`."""
     try:
         return os.path.samestat(os.fstat(1), log_file.stat())
     except OSError:
@@ -351,21 +363,21 @@ def serve(
     on_serving: Callable[[bool], None] | None,
     own_pid_file: str = "",
 ) -> None:
-    """Run as the supervisor until told to stop, or to give way to another program.
+    """Run the supervisor until it is stopped or replaced by another version.
 
-    ``own_pid_file`` is handed on to that one.
+    `own_pid_file` is passed on to the replacement.
 
     Raises:
-        StartError: the cluster does not come up.
-        SupervisorError: it was stopped, and not all nodes ended as they should.
+        StartError: the cluster failed to start.
+        SupervisorError: some nodes did not shut down cleanly.
     """
     from pycluster.supervisor.processes.forker import NurseryProcess
 
     directory, config = claimed.directory, claimed.config
     sockets = PlainSockets()
     sockets.open(directory, config)
-    # Started first, as it takes longest: the nursery loads what nodes need while this process loads its own
-    # modules.
+    # Start the fork server first, as it is slowest: it imports the node modules while this process imports
+    # its own.
     nursery = NurseryProcess(directory.supervisor_log)
 
     from pycluster.supervisor.directory.formats import release_record

@@ -1,4 +1,4 @@
-"""``pycluster witness``: a host that votes, and has no nodes."""
+"""`pycluster witness`: runs a voting host without nodes."""
 
 import os
 import signal
@@ -59,11 +59,17 @@ def witness(
     tls_names: tuple[str, ...] | None,
     **tls: str | None,
 ) -> None:
-    """Help a cluster on two hosts to decide when one of them is lost.
+    """Run a tie-breaking voter for a two-host cluster.
 
-    Runs in the foreground until SIGTERM or Ctrl-C. The first start needs --join and --secret-file, and a
-    certificate if the other hosts have one. Later ones go on with what is in the directory, and change what
-    they are given.
+    A witness stores no data. It provides the third vote that keeps a quorum when one of two hosts is lost. It
+    runs in the foreground until SIGTERM or Ctrl-C.
+
+    The first start needs --join and --secret-file, and a certificate if the other hosts use TLS. Later starts
+    use the configuration stored in the directory, updated by any options given.
+
+    \b
+    Examples:
+      pycluster witness --bind 10.0.0.3 --join 10.0.0.1:17000 --secret-file secret
     """
     from pycluster.bus.process import run
     from pycluster.bus.spec import BusSpec, rules_of, tls_of
@@ -74,7 +80,7 @@ def witness(
     directory = ClusterDirectory(path)
     directory.check_socket_paths()
     before = directory.load()
-    # A user who starts it with the same words as always may have deleted the file.
+    # Only the first start reads the secret file; the user may have deleted it but kept the option.
     secret = read_secret(secret_file) if before is None else ""
     given = {name.replace("_", "-"): value for name, value in tls.items() if value is not None}
     settings = with_absolute_files(given)
@@ -110,7 +116,8 @@ def witness(
     identity = ProcessIdentity.of(os.getpid())
     assert identity is not None, "a process that runs has a start time"
     lock.write({**bus_facts(config), **release_record(), **identity.to_record()})
-    # The child may end when this process has become another program, which does not know of it.
+    # Reap children automatically: one may exit after this process has exec'd a new version, which would not
+    # wait for it.
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
     successor = run(
         BusSpec(
@@ -134,7 +141,7 @@ def witness(
 def _arrive(
     up_options: HostOptions, bind: str, settings: Mapping[str, str], *, makes_certificate: bool
 ) -> Guest:
-    """Ask the cluster about its state; raises InputError if this host cannot join it."""
+    """Fetch the state of the cluster to join. Raise `InputError` if this host cannot join it."""
     if not up_options.join:
         raise InputError("a new witness needs --join and --secret-file")
     port = BUS_PORT_DEFAULT if up_options.bus_port is None else up_options.bus_port
@@ -148,7 +155,7 @@ def _arrive(
 def _config_of(
     guest: Guest, up_options: HostOptions, bind: str, settings: Mapping[str, str]
 ) -> ClusterConfig:
-    """The configuration of a witness: a part of a cluster without nodes."""
+    """Build the configuration of a witness, which is that of a host without nodes."""
     host, bus_host = main_host(bind), guest.identity.bus_host
     config = ClusterConfig(
         cluster_id=guest.cluster.charter.cluster_id,

@@ -1,1 +1,1 @@
-"""What the nodes of a host count and measure, for whoever shows it: `/metrics`, `top`."""
+"""Collects node statistics for `/metrics` and `top`."""

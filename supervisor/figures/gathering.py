@@ -1,4 +1,4 @@
-"""Asks all nodes of a host at once, by connections that are kept, and its bus about the whole cluster."""
+"""Queries all nodes of a host concurrently over persistent connections, and the bus for the cluster state."""
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -25,27 +25,27 @@ BUS_TIMEOUT_S = 0.5
 
 
 class Question(Protocol[F_co]):
-    """What nodes are asked, and how their answers are read."""
+    """A pipeline of commands to send to each node, and the parser for its replies."""
 
     @property
     def request(self) -> bytes:
-        """The commands."""
+        """The RESP-encoded commands."""
 
     @property
     def replies_count(self) -> int:
-        """How many there are."""
+        """The number of replies to expect."""
 
     @property
     def text_errors(self) -> str:
-        """What becomes of bytes in replies that are no text, as for :func:`codecs.decode`."""
+        """The `codecs` error handler for invalid UTF-8 in replies."""
 
     def read(self, replies: Sequence[object]) -> F_co:
-        """What the replies say; raises ProbeError if the node refuses to answer."""
+        """Parse the replies. Raise `ProbeError` if the node returned an error."""
 
 
 @attrs.frozen(kw_only=True)
 class NodeAnswer(Generic[F]):
-    """What a node has said, or the ``problem`` why it has not. ``host`` is where clients reach it."""
+    """A node's parsed reply, or the `problem` that prevented it. `host` is the address that clients use."""
 
     plan: NodePlan
     host: str
@@ -56,7 +56,9 @@ class NodeAnswer(Generic[F]):
 
 @attrs.frozen(kw_only=True)
 class Gathered(Generic[F]):
-    """One look at a host. ``bus`` is None if the bus does not answer; its nodes are those of all hosts."""
+    """One round of query results. `bus` lists the nodes of all hosts, and is None if the bus did not
+    respond.
+    """
 
     config: ClusterConfig
     answers: tuple[NodeAnswer[F], ...]
@@ -72,9 +74,9 @@ class Endpoint(NamedTuple):
 
 
 def endpoints(config: ClusterConfig, bus: BusStatus | None, *, as_member: bool = True) -> list[Endpoint]:
-    """The nodes of this host, followed by the nodes of other hosts that ``bus`` lists.
+    """Return the nodes of this host, followed by the nodes of other hosts that `bus` lists.
 
-    With ``as_member``, connections log in with the cluster's secret and bypass all ACL rules.
+    With `as_member`, connections authenticate with the cluster secret and bypass all ACL rules.
     """
     here = {plan.node_id for plan in config.nodes}
     nodes = [Endpoint(plan, config.public_host, Target.to(config, plan)) for plan in config.staying_nodes]
@@ -93,10 +95,10 @@ def endpoints(config: ClusterConfig, bus: BusStatus | None, *, as_member: bool =
 
 
 class NodeLinks:
-    """One persistent connection per node; several tasks may query at the same time.
+    """One persistent connection per node. Several tasks may query concurrently.
 
     Args:
-        timeout_s: How long a node may take.
+        timeout_s: The reply timeout per node.
     """
 
     def __init__(self, timeout_s: float) -> None:
@@ -140,14 +142,13 @@ class NodeLinks:
 
 
 class Gatherer(Generic[F]):
-    """Looks at one host again and again. What was changed in its directory counts from the next look on.
+    """Polls the nodes of one host. Configuration changes take effect at the next poll.
 
     Args:
-        directory: The cluster's.
-        make_question: What the nodes are asked, such as
-            :meth:`~pycluster.supervisor.figures.node_figures.FiguresQuestion.full`.
-        timeout_s: How long a node may take.
-        asks_others: Whether the nodes of other hosts are asked too.
+        directory: The cluster directory.
+        make_question: Builds the query for each kind of node, such as `FiguresQuestion.full`.
+        timeout_s: The reply timeout per node.
+        asks_others: Also query the nodes of other hosts.
     """
 
     def __init__(
@@ -168,7 +169,7 @@ class Gatherer(Generic[F]):
 
     @property
     def config(self) -> ClusterConfig:
-        """The cluster as ``cluster.json`` has it now; raises SupervisorError if it can't be read."""
+        """The current contents of `cluster.json`. Raises `SupervisorError` if the file is unreadable."""
         try:
             there = self._directory.config_file.stat()
             stamp = (there.st_mtime_ns, there.st_ino)
@@ -182,11 +183,13 @@ class Gatherer(Generic[F]):
         return self._config
 
     async def look(self) -> Gathered[F]:
-        """Ask everybody; takes as long as the slowest of them, which has a bound. Raises SupervisorError."""
+        """Query the bus and all nodes, each with a timeout. Raise `SupervisorError` if the configuration is
+        unreadable.
+        """
         config = self.config
         async with trio.open_nursery() as tasks:
             if self._asks_others:
-                # It knows them.
+                # The bus provides the addresses of the remote nodes, so query it first.
                 await self._ask_bus()
             else:
                 tasks.start_soon(self._ask_bus)
@@ -195,7 +198,7 @@ class Gatherer(Generic[F]):
         return Gathered(config=config, answers=answers, bus=self._bus)
 
     async def _ask_bus(self) -> None:
-        """Ask who is what; the nodes of all hosts are told only when that has changed."""
+        """Refresh the bus status. The node list is fetched only if the view has changed."""
         try:
             status = await self._ask_bus_for(with_nodes=False)
             if self._bus is None or (self._bus.pid, self._bus.view_version) != (

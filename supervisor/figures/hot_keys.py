@@ -1,4 +1,4 @@
-"""The most used and the biggest keys of all nodes in one list; no I/O."""
+"""Merges the hottest and largest keys of all nodes into one list. No I/O."""
 
 from base64 import b64encode
 from collections.abc import Sequence
@@ -15,9 +15,9 @@ from pycluster.supervisor.report.node_replies import ProbeError, pack_words
 
 @attrs.frozen(kw_only=True)
 class HotKey:
-    """A key with what is done with it a second.
+    """A key with its access rates and size.
 
-    ``name`` is bytes as text, as ``surrogateescape`` has them. ``size_bytes`` is 0 if there is no such key.
+    `name` is decoded with `surrogateescape`. `size_bytes` is 0 if the key does not exist.
     """
 
     name: str
@@ -30,7 +30,7 @@ class HotKey:
 
 @attrs.frozen
 class HotKeysQuestion:
-    """Asks a node for its most read and most written keys, or for its biggest."""
+    """Queries a node for its most read, most written or largest keys."""
 
     request: bytes
     replies_count: int
@@ -38,12 +38,12 @@ class HotKeysQuestion:
 
     @classmethod
     def about(cls, lists: Sequence[str], count: int) -> Self:
-        """Ask for ``count`` keys of each list, of ``READS``, ``WRITES`` and ``MEMORY``."""
+        """Build a query for the top `count` keys of each of `lists`: `READS`, `WRITES` or `MEMORY`."""
         commands = [("HOTKEYS", "TOP", each, "COUNT", str(count)) for each in lists]
         return cls(b"".join(map(pack_words, commands)), len(commands))
 
     def read(self, replies: Sequence[object]) -> tuple[HotKey, ...]:
-        """The keys, each once; raises ProbeError if the node refuses to tell them."""
+        """Return the keys without duplicates. Raise `ProbeError` if the node returned an error."""
         found: dict[tuple[object, object], HotKey] = {}
         for reply in replies:
             if not isinstance(reply, list):
@@ -63,9 +63,9 @@ class HotKeysQuestion:
 
 @attrs.frozen(kw_only=True)
 class OwnedKey:
-    """A key of the cluster, with the sums over all copies of its shard.
+    """A key with its statistics summed over all nodes of its shard.
 
-    ``owner`` is the node that accepts its writes, and ``plain_port`` the port that the key is behind, if any.
+    `owner` is the shard's primary. `plain_port` is the shard's plain port, or 0.
     """
 
     key: HotKey
@@ -73,8 +73,9 @@ class OwnedKey:
     plain_port: int = 0
 
     def to_plain(self) -> dict[str, Any]:
-        """As JSON has it. A name that is no text is there as the table shows it, and whole in
-        ``key_base64``."""
+        """Convert to JSON fields. A name that is not UTF-8 is escaped in `key` and given exactly in
+        `key_base64`.
+        """
         fields = attrs.asdict(self.key)
         name = fields.pop("name")
         whole = name.encode(errors="surrogateescape")
@@ -87,7 +88,7 @@ class OwnedKey:
 
 
 def keys_of_all(now: Gathered[tuple[HotKey, ...]], *, by_size: bool) -> list[OwnedKey]:
-    """The keys that the nodes have named: the busiest first, or the biggest."""
+    """Merge the keys that the nodes reported, sorted by descending access rate or size."""
     records = {each.record.node_id: each.record for each in now.bus.nodes} if now.bus else {}
     has_hosts = len({answer.host for answer in now.answers}) > 1
     owners: dict[str, str] = {}
@@ -100,7 +101,7 @@ def keys_of_all(now: Gathered[tuple[HotKey, ...]], *, by_size: bool) -> list[Own
             owners[shard] = name
         for key in answer.figures or ():
             place = shard, key.db, key.name
-            # Replicas answer reads, too.
+            # Replicas also serve reads, so a key may be reported by several nodes.
             before = found[place].key if place in found else None
             both = key if before is None else _together(before, key)
             found[place] = OwnedKey(key=both, owner="", plain_port=plan.plain_port)
@@ -122,7 +123,7 @@ def _is_text(name: bytes) -> bool:
 
 
 def _together(one: HotKey, other: HotKey) -> HotKey:
-    """What two copies say of a key."""
+    """Combine the statistics that two nodes of a shard report for the same key."""
     return attrs.evolve(
         one,
         reads_per_s=one.reads_per_s + other.reads_per_s,

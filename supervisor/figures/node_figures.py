@@ -1,4 +1,4 @@
-"""What one node counts and measures, as it says it; no I/O."""
+"""The statistics of one node, and the query that fetches them. No I/O."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -18,19 +18,19 @@ LIMITS = (
     "client-output-buffer-limit",
     "commandlog-*",
 )
-"""The settings that are limits of what is measured."""
+"""The settings that define limits for the measured values."""
 LOGS = ("slow", "large-request", "large-reply")
-"""What COMMANDLOG keeps."""
+"""The log types of COMMANDLOG."""
 _DATABASE = re.compile(r"db[0-9]+")
 _KEYS = re.compile(r"keys=([0-9]{1,20})(?:,|$)")
 
 
 @attrs.frozen
 class Histogram:
-    """How long the calls of a command took.
+    """The latency histogram of one command.
 
-    ``buckets`` are pairs: microseconds, and how many calls took no longer, ascending. Those that would add
-    nothing to the one before are left out.
+    `buckets` holds ascending pairs of an upper bound in microseconds and the cumulative call count. Empty
+    buckets are omitted.
     """
 
     calls: int
@@ -39,7 +39,7 @@ class Histogram:
 
 @attrs.frozen
 class Spike:
-    """When an event last took long (LATENCY LATEST), and how long."""
+    """The time and duration of an event's latest latency spike, from LATENCY LATEST."""
 
     event: str
     unix_s: int
@@ -48,7 +48,7 @@ class Spike:
 
 @attrs.frozen(kw_only=True)
 class NodeFigures:
-    """One look at a node. ``info`` and ``cluster`` are the fields of INFO and CLUSTER INFO."""
+    """One sample of a node's statistics. `info` and `cluster` hold the fields of INFO and CLUSTER INFO."""
 
     info: Mapping[str, str]
     cluster: Mapping[str, str]
@@ -57,10 +57,10 @@ class NodeFigures:
     limits: Mapping[str, str] = attrs.field(factory=dict)
     log_lengths: Mapping[str, int] = attrs.field(factory=dict)
     last_slow: tuple[int, int] = (0, 0)
-    """Of the newest call in the slow log: its number there, and microseconds."""
+    """The id and the duration in microseconds of the newest slow log entry."""
 
     def number(self, field: str) -> float:
-        """A field of INFO that is a counter or a size; 0 if it is missing, malformed or out of range."""
+        """Return a numeric INFO field, or 0 if it is missing, malformed or out of range."""
         try:
             value = float(self.info.get(field, "0"))
         except ValueError:
@@ -76,7 +76,7 @@ class NodeFigures:
 
 @attrs.frozen
 class FiguresQuestion:
-    """What a node is asked in one go; behind a plain port it knows nothing of clusters."""
+    """The pipeline that fetches a node's statistics. It omits CLUSTER INFO for nodes behind a plain port."""
 
     request: bytes
     replies_count: int
@@ -85,12 +85,12 @@ class FiguresQuestion:
 
     @classmethod
     def brief(cls, *, is_plain: bool) -> Self:
-        """For a look at how it gets on."""
+        """Build a query for INFO and the latency histograms only."""
         return cls._of([("INFO", "all"), ("LATENCY", "HISTOGRAM")], is_plain)
 
     @classmethod
     def full(cls, *, is_plain: bool) -> Self:
-        """For all that there is."""
+        """Build a query that also fetches latency spikes, limits and command logs."""
         logs = [("COMMANDLOG", "LEN", kind) for kind in LOGS]
         more = [("LATENCY", "LATEST"), ("CONFIG", "GET", *LIMITS), ("SLOWLOG", "GET", "1"), *logs]
         return cls._of([("INFO", "all"), ("LATENCY", "HISTOGRAM"), *more], is_plain)
@@ -101,7 +101,7 @@ class FiguresQuestion:
         return cls(b"".join(map(pack_words, words)), len(words), is_plain)
 
     def read(self, replies: Sequence[object]) -> NodeFigures:
-        """What the replies say; raises ProbeError if INFO is refused, as while files are loaded too early."""
+        """Parse the replies. Raise `ProbeError` if INFO failed, as it can early in startup."""
         info, histograms, *rest = replies
         if not isinstance(info, str):
             raise ProbeError(str(info))

@@ -1,4 +1,4 @@
-"""A cluster at a glance: each node with what it does and how it is; no I/O."""
+"""The cluster overview that `top` shows: the activity and health of each node. No I/O."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -21,12 +21,12 @@ OK, SILENT, DOWN, LOADING, SYNCING, TROUBLED = "ok", "silent", "down", "loading"
 EVENTS_MAX = 6
 COLUMNS = ("node", "role", "slots", "ops/s", "hits", "memory", "p50", "p99", "lag", "state")
 DISPENSABLE = ("role", "hits", "p50", "memory", "lag", "p99", "slots")
-"""What goes first where lines are short."""
+"""The order in which columns are dropped on narrow terminals."""
 
 
 @attrs.frozen(kw_only=True)
 class NodeRow:
-    """One node. Figures are None where they are not known, and ``lag_bytes`` in a primary.
+    """One node's row. Unknown values are None, as is `lag_bytes` for a primary.
 
     `maxmemory_bytes` is 0 without a limit. `evicted_keys` counts from the start of the node's process.
     """
@@ -49,7 +49,7 @@ class NodeRow:
 
     @property
     def cells(self) -> tuple[str, ...]:
-        """What stands in the :data:`COLUMNS`."""
+        """The formatted value for each of `COLUMNS`."""
         is_primary, rates = self.role == "primary", self.rates
         slots = f"port {self.plain_port}" if self.plain_port else str(self.slots)
         return (
@@ -68,7 +68,7 @@ class NodeRow:
 
 @attrs.frozen(kw_only=True)
 class Overview:
-    """All nodes, each primary before its replicas, and what cannot be written to."""
+    """All nodes, each primary followed by its replicas, and the shards that cannot accept writes."""
 
     cluster_id: str
     rows: tuple[NodeRow, ...]
@@ -90,13 +90,13 @@ class Overview:
         return "ok" if is_well else "degraded"
 
     def to_plain(self) -> dict[str, Any]:
-        """As JSON has it."""
+        """Convert to JSON fields."""
         return {"state": self.state, **attrs.asdict(self)}
 
     @property
     def headline(self) -> str:
-        """The cluster as a whole."""
-        # What replicas run is what their primaries have run.
+        """The summary line with cluster-wide totals."""
+        # Count only primaries, as replicas re-execute the same commands.
         rates = [row.rates for row in self.rows if row.rates is not None and row.role == "primary"]
         reads = sum(each.reads_per_s for each in rates)
         hits = sum(each.reads_per_s * (each.hit_share or 0) for each in rates)
@@ -111,7 +111,7 @@ class Overview:
         return "  ".join(parts)
 
     def lines(self, events: Sequence[str], *, width: int, height: int) -> list[str]:
-        """A screen full: who is in trouble or busy comes first where there is no room for all."""
+        """Render one screen. If not all nodes fit, unhealthy nodes come first, then the busiest."""
         problems = [f"{row.name} {row.problem}" for row in self.rows if row.state == TROUBLED]
         below = [*self.waits, *self.replication_stalls, *problems, *events[-EVENTS_MAX:]]
         below = ["", *below[-max(height // 3, 1) :]] if below else []
@@ -127,7 +127,7 @@ class Overview:
 
 
 def overview(before: Mapping[str, NodeFigures], now: Gathered[NodeFigures], seconds: float) -> Overview:
-    """What two looks say, ``seconds`` apart; ``before`` are the first one's figures by node id."""
+    """Build the overview from two samples taken `seconds` apart. `before` is the earlier one, by node id."""
     records = _records(now.bus)
     hosts = {answer.host for answer in now.answers}
     rows = [
@@ -135,7 +135,7 @@ def overview(before: Mapping[str, NodeFigures], now: Gathered[NodeFigures], seco
         for answer in now.answers
     ]
     rows.sort(key=lambda row: (row.shard, row.role != "primary", row.name))
-    # Shards in the order of their primaries' names, as people know them.
+    # Order the shards by the names of their primaries, which users recognize.
     first = {row.shard: row.name for row in reversed(rows)}
     rows.sort(key=lambda row: first[row.shard])
     return Overview(
@@ -152,7 +152,7 @@ def overview(before: Mapping[str, NodeFigures], now: Gathered[NodeFigures], seco
 
 
 def _table(rows: Sequence[NodeRow], *, width: int) -> list[str]:
-    """Title and rows, with as many columns as fit."""
+    """Format the header and rows, with as many columns as fit."""
     columns = dict(zip(COLUMNS, zip(COLUMNS, *(row.cells for row in rows), strict=True), strict=True))
     widths = {title: max(map(len, cells)) for title, cells in columns.items()}
     for title in DISPENSABLE:
@@ -225,7 +225,7 @@ def _role_of(figures: NodeFigures | None) -> str:
 def _leader_of(
     record: NodeRecord | None, records: Mapping[str, NodeRecord], now: Gathered[NodeFigures]
 ) -> NodeFigures | None:
-    """What the primary of a replica says."""
+    """Return the statistics of a replica's primary."""
     if record is None:
         return None
     return next(
@@ -245,7 +245,7 @@ def _importance(row: NodeRow) -> tuple[bool, float]:
 
 
 def short(number: float, step: int = 1_000) -> str:
-    """A number in at most five characters, such as ``12.3k``; ``step`` is 1024 for bytes."""
+    """Format a number in at most five characters, such as `12.3k`. Pass `step=1024` for bytes."""
     units = iter("kMGTPEZY" if step == 1_000 else "KMGTPEZY")
     unit = ""
     while number >= step:
@@ -254,7 +254,7 @@ def short(number: float, step: int = 1_000) -> str:
 
 
 def short_time(us: float | None) -> str:
-    """Microseconds in a fitting unit."""
+    """Format microseconds in a suitable unit."""
     if us is None:
         return "-"
     for unit, factor in (("us", 1), ("ms", 1_000)):

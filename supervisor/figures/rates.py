@@ -1,4 +1,4 @@
-"""How busy a node is: the difference between two looks at it."""
+"""Computes a node's rates and latency percentiles from two samples."""
 
 import itertools
 from collections.abc import Iterator, Mapping
@@ -12,19 +12,19 @@ OF_OBSERVERS = frozenset({
     *("auth", "ping", "info", "cluster|info", "cluster|nodes", "latency|histogram", "latency|latest"),
     *("reset", "config|get", "slowlog|get", "commandlog|len", "hotkeys|top", "replconf", "psync"),
 })  # fmt: skip
-"""Commands of those who look at a node or follow it, rather than use it: they are not counted."""
+"""Monitoring and replication commands, which are excluded from the rates."""
 
 
 @attrs.frozen(kw_only=True)
 class Rates:
-    """What a node does, over the time between two looks.
+    """A node's activity between two samples.
 
     Attributes:
-        ops_per_s: Commands a second.
-        reads_per_s: Keys that were looked up, a second.
-        hit_share: The share of reads that found their key, 0 to 1; None if there were none.
-        p50_us: Half of the commands took no longer, in microseconds; None if there were none.
-        p99_us: 99 of 100 commands took no longer.
+        ops_per_s: Commands per second.
+        reads_per_s: Key lookups per second.
+        hit_share: The hit ratio from 0 to 1; None if there were no reads.
+        p50_us: The median latency in microseconds; None if there were no commands.
+        p99_us: The 99th percentile latency.
         evictions_per_s: Keys evicted per second.
     """
 
@@ -37,21 +37,21 @@ class Rates:
 
     @classmethod
     def between(cls, before: NodeFigures | None, after: NodeFigures, seconds: float) -> Self:
-        """The rates since ``before``, which was ``seconds`` ago.
+        """Compute the rates since the sample `before`, which was taken `seconds` ago.
 
-        Without it, or if the node has started again since, those since its process began.
+        If `before` is None or the node has restarted since, the rates cover the lifetime of the process.
         """
         if before is None or before.info.get("run_id") != after.info.get("run_id"):
             before, seconds = None, after.number("uptime_in_seconds")
 
         def grown(field: str) -> float:
-            # CONFIG RESETSTAT sets it back.
+            # CONFIG RESETSTAT may have reset the counter.
             return max(after.number(field) - (before.number(field) if before else 0), 0)
 
         hits, misses = grown("keyspace_hits"), grown("keyspace_misses")
         calls = calls_by_time(before.histograms if before else {}, after.histograms)
         return cls(
-            # Without `latency-tracking`, a node does not tell commands apart.
+            # Without `latency-tracking` there are no per-command histograms.
             ops_per_s=(sum(calls.values()) if after.histograms else grown("total_commands_processed"))
             / max(seconds, 0.1),
             reads_per_s=(hits + misses) / max(seconds, 0.1),
@@ -63,13 +63,13 @@ class Rates:
 
 
 def percentile(calls: Mapping[int, int], share: float) -> float | None:
-    """The time that this share of all calls took at most.
+    """Return the latency quantile `share` (0 to 1) of a histogram.
 
     Args:
-        calls: By the end of their range of times, how many calls were in it, ascending. A range begins at
-            half its end.
+        calls: Call counts by bucket upper bound, ascending. Each bucket starts at half its upper bound.
+
     Returns:
-        A time within the right range, as if the calls in it were spread evenly; None without calls.
+        The value interpolated linearly within its bucket, or None if there were no calls.
     """
     rank = share * sum(calls.values())
     for end, count in calls.items():
@@ -80,7 +80,7 @@ def percentile(calls: Mapping[int, int], share: float) -> float | None:
 
 
 def calls_by_time(before: Mapping[str, Histogram], after: Mapping[str, Histogram]) -> dict[int, int]:
-    """How many calls there were between two looks, by the end of their range of times, ascending."""
+    """Return the call counts between two samples by bucket upper bound, ascending."""
     calls: dict[int, int] = {}
     for command, histogram in after.items():
         if command in OF_OBSERVERS:
@@ -92,6 +92,6 @@ def calls_by_time(before: Mapping[str, Histogram], after: Mapping[str, Histogram
 
 
 def _counts(histogram: Histogram) -> Iterator[tuple[int, int]]:
-    """How many calls there were in each range of times, by its end."""
+    """Yield each bucket's upper bound and non-cumulative count."""
     for (_, below), (end, seen) in itertools.pairwise([(0, 0), *histogram.buckets]):
         yield end, seen - below

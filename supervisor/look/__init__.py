@@ -1,1 +1,1 @@
-"""The examination of a cluster for ``status`` and ``doctor``: its hosts, shards, versions and past."""
+"""Diagnostics for `status` and `doctor`: checks of hosts, shards and versions, and the failover history."""

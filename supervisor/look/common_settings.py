@@ -1,4 +1,4 @@
-"""Settings as the nodes of all hosts have them, beside what the cluster gives them in common."""
+"""Compares the settings and users of all nodes with the cluster-wide values."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -23,16 +23,16 @@ from pycluster.supervisor.settings.settings import SECRETS
 OF_ONE_NODE = frozenset(
     {"port", "dir", "logfile", "pidfile", "cluster-announce-port", "replica-announce-port"}
 )
-"""What each node has of its own: shown only to who asks for it by name."""
+"""Settings that differ on every node. They are shown only when requested by exact name."""
 HIDDEN = "(hidden)"
 
 
 @attrs.frozen(kw_only=True)
 class SeenSetting:
-    """A setting on all nodes that answer.
+    """A setting's values across all nodes that responded.
 
-    ``value`` is what the cluster gives them in common, or else what most have; ``others`` are the nodes that
-    have another one, by name.
+    `value` is the cluster-wide value, or else the most frequent one. `others` maps the name of each node that
+    differs to its value.
     """
 
     name: str
@@ -44,7 +44,7 @@ class SeenSetting:
 def look_at_settings(
     config: ClusterConfig, charter: Charter, patterns: Sequence[str]
 ) -> tuple[list[SeenSetting], list[str]]:
-    """Ask all nodes for settings; returns these, and the names of nodes that give no answer. Blocks."""
+    """Query all nodes for settings. Return the settings and the names of unreachable nodes. Blocks."""
     replies = _ask_all(config, charter, ("CONFIG", "GET", *patterns))
     answers = {
         node: {name: str(value) for name, value in fields_of(reply).items()}
@@ -62,7 +62,7 @@ def look_at_settings(
 
 
 def look_at_users(config: ClusterConfig, charter: Charter) -> tuple[list[SeenSetting], list[str]]:
-    """The same for users; their values are lines as in an ACL file, empty for users that were removed."""
+    """Like `look_at_settings`, for users. Each value is an ACL file line, or empty for a deleted user."""
     replies = _ask_all(config, charter, ("ACL", "LIST"))
     answers = {
         node: {user_name(line): line for line in map(_user_line, reply)}
@@ -96,7 +96,7 @@ def _seen(name: str, answers: Mapping[str, Mapping[str, str]], common: Mapping[s
 
 
 def _shown(name: str, value: str) -> str:
-    """The value as CONFIG GET shows it; one of a later version as it is."""
+    """Normalize a value as CONFIG GET would. A value that this version cannot parse is returned unchanged."""
     from pycluster.node._engine import read_setting
 
     try:
@@ -108,7 +108,7 @@ def _shown(name: str, value: str) -> str:
 def _ask_all(
     config: ClusterConfig, charter: Charter, command: tuple[str, ...]
 ) -> dict[str, list[str] | None]:
-    """The replies of all nodes, by their names; None for one that gives none."""
+    """Send a command to all nodes and return the replies by node name, with None for a failure."""
 
     def ask(member: MemberRecord) -> list[str] | None:
         try:

@@ -1,4 +1,4 @@
-"""Gathers what `doctor` compares: the files in a cluster's directory, and answers of its bus and nodes."""
+"""Runs the checks of `doctor` on the files in the cluster directory and the replies of the bus and nodes."""
 
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -65,9 +65,9 @@ from pycluster.supervisor.wording import few
 
 
 def examine(directory: ClusterDirectory, config: ClusterConfig, words: Words) -> list[Finding]:
-    """Examine everything once; blocks. Of a cluster that is down, there are only files."""
+    """Run all checks once. If the cluster is down, only its files are checked. Blocks."""
     if old := left_behind(directory, config):
-        # The bus's answer about itself would be taken for another finding.
+        # Skip the other checks, which would misreport the old bus's reply as a separate problem.
         problem = f"of a version that this one cannot take over from; `{words('down')}` saves all data"
         return [Finding(kind="version", where=few(old), problem=problem, remedy=restart_cluster(words))]
     files = read_files(directory, config)
@@ -95,7 +95,7 @@ def examine(directory: ClusterDirectory, config: ClusterConfig, words: Words) ->
 
 
 def _supervisor_remedy(files: Files, findings: Sequence[Finding], words: Words) -> Remedy | None:
-    """The remedy after which a supervisor is running; None if one is running already."""
+    """Return the remedy that gets a supervisor running, or None if one is running already."""
     by_kind = {each.kind: each.remedy for each in findings}
     if files.is_up and SUPERVISOR not in by_kind:
         return None
@@ -129,7 +129,7 @@ def _in_running(
     words: Words,
     supervisor: Remedy | None,
 ) -> Iterator[Finding]:
-    """Query the bus and the nodes, and check their answers."""
+    """Query the bus and the nodes, and check their replies."""
     for host in hosts_away(directory):
         remedy = Remedy(
             f"start that host with `{program()} up --detach` or `{program()} witness`, or repair the "
@@ -152,7 +152,7 @@ def _in_running(
 def _deleted_sockets(
     directory: ClusterDirectory, config: ClusterConfig, answers: Answers, words: Words
 ) -> list[Finding]:
-    """Ports that serve without their Unix socket, as after a cleaner of /tmp has come by."""
+    """Report ports whose Unix socket was deleted, for example by a /tmp cleaner."""
     if not socket_folder(directory.path).is_dir():
         return []
     serving = [plan for plan in config.staying_nodes if answers.nodes.get(plan.node_id)]
@@ -172,7 +172,9 @@ def _deleted_sockets(
 
 
 def _in_settings(directory: ClusterDirectory, config: ClusterConfig, words: Words) -> list[Finding]:
-    """Nodes that lack what all hosts have in common; those behind plain ports may have their own."""
+    """Report nodes that differ from a cluster-wide setting. Nodes behind plain ports may override
+    settings.
+    """
     charter = load_charter(directory)
     names = [each.name for each in charter.common.entries if not each.name.startswith(COMMON_USER)]
     if not names:
@@ -191,7 +193,9 @@ def _in_settings(directory: ClusterDirectory, config: ClusterConfig, words: Word
 
 
 def _users_at_start(directory: ClusterDirectory, config: ClusterConfig, name: str) -> Users:
-    """The users that a node will have when it starts again; none if it can't start with its settings."""
+    """Return the users that a node would have after a restart; empty if its settings would prevent it from
+    starting.
+    """
     from pycluster.node._engine import Engine, EngineError
     from pycluster.node.acl_file import load_acl_file
     from pycluster.node.kept_settings import read_kept
@@ -209,7 +213,7 @@ def _users_at_start(directory: ClusterDirectory, config: ClusterConfig, name: st
 
 
 def read_files(directory: ClusterDirectory, config: ClusterConfig) -> Files:
-    """Read the files of a directory, as far as possible."""
+    """Read the files in the cluster directory, recording any that are damaged or inaccessible."""
     folders = {plan.name: directory.node_directory(plan) for plan in config.staying_nodes}
     files = Files(
         config=config,
@@ -238,7 +242,7 @@ def _with_state(files: Files) -> Files:
 
 
 def ask_everybody(directory: ClusterDirectory, config: ClusterConfig, view: ClusterView) -> Answers:
-    """Ask the bus of this host, and the nodes of all hosts; blocks."""
+    """Query the local bus and the nodes of all hosts. Blocks."""
     status: BusStatus | None
     try:
         status = trio.run(ask_bus, directory.bus_socket)
@@ -246,7 +250,7 @@ def ask_everybody(directory: ClusterDirectory, config: ClusterConfig, view: Clus
         status = None
     targets = [_target(config, node) for node in view.nodes]
     node_replies = ask_all(targets)
-    # Counted afterwards, as counting keeps this process busy, and nodes have little time to answer.
+    # Count keys in a second pass: counting keeps this process busy, and the first query has a short timeout.
     with ThreadPoolExecutor(ASKED_AT_ONCE_MAX) as pool:
         answers = list(pool.map(_answer, view.nodes, targets, node_replies))
     return Answers(
@@ -258,7 +262,9 @@ def ask_everybody(directory: ClusterDirectory, config: ClusterConfig, view: Clus
 
 
 def _answer(node: NodeRecord, target: Target, node_reply: NodeReply | None) -> Answer | None:
-    """A node's answer with its slots; None if it is another node, or gone."""
+    """Complete a node's reply with its stray slots and users. Return None if it is unreachable or has another
+    id.
+    """
     if node_reply is None or node_reply.myself != node.node_id:
         return None
     try:
@@ -287,7 +293,9 @@ def _target(config: ClusterConfig, node: NodeRecord) -> Target:
 
 
 def _has_only_its_slots(target: Target) -> bool:
-    """Whether a primary's slots have all its keys; if not, or it can't say, each slot has to be counted."""
+    """Return whether all keys of a primary are in its own slots. If not, or if unknown, each slot must be
+    counted.
+    """
     commands = [("DBSIZE",), ("CLUSTER", "SLOT-STATS", "SLOTSRANGE", "0", str(SLOT_COUNT - 1))]
     keys_count, slots = execute(target, commands, timeout_s=ANSWER_TIMEOUT_S)
     if not isinstance(slots, list):
@@ -296,7 +304,9 @@ def _has_only_its_slots(target: Target) -> bool:
 
 
 def _stray_slots(target: Target, node_reply: NodeReply) -> frozenset[int]:
-    """Slots that a primary has keys of and does not own; a replica has what its primary has."""
+    """Return the slots in which a primary has keys without owning them. Replicas mirror their primary and are
+    skipped.
+    """
     me = node_reply.roles[node_reply.myself]
     if me.role != "primary":
         return frozenset()

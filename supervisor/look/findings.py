@@ -1,4 +1,4 @@
-"""Finds problems in the files of a cluster's directory, for `doctor`. No I/O."""
+"""The `Finding` type of `doctor`, and the checks of the files in a cluster directory. No I/O."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
@@ -22,15 +22,15 @@ from pycluster.supervisor.wording import few
 
 @attrs.frozen(kw_only=True)
 class Finding:
-    """A problem.
+    """A problem that `doctor` has found.
 
     Attributes:
-        kind: Its category, for machines.
-        where: The node, file or slots that it is about.
-        problem: What is wrong there.
+        kind: The machine-readable category.
+        where: The affected node, file or slots.
+        problem: A description of the problem.
         remedy: The action that resolves it.
-        closes: The change that solves it without harm, if there is one.
-        is_note: Somebody may want it so, and it harms nobody.
+        closes: The change that `doctor --fix` can safely apply, if any.
+        is_note: The state is harmless and may be intentional.
     """
 
     kind: str
@@ -50,25 +50,25 @@ class Finding:
 
 
 def lasting(before: Sequence[Finding], after: Sequence[Finding]) -> list[Finding]:
-    """The findings of the second check that the first one had as well, even if with other figures."""
+    """Return the findings of the second run whose kind and location also occurred in the first."""
     known = {(finding.kind, finding.where) for finding in before}
     return [finding for finding in after if (finding.kind, finding.where) in known]
 
 
 @attrs.frozen(kw_only=True)
 class Files:
-    """The contents of the files.
+    """The contents of the files in a cluster directory.
 
     Attributes:
-        config: ``cluster.json``.
-        state_path: The path of ``bus.state``.
-        is_up: Whether a supervisor or a bus is alive.
-        state_problem: What is wrong with ``bus.state``, such as ``is lost``; empty if it is intact.
-        is_state_accessible: False if the operating system refuses to open it.
-        agreed: The view in it; None if it cannot be read.
-        local_ids: The nodes of this host according to it.
-        kept: For each node, by name, the view that it has saved; None if the file is damaged. Nodes without a
-            file are missing.
+        config: The contents of `cluster.json`.
+        state_path: The path of `bus.state`.
+        is_up: Whether a supervisor or a bus is running.
+        state_problem: The problem with `bus.state`, such as `is lost`; empty if it is intact.
+        is_state_accessible: False if the operating system refuses to open `bus.state`.
+        agreed: The view stored in `bus.state`; None if it is unreadable.
+        local_ids: The ids of this host's nodes according to `bus.state`.
+        kept: Each node's saved view by node name; None if the file is damaged. Nodes without a file are
+            omitted.
     """
 
     config: ClusterConfig
@@ -89,7 +89,7 @@ class Files:
 
 
 def in_files(files: Files, words: Words) -> Iterator[Finding]:
-    """Find problems in the files, or between them."""
+    """Find damaged files and inconsistencies between files."""
     if files.state_problem:
         remedy = _rebuild(files, words)
         yield Finding(kind="state", where="bus.state", problem=files.state_problem, remedy=remedy)
@@ -106,7 +106,7 @@ def in_files(files: Files, words: Words) -> Iterator[Finding]:
 
 
 def _different_nodes(files: Files, agreed: ClusterView, words: Words) -> Iterator[Finding]:
-    """Find nodes that only one of the two files names."""
+    """Find nodes that are listed in only one of `cluster.json` and `bus.state`."""
     planned = {plan.node_id: plan for plan in files.config.nodes}
     unknown = [
         plan.name for plan in planned.values() if not plan.is_leaving and agreed.get(plan.node_id) is None
@@ -129,7 +129,7 @@ def _different_nodes(files: Files, agreed: ClusterView, words: Words) -> Iterato
 
 
 def _forget(files: Files, agreed: ClusterView, node: NodeRecord) -> Remedy:
-    """Remove a node that no longer runs from the cluster map."""
+    """Return the remedy that removes a defunct node from the cluster map."""
     plan = next((plan for plan in files.config.sharded_nodes if agreed.get(plan.node_id)), None)
     if plan is None:
         return Remedy(f"restore a copy of cluster.json that lists {node.name}")
@@ -138,7 +138,9 @@ def _forget(files: Files, agreed: ClusterView, node: NodeRecord) -> Remedy:
 
 
 def _rebuild(files: Files, words: Words) -> Remedy:
-    """Restore the state. With several hosts, rebuilding it could cause a split brain."""
+    """Return the remedy for a lost `bus.state`. With several hosts, rebuilding it could cause a split
+    brain.
+    """
     if files.config.bus_port:
         return Remedy(
             f"if other hosts continue without this one, run `{words('down')}`, delete its directory and let "

@@ -1,4 +1,4 @@
-"""What happens in a cluster, on all of its hosts, as it happens."""
+"""Cluster events from all hosts, as `top` and `history --follow` show them."""
 
 from collections.abc import Iterator
 from datetime import datetime
@@ -13,14 +13,14 @@ from pycluster.files.restarts import KILLED, RESUMED, SPARED, Hang, Restart
 
 @attrs.frozen(kw_only=True)
 class Happening:
-    """One thing that has happened.
+    """A cluster event.
 
     Attributes:
-        unix_ms: When, or when it was noticed.
-        kind: ``primary``, ``move``, ``member``, ``host``, ``vote``, ``restart``, ``hang`` or ``backup``.
-        text: What, for people.
-        reason: Why; empty if that is all that is known.
-        passage: What else is known of a change of primary.
+        unix_ms: The time at which the event occurred or was detected.
+        kind: `primary`, `move`, `member`, `host`, `vote`, `restart`, `hang` or `backup`.
+        text: A human-readable description.
+        reason: The cause; empty if unknown.
+        passage: The failover record, for a change of primary.
     """
 
     unix_ms: int
@@ -34,12 +34,12 @@ class Happening:
 
     @property
     def time(self) -> str:
-        """The time of day, in this machine's time zone."""
+        """The time of day in the local time zone."""
         return f"{datetime.fromtimestamp(self.unix_ms / 1_000):%H:%M:%S}"
 
 
 def of_restart(restart: Restart, host: str = "") -> Happening:
-    """A process that was started again; ``host`` is where, if that is another one."""
+    """Build the event for a process restart. `host` is its address if it is on another host."""
     place = f"{host}:" if host else ""
     return Happening(
         unix_ms=restart.unix_ms,
@@ -50,7 +50,7 @@ def of_restart(restart: Restart, host: str = "") -> Happening:
 
 
 def of_hang(hang: Hang, host: str = "") -> Happening:
-    """A node that hung or resumed; `host` is its address if it is on another host."""
+    """Build the event for a node that hung or resumed. `host` is its address if it is on another host."""
     text = {
         KILLED: "hung and was killed",
         SPARED: "hangs, and is not killed yet because it may hold the only copy of data",
@@ -61,7 +61,7 @@ def of_hang(hang: Hang, host: str = "") -> Happening:
 
 
 def of_passage(passage: Passage) -> Happening:
-    """A change of primary."""
+    """Build the event for a change of primary."""
     before, after = passage.before_at or passage.before, passage.after_at or passage.after
     reason = f"{passage.reason} in {passage.command.upper()}" if passage.command else passage.reason
     lost = f", {passage.lost_bytes} B lost" if passage.lost_bytes else ""
@@ -76,7 +76,9 @@ def of_passage(passage: Passage) -> Happening:
 
 
 def changes_between(before: Charter, after: Charter, *, unix_ms: int) -> Iterator[Happening]:
-    """What was agreed on between two versions, but for changes of primaries, which the history explains."""
+    """Yield the events between two cluster map versions, except for failovers, which come from the
+    history.
+    """
 
     def happened(kind: str, text: str, reason: str = "") -> Happening:
         return Happening(unix_ms=unix_ms, kind=kind, text=text, reason=reason)
@@ -99,7 +101,7 @@ def changes_between(before: Charter, after: Charter, *, unix_ms: int) -> Iterato
 
 
 def new_owners(before: Charter, after: Charter, *, unix_ms: int) -> Iterator[tuple[str, Happening]]:
-    """The names of nodes that lead a shard in place of others, with what can be said without its history."""
+    """Yield the name of each new primary with a fallback event, for use if no failover record arrives."""
     for shard in after.shards:
         old = before.shards_by_id.get(shard.shard_id)
         if old is not None and old.owner != shard.owner:
@@ -116,7 +118,7 @@ def new_owners(before: Charter, after: Charter, *, unix_ms: int) -> Iterator[tup
 
 
 def _moves(before: Charter, after: Charter) -> Iterator[str]:
-    """Slots that belong to another shard now."""
+    """Describe the slots that moved between shards."""
     for shard in after.shards:
         for source in before.shards:
             if source.shard_id == shard.shard_id or not (shard.slots and source.slots):
@@ -127,6 +129,6 @@ def _moves(before: Charter, after: Charter) -> Iterator[str]:
 
 
 def _host_name(charter: Charter, host_id: HostId) -> str:
-    """Where the host's bus is; its id, if that has no port."""
+    """Return the host's bus address, or its abbreviated id if it has no bus port."""
     host = charter.hosts_by_id.get(host_id)
     return host.bus_host if host is not None and host.bus_port else f"{host_id:.8}"

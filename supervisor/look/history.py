@@ -1,4 +1,4 @@
-"""The past changes of owner that all hosts have recorded, for `status` and `history`."""
+"""Collects the failover history of all hosts, for `status` and `history`."""
 
 from collections.abc import Iterable, Sequence
 from datetime import datetime
@@ -18,25 +18,28 @@ if TYPE_CHECKING:
     from pycluster.cluster.messages.questions import HistoryAnswer
 
 HISTORY_BYTES_MAX = 1024 * 1024
-"""How much of the history `status` reads: several changes for each of a thousand nodes."""
+"""How much of the history file is read: enough for several failovers on each of a thousand nodes."""
 LOSS_SHOWN_MS = 24 * 3_600_000
-"""For how long `status` mentions a loss."""
+"""How long `status` keeps reporting lost writes."""
 ANSWER_S = 6.0
-"""How long to wait for the bus, which waits less for another host."""
+"""Timeout for the local bus; longer than its own timeout for another host."""
 
 
 @attrs.frozen(kw_only=True)
 class Past:
-    """The changes of owner, oldest first, and a line for each host whose changes are ``missing``."""
+    """The failover records, oldest first, and a message in `missing` for each host that could not be
+    queried.
+    """
 
     passages: tuple[Passage, ...]
     missing: tuple[str, ...] = ()
 
 
 def past_of_all(directory: ClusterDirectory, *, bytes_max: int, asks_voters: bool = False) -> Past:
-    """Gather the changes of all hosts. Each has its own, of which the last ``bytes_max`` are read.
+    """Merge the last `bytes_max` bytes of each host's failover history.
 
-    With ``asks_voters``, only the present voters are asked: no other host has made any changes lately.
+    With `asks_voters`, only the current voters are queried, as no other host has coordinated a recent
+    failover.
     """
     own = read_history(directory.path / HISTORY_NAME, bytes_max=bytes_max)
     if not has_other_hosts(directory):
@@ -60,7 +63,7 @@ def past_of_all(directory: ClusterDirectory, *, bytes_max: int, asks_voters: boo
 async def ask_others(
     directory: ClusterDirectory, bytes_max: int, asks_voters: bool, with_restarts: bool = False
 ) -> "list[tuple[HostRecord, HistoryAnswer]]":
-    """Ask all other hosts; returns their answers in the order of the charter."""
+    """Query the other hosts for their history. Return the replies in cluster map order."""
     import trio
 
     from pycluster.cluster.messages.questions import HistoryAnswer, HistoryQuestion
@@ -91,8 +94,7 @@ async def ask_others(
 
 
 def with_address(passage: Passage, host: "HostRecord") -> Passage:
-    """A change that another host recorded while it was alone: its nodes' names are only ports, and get an
-    address."""
+    """Add the host's address to a record from when it was the only host, which names nodes by port only."""
     if passage.after_at:
         return passage
     place = partial("{}:{}".format, host.bus_host)
@@ -101,7 +103,7 @@ def with_address(passage: Passage, host: "HostRecord") -> Passage:
 
 
 def with_past(nodes: Sequence[NodeReport], passages: Iterable[Passage]) -> tuple[NodeReport, ...]:
-    """Add what is known of the changes of owner to the nodes; the changes come oldest first."""
+    """Annotate the nodes with their failover history. `passages` must be ordered oldest first."""
     names = {node.node_id: node.name for node in nodes}
     last_lead: dict[str, Passage] = {}
     last_death: dict[str, Passage] = {}
@@ -111,7 +113,7 @@ def with_past(nodes: Sequence[NodeReport], passages: Iterable[Passage]) -> tuple
         before, after = _names_in(each, names)
         named = attrs.evolve(each, before=before, after=after)
         last_lead[after] = named
-        # A loss is the shard's, and stays with it when another node takes over.
+        # Lost writes belong to the shard, so they carry over to each new primary.
         losses[after] = [] if before is None else losses.pop(before, [])
         if before is not None and each.lost_bytes and each.unix_ms >= since_unix_ms:
             losses[after].append(named)
@@ -124,7 +126,7 @@ def with_past(nodes: Sequence[NodeReport], passages: Iterable[Passage]) -> tuple
 
 
 def _names_in(passage: Passage, names: dict[str, str]) -> tuple[str | None, str]:
-    """The names of the old and the new owner in `status`."""
+    """Return the names of the old and the new primary as `status` shows them."""
     before = names.get(passage.before_id) or passage.before_at or passage.before
     return before, names.get(passage.after_id) or passage.after_at or passage.after
 
@@ -132,7 +134,7 @@ def _names_in(passage: Passage, names: dict[str, str]) -> tuple[str | None, str]
 def _with_past(
     node: NodeReport, lead: Passage | None, death: Passage | None, losses: Sequence[Passage]
 ) -> NodeReport:
-    # Another node may have had this one's port before.
+    # The record may refer to an earlier node on the same port.
     if node.role == "primary" and lead is not None and _plain_port_of(lead) == node.plain_port:
         node = attrs.evolve(node, leads_since_unix_ms=lead.unix_ms, leads_because=why(lead))
         if losses:
@@ -144,24 +146,24 @@ def _with_past(
 
 
 def _plain_port_of(passage: Passage) -> int:
-    """The plain port of a change's shard; 0: it has slots."""
+    """Return the plain port of the record's shard, or 0 for a shard with slots."""
     kind, _, port = passage.slots.partition(" ")
     return int(port) if kind == "port" and port.isdecimal() else 0
 
 
 def why(passage: Passage) -> str:
-    """Why a primary leads, such as ``7000 exited``."""
+    """Describe why a node became primary, such as `7000 exited`."""
     is_start = passage.before is None or passage.reason == "started"
     return passage.reason if is_start else f"{passage.before} {passage.reason}"
 
 
 def describe_death(node: NodeReport) -> str:
-    """The command in which a node died last, and when."""
+    """Describe the node's last crash: the command that it was executing, and the time."""
     return f"{node.name} died in the command {node.died_in} at {_when(node.died_unix_ms)}"
 
 
 def describe_loss(node: NodeReport) -> str:
-    """What a primary's shard has lost lately, and when."""
+    """Describe the writes that a primary's shard has recently lost."""
     return (
         f"{node.name} lacks {node.lost_bytes} B of writes that were lost when a primary was replaced, "
         f"last at {_when(node.lost_unix_ms)}; `history` says more"

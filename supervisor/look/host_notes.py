@@ -1,4 +1,4 @@
-"""Notes on the hosts of a cluster, for `status`."""
+"""Messages about the hosts of a cluster and its quorum, for `status`, `up` and `down`."""
 
 from collections.abc import Mapping
 from datetime import UTC, datetime
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def notes_on_settings(config: ClusterConfig) -> list[str]:
-    """Notes on settings that do not suit several hosts, if there can be others."""
+    """Warn about settings that are unsuitable for a multi-host cluster, if this host has a bus port."""
     if not config.bus_port:
         return []
     notes = []
@@ -37,8 +37,9 @@ def notes_on_settings(config: ClusterConfig) -> list[str]:
 
 
 def others_needed(directory: ClusterDirectory) -> str:
-    """Why this host's nodes may have to wait for other hosts before they serve, if that is so; its bus is
-    alive."""
+    """Return the reason why this host has no lease, or an empty string if it has one or needs none. The bus
+    must be running.
+    """
     from pycluster.files.lease_page import read_page
 
     until_ms, problem = read_page(directory.path)
@@ -46,7 +47,7 @@ def others_needed(directory: ClusterDirectory) -> str:
 
 
 def notes_on_stop(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
-    """Notes for when this host stops: what is not saved, or that the others cannot decide without it."""
+    """Warn about the effects of stopping this host: unsaved data, or loss of the quorum."""
     if not has_other_hosts(directory):
         if config.was_made_to_forget:
             return [f"data is saved at this end, but not before: {advice_to_save(directory.path)}"]
@@ -58,7 +59,9 @@ def notes_on_stop(directory: ClusterDirectory, config: ClusterConfig) -> list[st
 
 
 def _what_is_forgotten(directory: ClusterDirectory) -> str:
-    """What a stop without save points and append-only file loses; earlier files are loaded all the same."""
+    """Describe the data that is lost by stopping without save points or an AOF. Older files are still
+    loaded.
+    """
     nodes = directory.path / "nodes"
     files = [file for pattern in ("*/*.rdb", "*/*/*.aof") for file in nodes.glob(pattern)]
     reason = "there are no save points, and no append-only file"
@@ -72,7 +75,7 @@ def _what_is_forgotten(directory: ClusterDirectory) -> str:
 
 
 def hosts_away(directory: ClusterDirectory) -> tuple[str, ...]:
-    """Names of the hosts that the others do not hear; none if this host's state cannot be read."""
+    """Return the names of the fenced hosts; empty if this host's state is unreadable."""
     from pycluster.bus.runner.shared_lease import name_of
 
     try:
@@ -83,17 +86,17 @@ def hosts_away(directory: ClusterDirectory) -> tuple[str, ...]:
 
 
 def is_needed(charter: "Charter", host_id: str) -> bool:
-    """Whether other hosts could not decide any more if this one stopped."""
+    """Return whether the other hosts would lose their quorum if this host stopped."""
     there = {host.host_id for host in charter.hosts if not host.is_out}
     others = there - {host_id}
     return bool(others) and charter.has_majority(there) and not charter.has_majority(others)
 
 
 def notes_on_hosts(directory: ClusterDirectory, config: ClusterConfig, *, is_up: bool) -> list[str]:
-    """One line for each host, and which of them the cluster can do without; none if there is only one.
+    """Describe each host and the cluster's fault tolerance. Return nothing for a single host.
 
-    If the bus ``is_up``, further notes say which hosts it cannot talk to, why no writes are accepted if that
-    is so, and which writes are confirmed by their primary's host alone.
+    If the bus `is_up`, also report connection problems, the reason for any refusal of writes, and shards
+    whose writes are acknowledged only on the primary's host.
     """
     from pycluster.cluster.votes.memory import Memory
     from pycluster.files.first_state import STATE_NAME
@@ -115,7 +118,9 @@ def notes_on_hosts(directory: ClusterDirectory, config: ClusterConfig, *, is_up:
 
 
 def confirmed_at_home(charter: "Charter") -> list[str]:
-    """Shards whose confirmed writes would be lost with one host, though other hosts have replicas."""
+    """Warn about shards whose in-sync replicas are all on the primary's host, although other hosts have
+    replicas.
+    """
     lines = []
     for shard in charter.shards:
         members = charter.members_by_shard[shard.shard_id]
@@ -130,8 +135,7 @@ def confirmed_at_home(charter: "Charter") -> list[str]:
 
 
 def host_lines(charter: "Charter", host_id: str, problems: Mapping[str, str]) -> list[str]:
-    """The lines about hosts, from a charter as one host sees it; ``problems`` say why it cannot talk to
-    others."""
+    """Describe the hosts as seen by `host_id`. `problems` holds its connection errors by host id."""
     from pycluster.bus.runner.shared_lease import name_of
 
     lines = []

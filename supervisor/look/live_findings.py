@@ -1,4 +1,4 @@
-"""Finds problems between the hosts, nodes and slots of a running cluster, for `doctor`. No I/O."""
+"""Finds inconsistencies between the hosts, nodes and slots of a running cluster, for `doctor`. No I/O."""
 
 import shlex
 from collections import Counter
@@ -32,10 +32,14 @@ BUS = "bus"
 
 @attrs.frozen(kw_only=True)
 class Answer:
-    """A node's answer: its version of the charter (0 if it does not say), and the slots of each primary.
+    """The state that one node reports.
 
-    ``stray`` are slots that it does not own and has keys of, ``users`` its users; None if it does not say.
-    `reply` has the problems that the node reports in INFO.
+    Attributes:
+        version: The node's cluster map version; 0 if not reported.
+        slots: The slots of each primary, according to this node.
+        stray: Slots in which the node has keys without owning them.
+        users: The node's ACL users; None if not reported.
+        reply: The full reply, including the problems in INFO.
     """
 
     version: int
@@ -47,13 +51,13 @@ class Answer:
 
 @attrs.frozen(kw_only=True)
 class Answers:
-    """All answers of one examination.
+    """The replies of the bus and all nodes in one round of checks.
 
     Attributes:
-        bus_version: The bus's version of the charter; None if it does not answer.
-        waits: What cannot be written to, and what it waits for, according to the bus.
+        bus_version: The bus's cluster map version; None if it did not respond.
+        waits: The shards that cannot accept writes, with the reason, according to the bus.
         stalls: Writable shards whose replication has stalled, according to the bus.
-        nodes: By id; None for a node that does not answer.
+        nodes: The replies by node id; None for a node that did not respond.
     """
 
     bus_version: int | None
@@ -66,9 +70,12 @@ class Answers:
 class Cluster:
     """The cluster according to the newest view.
 
-    ``names`` are those of this host's nodes. ``wants_replicas`` says that it was made with some.
-    `revivals` has the remedy for each process of this host in case it does not answer, by node id or `BUS`.
-    `ack_replicas` is 0 in eventual mode. `cli` is `redis-cli` with the options that it needs here.
+    Attributes:
+        names: The names of this host's nodes, by id.
+        wants_replicas: Whether the cluster was created with replicas.
+        revivals: The remedy for each local process if it is unresponsive, by node id or `BUS`.
+        ack_replicas: The number of acknowledgements per write; 0 in eventual mode.
+        cli: The `redis-cli` command with the options that this cluster requires.
     """
 
     view: ClusterView
@@ -79,29 +86,29 @@ class Cluster:
     cli: str = "redis-cli"
 
     def name(self, node: NodeRecord) -> str:
-        """A node's name for people; nodes of other hosts are called by their address."""
+        """Return a node's display name, which is its address for a node on another host."""
         return self.names.get(node.node_id) or f"{node.host}:{node.port}"
 
     def name_of(self, node_id: NodeId) -> str:
-        """The name of a node that may have left."""
+        """Return the display name of a node that may have left the cluster."""
         node = self.view.get(node_id)
         return f"node {node_id:.8}, which has left" if node is None else self.name(node)
 
     @property
     def fix(self) -> Remedy:
-        """Redis's own command for slots that are half moved, or without an owner."""
+        """The `redis-cli --cluster fix` remedy, for partially migrated or unassigned slots."""
         node = next(node for node in self.view.nodes if not node.plain_port)
         command = f"{self.cli} --cluster fix {shlex.quote(address_of(node))}"
         return Remedy("repair the slots", command, needs_supervisor=True)
 
     def restart(self, node: NodeRecord, words: Words) -> Remedy:
-        """The remedy that restarts a node of any host."""
+        """Return the remedy that restarts a local or remote node."""
         if node.node_id in self.names:
             return restart_node(self.name(node), words)
         return on_other_host(node.bus_host, f"restart {node.port}")
 
     def revive(self, node: NodeRecord, words: Words) -> Remedy:
-        """The remedy for a node of any host that does not answer."""
+        """Return the remedy for an unresponsive local or remote node."""
         if node.node_id in self.names:
             return self.revivals.get(node.node_id) or self.restart(node, words)
         return Remedy(
@@ -110,7 +117,7 @@ class Cluster:
         )
 
     def add_replica(self, primary: NodeRecord, words: Words) -> Remedy:
-        """The remedy that adds a replica of a primary of any host."""
+        """Return the remedy that adds a replica to a local or remote primary."""
         command = f"add-node --replica-of {self.names.get(primary.node_id) or address_of(primary)}"
         if not self.names:
             return on_other_host("a host with nodes", command)
@@ -124,7 +131,7 @@ def address_of(node: NodeRecord) -> str:
 
 
 def in_shards(cluster: Cluster, words: Words) -> Iterator[Finding]:
-    """Find slots without an owner, and data with too few copies."""
+    """Find unassigned slots, and shards without a replica or without one on another host."""
     view = cluster.view
     owned = bits_of(slots for node in view.nodes for slots in node.slots)
     if free := ranges_of(((1 << SLOT_COUNT) - 1) & ~owned) if view.sharded.nodes else ():
@@ -146,7 +153,7 @@ def in_shards(cluster: Cluster, words: Words) -> Iterator[Finding]:
 
 
 def in_answers(cluster: Cluster, answers: Answers, words: Words) -> Iterator[Finding]:
-    """Find answers of the bus and the nodes that do not agree with the others."""
+    """Find a bus or nodes that are unresponsive or disagree with the rest of the cluster."""
     versions = [answer.version for answer in answers.nodes.values() if answer is not None]
     newest = max([cluster.view.current_epoch, answers.bus_version or 0, *versions])
     if answers.bus_version is None:
@@ -171,11 +178,11 @@ def in_users(
     *,
     has_file: bool = False,
 ) -> Iterator[Finding]:
-    """Find nodes whose users differ from those of most, as after CONFIG SET requirepass or ACL SETUSER on
-    one, and configured users that no node has.
+    """Find nodes whose users differ from the majority, and configured users that no node has.
 
-    ``users_at_start`` are the users that a node of this name will have when it starts again. If they are in a
-    file (``has_file``), no command of ours changes them.
+    Users diverge after CONFIG SET requirepass or ACL SETUSER on a single node. `users_at_start` returns the
+    users that the named node would have after a restart. Users from an ACL file (`has_file`) cannot be
+    changed with `pycluster acl`.
     """
     said = {
         node.node_id: answer.users
@@ -189,7 +196,7 @@ def in_users(
     counts = Counter(said.values())
     [(usual, count), (_other, next_count), *_rest] = counts.most_common()
     if count == next_count and cluster.names:
-        # As many nodes have these as others: those that were not changed by hand are the usual ones.
+        # Break a tie in favour of the configured users.
         at_start = users_at_start(next(iter(cluster.names.values())))
         usual = at_start if counts[at_start] == count else usual
     for node in cluster.view.nodes:
@@ -226,7 +233,9 @@ def _missing_users(running: Users, configured: Users, words: Words) -> Iterator[
 
 
 def _change_of_users(users: Users, usual: Users, words: Words) -> Remedy:
-    """Give all nodes the same users, if most of them have changed and the settings have not."""
+    """Return the remedy that aligns the users of all nodes, when the majority differs from the
+    configuration.
+    """
     own, others = ({line.split(" ", 2)[1] for line in lines} for lines in (users, usual))
     if alone := sorted(own - others):
         command = words(f"acl delete {shlex.join(alone)}")
@@ -237,7 +246,7 @@ def _change_of_users(users: Users, usual: Users, words: Words) -> Remedy:
 
 
 def in_open_slots(cluster: Cluster, answers: Answers, words: Words) -> Iterator[Finding]:
-    """Find open slots whose move makes no progress."""
+    """Find stalled migrations, and slots that were left MIGRATING or IMPORTING."""
     view = cluster.view
     for node in view.nodes:
         for each in node.imports:
@@ -274,7 +283,7 @@ def _in_node(
     if 0 < answer.version < newest:
         problem = _behind(answer.version, newest)
         yield Finding(kind="old-version", where=name, problem=problem, remedy=restart)
-    # Nodes of another version may well have other users.
+    # A node on another cluster map version may legitimately report different slots.
     if answer.version == view.current_epoch:
         differing = [
             cluster.name(each)
@@ -300,9 +309,9 @@ def _are_together(one: NodeRecord, other: NodeRecord) -> bool:
 
 
 def _can_close(view: ClusterView, node: NodeRecord, opened: OpenSlot, answers: Answers) -> bool:
-    """Whether a slot is open on this side alone, and can be closed without losing a key.
+    """Return whether a slot is open on this side only and can be closed without losing keys.
 
-    Keys are only accepted where a slot is imported, and deleted there when it is closed.
+    Only the importing side accepts keys for the slot, and it deletes them when the slot is closed.
     """
     other = view.get(opened.other)
     leader = None if other is None else view.primary_of(other)

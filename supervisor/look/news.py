@@ -1,4 +1,4 @@
-"""Notices what happens in a cluster, by its files and by what other hosts say."""
+"""Detects cluster events by polling the local files and the other hosts."""
 
 from collections.abc import Sequence
 
@@ -25,19 +25,19 @@ from pycluster.supervisor.look.happenings import (
 from pycluster.supervisor.look.history import ask_others, with_address
 
 LINES_BYTES_MAX = 64 * 1024
-"""How much of each host's history is looked at: far more than there is between two looks."""
+"""How much of each host's history is read; far more than accumulates between two polls."""
 HISTORY_LATE_MS = 3_000
-"""By then the history has a change of primary, unless who made it has died at once."""
+"""How long to wait for a failover's history record, which never arrives if its coordinator dies first."""
 OTHERS_TIMEOUT_S = 1.0
 OTHERS_INTERVAL_MS = 1_000
-"""How often other hosts are asked."""
+"""Polling interval for other hosts."""
 
 
 class News:
-    """Tells what is new since the last look; the first look tells what there was before.
+    """Returns the events since the previous poll. The first poll returns past events.
 
     Args:
-        directory: The cluster's on this host.
+        directory: The local cluster directory.
     """
 
     def __init__(self, directory: ClusterDirectory) -> None:
@@ -48,10 +48,10 @@ class News:
         self._next_ask_ms = 0
         self._failures: tuple[Failure, ...] = ()
         self._unexplained: dict[str, tuple[int, Happening]] = {}
-        """New owners, by name, until when the history may say more of them."""
+        """New primaries without a history record yet, by name, with the deadline and the fallback event."""
 
     async def look(self) -> list[Happening]:
-        """What has happened since, oldest first."""
+        """Return the events since the previous poll, oldest first."""
         found = [*self._changes_of_charter(), *self._failed_backups()]
         lines = (
             last_lines(self._directory.path / name, LINES_BYTES_MAX) for name in (HISTORY_NAME, RESTARTS_NAME)
@@ -61,8 +61,8 @@ class News:
         if self._charter is not None and len(self._charter.hosts) > 1 and now_ms >= self._next_ask_ms:
             self._next_ask_ms = now_ms + OTHERS_INTERVAL_MS
             answers: list[tuple[HostRecord, HistoryAnswer]] = []
-            # A host that has just died is waited for until the others know that, and nobody should see old
-            # figures for so long.
+            # A query to a host that has just died blocks until the failure is detected. Do not freeze the
+            # display for that long.
             with trio.move_on_after(OTHERS_TIMEOUT_S):
                 answers = await ask_others(
                     self._directory, LINES_BYTES_MAX, asks_voters=False, with_restarts=True
@@ -80,7 +80,9 @@ class News:
         return sorted(found, key=lambda each: each.unix_ms)
 
     def _new(self, host: HostRecord | None, lines: Sequence[str]) -> list[Happening]:
-        """What lines of this host, or another one, say that were not among its last ones."""
+        """Return events for the history lines that are new since the last poll of `host` (None for this
+        host).
+        """
         source = "" if host is None else host.host_id
         told, self._told[source] = self._told.get(source, frozenset()), frozenset(lines)
         new = [line for line in lines if line not in told]
@@ -95,11 +97,11 @@ class News:
         ]
 
     def _failed_backups(self) -> list[Happening]:
-        """Backups by schedule that have failed since."""
+        """Return events for the scheduled backups that have failed since the last poll."""
         try:
             failures = Schedule.load(self._directory.path).failures
         except InputError:
-            # `status` says what is wrong with the file.
+            # `status` reports an invalid schedule file.
             return []
         before, self._failures = self._failures, failures
         return [
@@ -116,7 +118,7 @@ class News:
                 return []
             charter = load_charter(self._directory)
         except (OSError, SupervisorError):
-            # It is just being written, or has been deleted.
+            # The file is being written, or has been deleted.
             return []
         before, self._charter, self._stamp = self._charter, charter, stamp
         if before is None or before.version == charter.version:

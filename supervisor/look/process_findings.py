@@ -16,7 +16,7 @@ SUPERVISOR = "supervisor"
 
 
 def in_processes(directory: ClusterDirectory, config: ClusterConfig, words: Words) -> list[Finding]:
-    """Report a missing or hung supervisor, or else the nodes that it has had to restart; blocks."""
+    """Report a missing or hung supervisor, or else the nodes that it has had to restart. Blocks."""
     supervisor = adoption.living_supervisor(directory)
     if supervisor is not None and supervisor.is_suspended():
         return [_of_supervisor("it is suspended", _resume(SUPERVISOR, supervisor))]
@@ -46,9 +46,9 @@ def revivals(
     words: Words,
     supervisor: Remedy | None,
 ) -> dict[str, Remedy]:
-    """The remedy for each node of this host that does not answer, by id, and the remedy for `BUS`; blocks.
+    """Return the remedies for the unresponsive local nodes, by node id, and for `BUS`. Blocks.
 
-    `supervisor` is the remedy for a supervisor that is not working, or None if it is.
+    `supervisor` is the remedy for a failed supervisor, or None if the supervisor is healthy.
     """
     found = {}
     for plan in config.nodes:
@@ -80,7 +80,9 @@ def _resume(name: str, process: ProcessIdentity) -> Remedy:
 
 
 def _unblock(config: ClusterConfig, plan: NodePlan, words: Words) -> Remedy:
-    """The remedy for a running node that does not answer. `restart` refuses one that is running a script."""
+    """Return the remedy for a running but unresponsive node. `restart` refuses a node that is executing a
+    script.
+    """
     try:
         reply = str(execute(Target.to(config, plan), [("PING",)])[0])
     except OSError as exc:

@@ -1,4 +1,4 @@
-"""Finds out which hosts have nodes that could not follow what all hosts were given."""
+"""Finds the hosts whose nodes failed to apply the cluster-wide settings."""
 
 from contextlib import suppress
 
@@ -10,11 +10,13 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.links.bus_watch import NoStatusError, ask
 
 ANSWER_S = 10.0
-"""How long to wait for this host's bus, which waits less for another host."""
+"""Timeout for the local bus; longer than its own timeout for another host."""
 
 
 async def refusing_hosts(directory: ClusterDirectory, charter: Charter) -> set[HostId]:
-    """The hosts whose supervisors say so of the last change; one that gives no answer is none."""
+    """Return the hosts whose supervisor reports that the last change failed. Unreachable hosts are not
+    included.
+    """
     refusing: set[HostId] = set()
 
     async def ask_one(host_id: HostId) -> None:

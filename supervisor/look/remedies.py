@@ -12,7 +12,7 @@ from pycluster.supervisor.settings.open_users import open_users
 from pycluster.supervisor.settings.tls_settings import client_files
 
 Words = Callable[[str], str]
-"""Turns a command into what the user has to type."""
+"""Expands a subcommand to the full shell command, including the program name and `--dir`."""
 
 
 @attrs.frozen

@@ -1,4 +1,4 @@
-"""Finds shards that cannot be written to or whose replication has stalled, for `doctor`. No I/O."""
+"""Finds shards that cannot accept writes or whose replication has stalled, for `doctor`. No I/O."""
 
 from collections.abc import Iterator, Sequence
 
@@ -38,7 +38,7 @@ def in_replication(cluster: Cluster, answers: Answers, words: Words) -> Iterator
         if problem := answer.reply.link_problem:
             shard = _primary_first(cluster.view.shard(node.shard_id))
             reported.add(shard[0].node_id)
-            # The replica of a primary's report may be a server outside the cluster.
+            # The replica that a primary reports may be a server outside the cluster.
             remedy = _remedy(cluster, answers, [shard[0], node], words) if node.role is Role.REPLICA else None
             remedy = remedy or Remedy(f"restart that replica, and check that it can reach {address_of(node)}")
             yield Finding(kind="replication", where=cluster.name(node), problem=problem, remedy=remedy)

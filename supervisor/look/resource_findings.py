@@ -12,12 +12,12 @@ from pycluster.supervisor.report.node_replies import NodeReply
 from pycluster.supervisor.settings.memory import SHARE_BYTES_MIN, cache_bytes, size_of
 
 GROWTH = 1.5
-"""The suggested limit of a full node, relative to the memory that it uses."""
+"""The suggested memory limit for a full node, as a multiple of its current usage."""
 _MIB = 1 << 20
 
 
 def in_resources(config: ClusterConfig, answers: Answers, words: Words) -> Iterator[Finding]:
-    """Report the disk and memory problems in the nodes' own replies, which need no supervisor."""
+    """Report the disk and memory problems that the nodes themselves report. Works without a supervisor."""
     for plan in config.staying_nodes:
         answer = answers.nodes.get(plan.node_id)
         if answer is None or (reply := answer.reply) is None:
@@ -57,7 +57,7 @@ def _raise_limit(config: ClusterConfig, plan: NodePlan, reply: NodeReply, words:
     else:
         grown = [each for each in config.staying_nodes if not own_settings(config, each).get("maxmemory")]
     if config.cache and (plan.plain_port or "maxmemory" not in config.common):
-        # One more MiB per node makes up for the rounding of the shares.
+        # One extra MiB per node compensates for the rounding of the per-node limits.
         total = cache_bytes(config.cache) + len(grown) * (wanted - configured + _MIB)
         options.append(f"--cache {_size(total)}")
         if config.given.get(POLICY) == NOEVICTION and POLICY not in config.common:

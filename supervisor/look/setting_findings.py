@@ -1,4 +1,4 @@
-"""Finds nodes that lack a setting which all hosts have in common, for `doctor`. No I/O."""
+"""Finds nodes that differ from a cluster-wide setting, for `doctor`. No I/O."""
 
 import shlex
 from collections.abc import Collection, Iterable, Iterator
@@ -11,10 +11,10 @@ from pycluster.supervisor.look.remedies import Remedy, Words
 def in_settings(
     seen: Iterable[SeenSetting], passed_over: Collection[str], refusing: Collection[str], words: Words
 ) -> Iterator[Finding]:
-    """Find nodes with another value: that is a problem if they are ``refusing`` the common one, and otherwise
-    the work of a CONFIG SET.
+    """Find nodes whose value differs from the cluster-wide one.
 
-    ``passed_over`` are the names of nodes that may have settings of their own.
+    This is a problem on the nodes in `refusing`, which failed to apply the value. Elsewhere it results from
+    CONFIG SET and is only a note. The nodes in `passed_over` may override settings and are skipped.
     """
     for each in seen:
         for node, value in each.others.items() if each.is_common else ():

@@ -1,4 +1,4 @@
-"""Asks nodes for the shards with slots, and for figures about their slots."""
+"""Queries nodes for the shard layout and for per-slot key counts."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Self
@@ -14,12 +14,12 @@ from pycluster.supervisor.links.probe import Target, execute
 from pycluster.supervisor.wording import few
 
 ANSWER_TIMEOUT_S = 10.0
-"""A busy node may need a while to count its keys."""
+"""Generous, because a busy node may take a while to count its keys."""
 
 
 @attrs.frozen(kw_only=True)
 class ShardNode:
-    """A node of a shard: its name for people, its host, and whether it is up."""
+    """A node of a shard, with its display name, host and health."""
 
     node_id: NodeId
     name: str
@@ -30,7 +30,7 @@ class ShardNode:
 
 @attrs.frozen(kw_only=True)
 class Shard:
-    """A shard with slots, or one that can get some; its first node is the primary."""
+    """A shard that owns slots or can receive them. Its first node is the primary."""
 
     shard_id: ShardId
     slots: tuple[SlotRange, ...]
@@ -38,13 +38,12 @@ class Shard:
 
     @property
     def primary(self) -> str:
-        """The primary's name for people."""
+        """The primary's display name."""
         return self.nodes[0].name
 
     @classmethod
     def of(cls, fields: Mapping[str, Any], config: ClusterConfig) -> Self:
-        """Read a shard from the reply to CLUSTER SHARDS; raises KeyError and ValueError if it is not
-        valid."""
+        """Parse one entry of CLUSTER SHARDS. Raise `KeyError` or `ValueError` if it is invalid."""
         names = {plan.node_id: plan.name for plan in config.nodes}
         nodes = sorted(map(_pairs, fields["nodes"]), key=lambda node: bool(node["role"] != "master"))
         if not nodes or nodes[0]["role"] != "master":
@@ -67,10 +66,10 @@ class Shard:
 
 
 def ask_shards(config: ClusterConfig) -> tuple[Shard, ...]:
-    """Ask for all shards that have or can get slots, in the order of their primaries' names; blocks.
+    """Return all shards that own or can receive slots, sorted by primary name. Blocks.
 
     Raises:
-        SupervisorError: no node answers.
+        SupervisorError: no node responds.
     """
     problem = "none is up"
     for plan in config.sharded_nodes:
@@ -87,7 +86,7 @@ def ask_shards(config: ClusterConfig) -> tuple[Shard, ...]:
 
 
 def shard_of(name: str, shards: Sequence[Shard]) -> Shard:
-    """The shard of a node, by its port or id; raises InputError if it is in no shard for slots."""
+    """Find a node's shard by port or node id. Raise `InputError` unless exactly one shard matches."""
     found = [shard for shard in shards if any(name in (node.name, node.node_id) for node in shard.nodes)]
     if not found and len(name) >= 8:
         found = [shard for shard in shards if any(node.node_id.startswith(name) for node in shard.nodes)]
@@ -97,7 +96,9 @@ def shard_of(name: str, shards: Sequence[Shard]) -> Shard:
 
 
 def count_keys(shards: Sequence[Shard]) -> list[int]:
-    """Count the keys of every slot, 0 for a slot without an owner; blocks. Raises SupervisorError."""
+    """Return the key count of every slot, with 0 for unassigned slots. Blocks; raises `SupervisorError` on
+    failure.
+    """
     counts = [0] * SLOT_COUNT
     for shard in shards:
         slots = [slot for each in shard.slots for slot in each]
@@ -108,12 +109,14 @@ def count_keys(shards: Sequence[Shard]) -> list[int]:
 
 
 def ask_primary(shard: Shard, commands: Sequence[tuple[str, ...]]) -> list[object]:
-    """Send commands to a shard's primary; raises SupervisorError if it does not reply, or with an error."""
+    """Send commands to a shard's primary. Raise `SupervisorError` on a connection failure or an error
+    reply.
+    """
     return ask_node(shard.nodes[0], commands)
 
 
 def ask_node(node: ShardNode, commands: Sequence[tuple[str, ...]]) -> list[object]:
-    """Send commands to a node; raises SupervisorError if it does not reply, or with an error."""
+    """Send commands to a node. Raise `SupervisorError` on a connection failure or an error reply."""
     try:
         replies = execute(node.target, commands, timeout_s=ANSWER_TIMEOUT_S) if commands else []
     except OSError as exc:
@@ -125,7 +128,7 @@ def ask_node(node: ShardNode, commands: Sequence[tuple[str, ...]]) -> list[objec
 
 
 def _pairs(reply: object) -> dict[str, Any]:
-    """Read a map as RESP2 has it: names and values in turn."""
+    """Parse a RESP2 map, which is a flat array of names and values."""
     items = _list(reply)
     return dict(zip(map(str, items[::2]), items[1::2], strict=True))
 

@@ -1,4 +1,4 @@
-"""Reads and writes slots as people type them: ``0-100 200``, or ``0-100,200``."""
+"""Parses and formats slot ranges in command-line syntax: `0-100 200` or `0-100,200`."""
 
 from collections.abc import Sequence
 from itertools import pairwise
@@ -10,7 +10,7 @@ RANGES_SHOWN_MAX = 4
 
 
 def parse_slots(words: Sequence[str]) -> tuple[SlotRange, ...]:
-    """Read slots; raises InputError if a word is not valid, or a slot is named twice."""
+    """Parse slot numbers and ranges. Raise `InputError` if one is invalid or a slot is repeated."""
     slots: list[int] = []
     for part in (part for word in words for part in word.replace(",", " ").split()):
         first, _, last = part.partition("-")
@@ -31,7 +31,7 @@ def parse_slots(words: Sequence[str]) -> tuple[SlotRange, ...]:
 
 
 def slot_text(slots: Sequence[SlotRange]) -> str:
-    """A short text for slots: their ranges, or their number."""
+    """Format slots as their ranges, or as a count if there are many ranges."""
     text = " ".join(map(str, slots))
     count = sum(map(len, slots))
     if len(slots) > RANGES_SHOWN_MAX:

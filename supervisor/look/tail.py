@@ -1,4 +1,4 @@
-"""Reads the last lines of a growing file, and then the lines that are added to it."""
+"""Follows a growing file, like `tail -F`."""
 
 import contextlib
 import os
@@ -16,7 +16,7 @@ READ_BYTES = 64 * 1024
 
 @attrs.define
 class Tail:
-    """Reads a log file's last lines, and then new ones; the file need not exist yet."""
+    """Reads a log file's last lines, and then the appended ones. The file need not exist yet."""
 
     name: str
     path: Path
@@ -25,23 +25,22 @@ class Tail:
     _rest: bytes = b""
 
     def last_lines(self, count: int) -> list[str]:
-        """The last ``count`` complete lines; later ones come from :meth:`new_lines`."""
+        """Return the last `count` complete lines. Call `new_lines` for the lines that follow."""
         self._offset = self._start_of_last(count)
         last: deque[str] = deque(maxlen=count)
         last.extend(self._read())
         return list(last)
 
     def new_lines(self) -> list[str]:
-        """Complete lines that were added since the last call, even if the file was cut or renamed
-        meanwhile."""
+        """Return the complete lines appended since the last call, even across truncation or rotation."""
         return [*self._read_renamed(), *self._read()]
 
     def _start_of_last(self, count: int) -> int:
-        """An offset with at least ``count`` complete lines after it, however large the file is."""
+        """Find an offset that is followed by at least `count` complete lines, by reading backwards."""
         try:
             with self.path.open("rb") as file:
                 start = file.seek(0, os.SEEK_END)
-                # One more, as the first piece is most likely the end of a line.
+                # Count one extra newline, as the first chunk probably starts in the middle of a line.
                 breaks = 0
                 while start > 0 and breaks <= count:
                     size = min(start, READ_BYTES)
@@ -63,7 +62,7 @@ class Tail:
             yield from self._lines_of(file)
 
     def _read_renamed(self) -> Iterator[str]:
-        """The lines that were still added to the file that had this name before."""
+        """Yield the remaining lines of the previous file if the log has been rotated."""
         with contextlib.suppress(OSError):
             if self._inode in (0, self.path.stat().st_ino):
                 return
@@ -76,7 +75,7 @@ class Tail:
     def _lines_of(self, file: IO[bytes]) -> Iterator[str]:
         there = os.fstat(file.fileno())
         if there.st_ino != self._inode or there.st_size < self._offset:
-            # Another file has the name now, or the file was cut.
+            # The file was rotated or truncated.
             self._offset, self._rest = (0 if self._inode else self._offset), b""
         self._inode = there.st_ino
         file.seek(self._offset)

@@ -1,4 +1,4 @@
-"""Finds out which versions of pycluster run on a host, and whether this one can replace them."""
+"""Determines which pycluster versions run on a host, and whether this version can replace them."""
 
 from collections.abc import Iterator, Mapping
 from functools import partial
@@ -19,20 +19,20 @@ if TYPE_CHECKING:
     from pycluster.cluster.messages.versions import Versions
 
 ANSWER_S = 1.0
-"""How long the bus may take to answer."""
+"""Timeout for the bus's reply."""
 SUPERVISOR, BUS = "supervisor", "bus"
 
 
 def running_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict[str, str]:
-    """The versions of the living supervisor, bus and nodes, by name.
+    """Return the versions of the running supervisor, bus and nodes, by name.
 
-    The text is empty for a process whose version doesn't say which it is.
+    The version is empty for a release that does not record it.
     """
     return {name: str(record.get("version", "")) for name, record in _living_records(directory, config)}
 
 
 def known_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict[str, str]:
-    """The versions of this host's processes, and those of the other hosts that the bus has heard of."""
+    """Return the versions of this host's processes and of the other hosts known to the bus."""
     from pycluster.bus.runner.shared_lease import name_of
 
     running = running_versions(directory, config)
@@ -44,8 +44,7 @@ def known_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict[s
 
 
 def ask_versions(directory: ClusterDirectory) -> "Versions | None":
-    """Ask the bus for the versions of other hosts; None if it is away, or of an earlier version that can't
-    tell."""
+    """Query the bus for the versions of other hosts. Return None if it is down or too old to report them."""
     import trio
 
     from pycluster.cluster.messages.versions import Versions, VersionsQuestion
@@ -59,7 +58,7 @@ def ask_versions(directory: ClusterDirectory) -> "Versions | None":
 
 
 def notes_on_versions(versions: Mapping[str, str]) -> list[str]:
-    """One line for each version if there are several; none if all run the same."""
+    """Return one line per version if several versions are running, and nothing otherwise."""
     by_version: dict[str, list[str]] = {}
     for name, version in versions.items():
         by_version.setdefault(version, []).append(name)
@@ -72,21 +71,19 @@ def notes_on_versions(versions: Mapping[str, str]) -> list[str]:
 
 
 def left_behind(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
-    """Names of living nodes that cannot work together with this version, as they agree on owners in another
-    way.
+    """Return the running nodes whose release uses an incompatible protocol to elect primaries.
 
-    A shard with nodes of both kinds would get two primaries. Versions that can work together say which they
-    are.
+    A shard that mixed both protocols would get two primaries. Compatible releases record their version.
     """
     records = _living_records(directory, config)
     return [name for name, record in records if "run_id" in record and "version" not in record]
 
 
 def check_successor(directory: ClusterDirectory, config: ClusterConfig) -> None:
-    """Check that this version can replace the running ones, and read the files that they write.
+    """Check that this version can replace the running processes and read their files.
 
     Raises:
-        InputError: it cannot; the text says why.
+        InputError: the versions are incompatible; the message gives the reason.
     """
     check_living(directory, config)
     if problem := problem_of_state(directory, config):
@@ -94,7 +91,7 @@ def check_successor(directory: ClusterDirectory, config: ClusterConfig) -> None:
 
 
 def check_living(directory: ClusterDirectory, config: ClusterConfig) -> None:
-    """Check that this version can replace the living processes; raises InputError."""
+    """Raise `InputError` if this version cannot replace the running processes."""
     if old := left_behind(directory, config):
         down, up = (command_words(command, directory.path) for command in ("down", "up"))
         raise InputError(
@@ -107,8 +104,9 @@ def check_living(directory: ClusterDirectory, config: ClusterConfig) -> None:
 
 
 def unreadable(record: Mapping[str, Any]) -> str:
-    """The file that a process writes, according to its record, and this version cannot read; empty if there
-    is none."""
+    """Describe a file that the recorded process writes in a format too new for this version; empty if there
+    is none.
+    """
     written = record.get("formats", {})
     for file, known in FORMATS.items():
         if (version := written.get(file, 0)) > known:

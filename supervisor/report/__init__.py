@@ -1,1 +1,1 @@
-"""The state of a cluster at one moment, as data and as a table."""
+"""The status report of a cluster, as data and as a table."""

@@ -1,4 +1,4 @@
-"""How each kind of client connects to a cluster, as `up` shows it."""
+"""The connection instructions that `up` prints for each kind of client."""
 
 import shlex
 from collections.abc import Mapping
@@ -9,17 +9,17 @@ from pycluster.supervisor.advice import memcached_address, plain_url, shown_host
 from pycluster.supervisor.report.report import ClusterReport
 
 _OUR_NAMES = {"cacert": "ssl_ca_certs", "cert": "ssl_certfile", "key": "ssl_keyfile"}
-"""The options of clients in Python by redis-cli's names for them."""
+"""Maps redis-cli's TLS option names to the keyword arguments of the Python clients."""
 
 
 @attrs.frozen(kw_only=True)
 class Credentials:
-    """What clients on this host need.
+    """The connection requirements for clients on this host.
 
     Attributes:
-        needs_password: Whether they have to log in.
-        tls_files: Files for TLS (``client_files``); None if they do not use it.
-        metrics_port: Where a browser finds /metrics; 0: nowhere.
+        needs_password: Whether clients must authenticate.
+        tls_files: The TLS files from `client_files`; None without TLS.
+        metrics_port: The port that serves /metrics; 0 if disabled.
     """
 
     needs_password: bool = False
@@ -28,7 +28,9 @@ class Credentials:
 
 
 def how_to_connect(report: ClusterReport, needed: Credentials) -> str:
-    """The command to type next; it asks for a password, so that none is shown here or kept by a shell."""
+    """Return copyable connection commands. They prompt for the password, to keep it out of the output and
+    shell history.
+    """
     host, port = report.nodes[0].host, report.nodes[0].port
     shown = "127.0.0.1" if host in ("0.0.0.0", "*") else "::1" if host == "::" else host
     host_option = "" if shown == "127.0.0.1" else f"-h {shown} "

@@ -1,4 +1,4 @@
-"""The databases behind a plain port: the number of keys in each, and of commands that it gets."""
+"""Key counts and command rates of the databases behind a plain port."""
 
 from collections.abc import Mapping
 
@@ -9,8 +9,7 @@ from pycluster.runtime import clock
 
 @attrs.frozen(kw_only=True)
 class DatabaseState:
-    """A node's figures about one database: keys, how many of them expire, and commands since the process
-    began."""
+    """One database's counters: keys, keys with an expiry, and commands since the process started."""
 
     keys_count: int = 0
     expires_count: int = 0
@@ -19,7 +18,7 @@ class DatabaseState:
 
 @attrs.frozen(kw_only=True)
 class DatabaseReport:
-    """The keys of one database, how many of them expire, and commands a second since the last look."""
+    """One database's keys, keys with an expiry, and commands per second since the previous sample."""
 
     number: int
     keys_count: int
@@ -28,7 +27,7 @@ class DatabaseReport:
 
 
 def parse_databases(fields: Mapping[str, str]) -> dict[int, DatabaseState]:
-    """Read INFO keyspace and INFO databases; raises ValueError."""
+    """Parse INFO keyspace and INFO databases. Raise `ValueError` for a malformed field."""
     found: dict[int, DatabaseState] = {}
     for name, text in fields.items():
         number, _, rest = name.removeprefix("db").partition("_")
@@ -44,8 +43,7 @@ def parse_databases(fields: Mapping[str, str]) -> dict[int, DatabaseState]:
 
 
 class LoadMeter:
-    """Measures the load of databases as the difference between two looks; the first one covers the node's
-    life."""
+    """Computes per-database command rates from consecutive samples. The first covers the node's uptime."""
 
     def __init__(self) -> None:
         self._known: dict[str, tuple[int, Mapping[int, DatabaseState]]] = {}
@@ -53,7 +51,7 @@ class LoadMeter:
     def read(
         self, run: str, databases: Mapping[int, DatabaseState], uptime_s: float
     ) -> tuple[DatabaseReport, ...]:
-        """The load of a node's databases; ``run`` identifies its process."""
+        """Return the rates of a node's databases. `run` identifies the node's process."""
         now_ms = clock.monotonic_ms()
         since_ms, before = self._known.get(run, (now_ms - int(uptime_s * 1_000), {}))
         self._known[run] = (now_ms, databases)
@@ -63,7 +61,7 @@ class LoadMeter:
                 number=number,
                 keys_count=state.keys_count,
                 expires_count=state.expires_count,
-                # CONFIG RESETSTAT may have set it back.
+                # CONFIG RESETSTAT may have reset the counter.
                 commands_per_s=round(
                     max(state.commands_count - before.get(number, DatabaseState()).commands_count, 0)
                     / seconds,
@@ -75,7 +73,7 @@ class LoadMeter:
 
 
 def describe_database(plain_port: int, database: DatabaseReport) -> str:
-    """A line about a database for `status`."""
+    """Format a database's line for `status`."""
     keys = "1 key" if database.keys_count == 1 else f"{database.keys_count} keys"
     expires = f" ({database.expires_count} with an expiry)" if database.expires_count else ""
     load = f"{database.commands_per_s:.0f} commands/s"

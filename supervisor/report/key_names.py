@@ -1,22 +1,23 @@
-"""Names of keys for people: they are users' bytes, and may be anything."""
+"""Formats key names, which are arbitrary bytes, for display."""
 
 
 def shown(name: str, *, width: int | None = None) -> str:
-    """A name in one line that says exactly what it is.
+    """Format a key name unambiguously on one line.
 
     Args:
-        name: The key's bytes as text, as ``surrogateescape`` has them.
-        width: Characters that there is room for; what is longer ends with ``…``.
+        name: The key, decoded with `surrogateescape`.
+        width: The maximum display width. Longer names are truncated with `…`.
+
     Returns:
-        The name with all that is not printable as ``\\x0a``, and with backslashes doubled, so that no other
-        name looks the same.
+        The name with unprintable bytes escaped like `\\x0a` and with backslashes doubled, so that different
+        keys never look alike.
     """
     text = "".join(map(_shown, name[: None if width is None else width + 1]))
     if width is None:
         return text
     from rich.cells import cell_len, set_cell_size
 
-    # Characters of East Asia take two places.
+    # East Asian characters are two cells wide.
     return text if cell_len(text) <= width else f"{set_cell_size(text, width - 1)}…"
 
 

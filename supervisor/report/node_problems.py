@@ -1,4 +1,4 @@
-"""What is wrong with a node that serves, according to its INFO. No I/O."""
+"""Derives the problems of a running node from its INFO fields. No I/O."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -6,23 +6,29 @@ from collections.abc import Iterator, Mapping
 _DATABASE = re.compile(r"db\d+")
 MEMORY_LEFT_BYTES_MAX = 1024 * 1024
 MEMORY_LEFT_SHARE_MAX = 0.01
-"""A node at its limit has up to this share left, as the memory of clients counts as well."""
+"""A full node may have up to this fraction of its limit free, as client buffers also count towards the
+limit.
+"""
 EVICTING_MS_MAX = 1_000
-"""How long a node that can evict keys may be above its limit before it counts as one that cannot."""
+"""How long a node with an evicting policy may exceed its limit before it is considered unable to evict."""
 CLEAR_GAIN = 3.0
-"""Percentage points by which another choice has to raise the hit rate to be worth a word."""
+"""The minimum hit rate gain, in percentage points, for which a change is recommended."""
 _ADVICE = "advice_hit_rate_"
 LINK_PROBLEM_S = 5
-"""How long a replica may be behind, or without its primary, as after a restart or with a large value."""
+"""How long a replica may lag or be disconnected unreported, as happens after a restart or with a large
+value.
+"""
 
 
 def disk_problem(fields: Mapping[str, str]) -> str:
-    """What the node could not write the last time it tried; empty if all is well."""
+    """Describe the node's failed disk writes; empty if the last attempts succeeded."""
     return " and ".join(_disk_problems(fields))
 
 
 def memory_problem(fields: Mapping[str, str]) -> str:
-    """Why a primary refuses writes: it is at its limit, and has no keys that it may evict."""
+    """Describe a primary that refuses writes because it is full and has no evictable keys; empty
+    otherwise.
+    """
     limit_bytes = int(fields.get("maxmemory", "0"))
     if not limit_bytes or fields.get("role") != "master":
         return ""
@@ -31,8 +37,8 @@ def memory_problem(fields: Mapping[str, str]) -> str:
         int(_parts(value).get("expires", "0")) for name, value in fields.items() if _DATABASE.fullmatch(name)
     )
     if policy.startswith("allkeys-") or (policy.startswith("volatile-") and has_expiring):
-        # Which of its keys are protected is only known to the node. A limit that was lowered takes it time
-        # as well, but then it refuses nothing.
+        # Only the node knows which keys are protected. Evicting down to a lowered limit also takes time, but
+        # causes no OOM errors.
         is_stuck = int(fields.get("current_eviction_exceeded_time", "0")) >= EVICTING_MS_MAX
         is_full, reason = is_stuck and "errorstat_OOM" in fields, "no key is left that may be evicted"
     else:
@@ -47,7 +53,7 @@ def memory_problem(fields: Mapping[str, str]) -> str:
 
 
 def memory_advice(fields: Mapping[str, str]) -> str:
-    """What would let a cache find clearly more of the requested keys; empty if nothing is known to."""
+    """Recommend a policy or more memory if that would clearly raise the hit rate; empty otherwise."""
     if "advice_hit_rate" not in fields:
         return ""
     present = float(fields["advice_hit_rate"])
@@ -58,7 +64,7 @@ def memory_advice(fields: Mapping[str, str]) -> str:
     ways = [(rate, f"with maxmemory-policy {name}") for name, rate in policies.items()]
     rate, way = max(ways, default=(0.0, ""))
     if rate < present + CLEAR_GAIN:
-        # A policy costs nothing.
+        # Suggest more memory only if no policy helps, as a policy change is free.
         rate, way = rates.get("memory_125", 0.0), "with a quarter more memory"
     if rate < present + CLEAR_GAIN:
         return ""
@@ -66,7 +72,7 @@ def memory_advice(fields: Mapping[str, str]) -> str:
 
 
 def link_problem(fields: Mapping[str, str]) -> str:
-    """That the link with the primary makes no progress, or that with a replica; empty if all is well."""
+    """Describe stalled replication from the node's primary or to its replicas; empty if there is none."""
     return " and ".join(_link_problems(fields))
 
 
@@ -76,7 +82,7 @@ def _disk_problems(fields: Mapping[str, str]) -> Iterator[str]:
     if fields.get("aof_last_write_status") == "err":
         yield "cannot write its append-only file"
     elif fields.get("aof_last_bgrewrite_status") == "err" and fields.get("aof_enabled") == "1":
-        # Before the first time, that file is of no use, however well writes are logged.
+        # Until the first rewrite succeeds, the AOF is unusable even if appends succeed.
         yield "could not rewrite its append-only file"
 
 

@@ -1,4 +1,4 @@
-"""The conversation in which a node describes itself and the cluster. No I/O."""
+"""The status probe that fetches a node's state and its view of the cluster. No I/O."""
 
 from collections.abc import Mapping
 
@@ -16,7 +16,7 @@ from pycluster.supervisor.report.node_problems import (
     memory_problem,
 )
 
-# Replies beyond this are no answer to CLUSTER NODES, even with a thousand nodes and scattered slots.
+# Larger than any valid CLUSTER NODES reply, even with a thousand nodes and fragmented slots.
 REPLY_BYTES_MAX = 4 * 1024 * 1024
 REPLIES = 3
 _INFO = (
@@ -35,15 +35,15 @@ _INFO_PLAIN = (*_INFO, "databases")
 
 
 class ProbeError(Exception):
-    """The node cannot be reached, or gives an invalid answer."""
+    """The node is unreachable or sent an invalid reply."""
 
 
 @attrs.frozen(kw_only=True)
 class NodeRole:
-    """One line of CLUSTER NODES; a replica behind a plain port knows only the port of its primary.
+    """One line of CLUSTER NODES. A replica behind a plain port knows only its primary's port.
 
-    ``address`` is ``host:port``, as clients are told. ``is_heard`` is False if nobody knows whether the node
-    is up.
+    `address` is the `host:port` advertised to clients. `is_heard` is False if the node's link is
+    disconnected, so that its health is unknown.
     """
 
     node_id: str
@@ -57,15 +57,15 @@ class NodeRole:
 
     @property
     def slot_count(self) -> int:
-        """Number of slots the node owns."""
+        """The number of slots that the node owns."""
         return sum(end - start + 1 for start, end in self.slots)
 
 
 @attrs.frozen(kw_only=True)
 class ReplicationState:
-    """How far a node's data is, in bytes of its shard's stream; ``link`` is that of a replica.
+    """A node's replication offset in bytes, and the state of its link to the primary.
 
-    ``link`` is ``up``, ``sync`` while the primary sends all its data, or ``down``; None in a primary.
+    `link` is `up`, `sync` during a full sync, or `down`. It is None for a primary.
     """
 
     offset: int
@@ -74,18 +74,26 @@ class ReplicationState:
 
 @attrs.frozen(kw_only=True)
 class NodeReply:
-    """A node's answer: whether the cluster serves, who the node is, who the others are, and how far its data
-    is.
+    """A node's reply to the status probe.
 
-    ``is_loading``: it reads its files, which may take long. ``is_saving``: it writes them.
-    ``awaits_replicas``: it is about to end. ``disk_problem``: what it could not write the last time it tried;
-    empty if all is well. ``memory_problem``: that it refuses writes for lack of memory.
-    ``memory_advice``: what would let it find more keys. ``link_problem``:
-    that its link with the primary makes no progress, or that with a replica. ``not_run``: how many commands
-    of its primary it could not run. ``maxclients``: how many clients it accepts, 0 if it does not say.
-    ``databases`` are those behind a plain port, and ``uptime_s`` is how long the process has counted their
-    commands. ``charter_version`` is the newest that the node has heard of, 0 if it does not say.
-    ``used_bytes`` is what counts towards ``maxmemory_bytes``, which is 0 without a limit.
+    Attributes:
+        state_ok: Whether the node considers the cluster available.
+        myself: The node's own id.
+        roles: All nodes that it knows, by id.
+        is_loading: It is loading its files, which may take long.
+        is_saving: It is writing a snapshot or rewriting its AOF.
+        awaits_replicas: It is waiting for its replicas before a shutdown or switchover.
+        disk_problem: Describes failed disk writes, if any.
+        memory_problem: Describes why it refuses writes with OOM, if it does.
+        memory_advice: A change that would raise its hit rate, if any.
+        link_problem: Describes stalled replication, if any.
+        not_run: The number of replicated commands that it failed to execute.
+        maxclients: Its connection limit; 0 if not reported.
+        databases: The database counters of a node behind a plain port.
+        uptime_s: The period that the database counters cover.
+        charter_version: The newest cluster map version that it knows; 0 if not reported.
+        used_bytes: The memory that counts towards `maxmemory_bytes`.
+        maxmemory_bytes: Its memory limit; 0 for none.
     """
 
     state_ok: bool
@@ -110,9 +118,10 @@ class NodeReply:
 
 
 class Conversation:
-    """Sends CLUSTER INFO, CLUSTER NODES and INFO replication in one write; feed it the bytes that come back.
+    """A sans-I/O probe: send `request`, then pass the received bytes to `feed`.
 
-    A node behind a plain port knows nothing of clusters, so only INFO is used.
+    The request pipelines CLUSTER INFO, CLUSTER NODES and INFO. A node behind a plain port has no cluster
+    commands, so it is sent only INFO.
     """
 
     def __init__(self, *, is_plain: bool = False) -> None:
@@ -124,7 +133,9 @@ class Conversation:
         self.request = b"".join(map(pack_words, asked))
 
     def feed(self, data: bytes) -> NodeReply | None:
-        """The node's answer once all replies are in; raises ProbeError if a reply is invalid."""
+        """Return the parsed reply once it is complete, and None until then. Raise `ProbeError` if it is
+        invalid.
+        """
         self._received_bytes += len(data)
         if not data or self._received_bytes > REPLY_BYTES_MAX:
             raise ProbeError("the node closed the connection" if not data else "the reply is too long")
@@ -151,10 +162,11 @@ class Conversation:
 
 
 def parse_reply(info: str, nodes: str, replication: str) -> NodeReply:
-    """Read the texts of the three replies; ``replication`` has more sections of INFO around it.
+    """Parse the replies to CLUSTER INFO, CLUSTER NODES and INFO. `replication` holds all requested INFO
+    sections.
 
     Raises:
-        ProbeError: they do not have that form.
+        ProbeError: a reply is malformed.
     """
     roles = {role.node_id: role for role in map(_parse_line, lines_of(nodes))}
     myself = next((role.node_id for role in roles.values() if "myself" in role.flags), None)
@@ -165,7 +177,9 @@ def parse_reply(info: str, nodes: str, replication: str) -> NodeReply:
 
 
 def parse_plain(info: str) -> NodeReply:
-    """Read the reply of a node behind a plain port, which knows itself and its primary; raises ProbeError."""
+    """Parse the INFO of a node behind a plain port, which knows only itself and its primary. Raise
+    `ProbeError` if it is malformed.
+    """
     fields = info_fields(info)
     try:
         node_id, is_primary = fields["node_id"], fields["role"] == "master"
@@ -181,7 +195,7 @@ def parse_plain(info: str) -> NodeReply:
         flags=frozenset(),
         primary_port=primary_port,
     )
-    # A replica that has no primary yet has not heard of its place.
+    # A replica without a primary has not received its role yet.
     node_reply = _node_reply(is_primary or primary_port > 0, node_id, {node_id: role}, fields)
     return attrs.evolve(node_reply, databases=databases, uptime_s=int(fields.get("uptime_in_seconds", "0")))
 
@@ -223,7 +237,7 @@ def _parse_replication(fields: Mapping[str, str]) -> ReplicationState:
 
 def pack_words(words: tuple[str, ...]) -> bytes:
     """Encode a command in RESP."""
-    # hiredis annotates its argument as a tuple of one.
+    # The hiredis type stub declares a one-element tuple.
     packed: bytes = hiredis.pack_command(words)  # type: ignore[arg-type]
     return packed
 
@@ -232,7 +246,7 @@ def _parse_line(line: str) -> NodeRole:
     fields = line.split(" ")
     try:
         node_id, flags, primary_id = fields[0], frozenset(fields[2].split(",")), fields[3]
-        # A slot in brackets is on its way to or from another node; its owner lists it as owned as well.
+        # A bracketed slot is being migrated. Its owner also lists it among its slots.
         slots = tuple(_parse_range(text) for text in fields[8:] if text and not text.startswith("["))
     except (IndexError, ValueError) as exc:
         raise ProbeError(f"not a line of CLUSTER NODES: {line!r}") from exc

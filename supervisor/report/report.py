@@ -1,4 +1,4 @@
-"""The report on a cluster, as `status` shows it and `status --json` prints it."""
+"""The cluster report that `status` shows and `status --json` prints."""
 
 from collections.abc import Mapping
 from typing import Any, Self
@@ -15,17 +15,16 @@ from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 
 SERVING, SILENT, STARTING, RESTARTING, STOPPED = "serving", "silent", "starting", "restarting", "stopped"
 FAILED = "failed"
-"""The state of a failed node on another host, about which no more is known."""
+"""The state of a failed node on another host, for which no details are available."""
 CUT_OFF = "cut off"
-"""The state of a witness that hears too few others."""
+"""The state of a witness that cannot reach a quorum."""
 NOT_RUN = "could not run"
-"""The start of the `trouble` of a replica that has skipped commands of its primary."""
+"""The prefix of `trouble` for a replica that failed to execute replicated commands."""
 
 
 @attrs.frozen(kw_only=True)
 class Usage:
-    """What a process uses: percent of a core since the last look, bytes of resident memory, seconds of
-    life."""
+    """A process's CPU usage in percent of one core since the previous sample, resident memory and uptime."""
 
     cpu_percent: float
     memory_bytes: int
@@ -34,9 +33,9 @@ class Usage:
 
 @attrs.frozen(kw_only=True)
 class ProcessReport:
-    """A process of the tree; without a living process, ``pid`` and ``usage`` are None.
+    """A supervised process. `pid` and `usage` are None if it is not running.
 
-    ``trouble`` says why the previous process ended, if that may happen again.
+    `trouble` is the reason why the previous process exited, if that failure may recur.
     """
 
     pid: int | None
@@ -48,21 +47,28 @@ class ProcessReport:
 
 @attrs.frozen(kw_only=True)
 class NodeReport:
-    """A node: its identity, its data, and its process. ``role`` is None while it is not known.
+    """A node's identity, data and process. Values that are unknown are None.
 
-    ``link`` of a replica with its primary is ``up``, ``sync`` or ``down``. ``offset`` is how far the node's
-    data is, in bytes of its shard's stream, and ``lag_bytes`` how much a replica lacks of its primary's data.
-    They are None where they are not known. ``disk_problem`` says what the node could not write the last time
-    it tried; it is empty if all is well. ``memory_problem`` says that it refuses writes, and
-    ``memory_advice`` what would let it find more keys. ``link_problem``
-    says that its link with the primary makes no progress, or that with a replica. ``maxclients`` is how many
-    clients it accepts, 0 if unknown. ``leads_since_unix_ms`` and ``leads_because`` say since when a primary
-    leads, and why. ``died_in`` is the command in which a process of the node last died, and ``died_unix_ms``
-    when. ``plain_port`` is the one in front of the node's shard, and ``databases`` what a primary has there;
-    it is 0 in a node of the shards with slots. ``trouble`` is that of its process, or what it could not run.
-    ``lost_bytes`` is what a primary's shard has lost in the changes of owner of the last day, the last of it
-    at ``lost_unix_ms``.
-    ``used_bytes`` is what counts towards ``maxmemory_bytes``, which is 0 without a limit.
+    Attributes:
+        link: A replica's link to its primary: `up`, `sync` or `down`.
+        offset: The replication offset in bytes.
+        lag_bytes: How far a replica is behind its primary.
+        disk_problem: Describes failed disk writes, if any.
+        memory_problem: Describes why the node refuses writes with OOM, if it does.
+        memory_advice: A change that would raise the hit rate, if any.
+        link_problem: Describes stalled replication, if any.
+        maxclients: The connection limit; 0 if unknown.
+        leads_since_unix_ms: When the node became primary.
+        leads_because: Why the node became primary.
+        lost_bytes: The writes that a primary's shard lost in failovers during the last day.
+        lost_unix_ms: The time of the latest such loss.
+        died_in: The command that the node was executing when it last crashed.
+        died_unix_ms: The time of that crash.
+        plain_port: The plain port of the node's shard; 0 for a shard with slots.
+        databases: The databases of a primary behind a plain port.
+        trouble: The process's `trouble`, or a message about replicated commands that failed.
+        used_bytes: The memory that counts towards `maxmemory_bytes`.
+        maxmemory_bytes: The memory limit; 0 for none.
     """
 
     name: str
@@ -101,8 +107,7 @@ class NodeReport:
 
     @property
     def slot_text(self) -> str:
-        """The slots as ranges, such as ``0-5460``; for a primary without slots, the port in front of its
-        data."""
+        """The slot ranges, such as `0-5460`, or the plain port of a primary that serves one."""
         if self.plain_port and self.role == "primary":
             return f"port {self.plain_port}"
         return " ".join(str(start) if start == end else f"{start}-{end}" for start, end in self.slots)
@@ -110,7 +115,9 @@ class NodeReport:
 
 @attrs.frozen(kw_only=True)
 class WaitReport:
-    """Slots that cannot be written to, as ``0-5460``, or data behind a plain port, and what they wait for."""
+    """Slots (such as `0-5460`) or a plain port that cannot accept writes, and the event that they are waiting
+    for.
+    """
 
     slots: str
     waits_for: str
@@ -123,14 +130,19 @@ class WaitReport:
 
 @attrs.frozen(kw_only=True)
 class ClusterReport:
-    """One host's part of a cluster, and what is known there of the nodes ``elsewhere``.
+    """The state of one host's part of a cluster, and its view of the other hosts.
 
-    ``supervisor_pid`` is None if there is no supervisor; one that exists and is silent does not ``answer``.
-    ``versions`` are those of pycluster that this host's processes run, by name, and the other hosts.
-    ``hosts_away`` are those that the others do not hear. ``backup_problem`` says why the last backup by
-    schedule failed, if it did. ``memcached_ports`` are for memcached's clients. ``unix_sockets`` is the
-    folder of the sockets beside the ports of this host; empty: there are none, or they are another's.
-    ``replication_stalls`` describe shards that accept writes although running replicas do not receive them.
+    Attributes:
+        supervisor_pid: None if no supervisor is running.
+        supervisor_answers: False if the supervisor is running but unresponsive.
+        elsewhere: The nodes on other hosts.
+        versions: The pycluster version of each local process and of each other host, by name.
+        hosts_away: The unreachable hosts.
+        backup_problem: The error of the last scheduled backup, if it failed.
+        memcached_ports: The ports for memcached clients.
+        unix_sockets: The directory of the nodes' Unix sockets; empty if there are none or they belong to
+            another cluster.
+        replication_stalls: Describes shards that accept writes although running replicas do not receive them.
     """
 
     cluster_id: str
@@ -152,12 +164,12 @@ class ClusterReport:
 
     @property
     def state(self) -> str:
-        """``ok``, ``degraded`` or ``down``.
+        """The overall health: `ok`, `degraded` or `down`.
 
-        ``ok``: every node serves, has memory for writes, can write to its disk and follows its primary; every
-        slot and plain port can be written to; every host is there; and a supervisor would restart what dies.
-        ``degraded``: some of that. ``down``: no node is known to serve, or this host has no nodes and its bus
-        is stopped or partitioned.
+        `ok` requires that every node is serving without memory, disk or replication problems, that every slot
+        and plain port accepts writes, that every host is reachable, and that a supervisor is running. `down`
+        means that no node is known to be serving, or that this host has no nodes and its bus is stopped or
+        partitioned. Anything else is `degraded`.
         """
         everywhere = (*self.nodes, *self.elsewhere)
         has_faults = bool(self.hosts_away or self.waits or self.replication_stalls)
@@ -177,7 +189,7 @@ class ClusterReport:
 
     @property
     def is_served(self) -> bool:
-        """Whether every slot and plain port has a primary that serves."""
+        """Whether every slot and plain port has a serving primary."""
         primaries = [
             node
             for node in (*self.nodes, *self.elsewhere)
@@ -188,21 +200,21 @@ class ClusterReport:
 
     @property
     def plain_ports(self) -> set[int]:
-        """The ports by which shards without slots are known."""
+        """The ports that identify this host's shards without slots."""
         return {node.plain_port for node in self.nodes if node.plain_port}
 
     @property
     def redis_ports(self) -> list[int]:
-        """The ports for clients of Redis that know nothing of clusters."""
+        """The plain ports for Redis clients, excluding memcached-only ports."""
         return sorted(self.plain_ports - {each.port for each in self.memcached_ports})
 
     def to_plain(self) -> dict[str, Any]:
-        """The report as JSON (and CBOR) can carry it."""
+        """Convert to a dict that can be encoded as JSON or CBOR."""
         return {"state": self.state, **attrs.asdict(self)}
 
     @classmethod
     def from_plain(cls, fields: Mapping[str, Any]) -> Self:
-        """Read what :meth:`to_plain` wrote."""
+        """Build a report from the output of `to_plain`."""
         values = _known(cls, fields)
         bus = _known(ProcessReport, values.pop("bus"))
         usage = bus.pop("usage")
@@ -225,7 +237,7 @@ def _node_from_plain(fields: Mapping[str, Any]) -> NodeReport:
 
 
 def _known(kind: type[attrs.AttrsInstance], fields: Mapping[str, Any]) -> dict[str, Any]:
-    """The fields that a class has; a supervisor of a later version may send more."""
+    """Drop the fields that `kind` does not define, as a newer supervisor may send more."""
     names = {field.name for field in attrs.fields(kind)}
     return {name: value for name, value in fields.items() if name in names}
 
@@ -236,13 +248,14 @@ def node_reports(
     node_replies: Mapping[str, NodeReply],
     loads: LoadMeter,
 ) -> tuple[NodeReport, ...]:
-    """Put together what is known of every node that is not being removed.
+    """Build the report of every local node that is not being removed.
 
     Args:
-        config: The cluster.
-        processes: By node id; every node has one.
-        node_replies: The answers of the nodes, by node id. A node's answer about itself counts most.
-        loads: Knows what databases had done at the last look.
+        config: The cluster configuration.
+        processes: The process of every node, by node id.
+        node_replies: The probe replies by node id. A node's own reply takes precedence over what others
+            report about it.
+        loads: Holds the database counters of the previous sample.
     """
     return tuple(
         _node_report(config, plan, processes[plan.node_id], node_replies, loads)
@@ -251,7 +264,7 @@ def node_reports(
 
 
 def reports_elsewhere(config: ClusterConfig, node_replies: Mapping[str, NodeReply]) -> tuple[NodeReport, ...]:
-    """The nodes on other hosts, according to the nodes that answered."""
+    """Build the reports of the nodes on other hosts from the local nodes' replies."""
     here = {plan.node_id: plan.name for plan in config.staying_nodes}
     roles = {
         node_id: role for node_reply in node_replies.values() for node_id, role in node_reply.roles.items()
@@ -319,7 +332,7 @@ def _node_report(
         uptime_s=process.usage.uptime_s if process.usage else None,
         link=mine.link if mine else None,
         offset=mine.offset if mine else None,
-        # The primary was asked at another moment: what it has had since is no lag.
+        # The two offsets were sampled at different times, so the difference may be negative.
         lag_bytes=max(primary.offset - mine.offset, 0) if is_comparable and primary and mine else None,
         plain_port=plan.plain_port,
         databases=_databases(node_reply, process, loads),
@@ -337,11 +350,11 @@ _SAID = (
     "maxmemory_bytes",
     "maxmemory_policy",
 )
-"""What a report has as the node says it."""
+"""The fields that are copied unchanged from `NodeReply` to `NodeReport`."""
 
 
 def _not_run(node_reply: NodeReply | None) -> str:
-    """The commands of its primary that a replica could not run."""
+    """Describe the replicated commands that a replica failed to execute, if any."""
     if node_reply is None or not node_reply.not_run:
         return ""
     return f"{NOT_RUN} {node_reply.not_run} commands of its primary; its log names them"
@@ -350,7 +363,7 @@ def _not_run(node_reply: NodeReply | None) -> str:
 def _databases(
     node_reply: NodeReply | None, process: ProcessReport, loads: LoadMeter
 ) -> tuple[DatabaseReport, ...]:
-    """The databases of a primary behind a plain port."""
+    """Return the database reports of a primary behind a plain port."""
     if (
         node_reply is None
         or not node_reply.databases
@@ -361,7 +374,7 @@ def _databases(
 
 
 def _primary_of(config: ClusterConfig, role: NodeRole | None) -> NodePlan | None:
-    """The primary that a replica names."""
+    """Return a replica's primary if it is on this host."""
     if role is None or role.role == "primary":
         return None
     named = (role.primary_id, role.primary_port)
@@ -369,7 +382,7 @@ def _primary_of(config: ClusterConfig, role: NodeRole | None) -> NodePlan | None
 
 
 def _address_of(role: NodeRole | None, node_replies: Mapping[str, NodeReply]) -> str | None:
-    """The address of a replica's primary on another host; its id, if the address is not known."""
+    """Return the address of a replica's remote primary, or its id if the address is unknown."""
     if role is None or role.primary_id is None:
         return None
     named = (node_reply.roles.get(role.primary_id) for node_reply in node_replies.values())
@@ -387,13 +400,15 @@ def _role_of(node_id: str, node_replies: Mapping[str, NodeReply]) -> NodeRole | 
 
 
 class UsageMeter:
-    """Reads what processes use, and remembers the last reading of each, as CPU percent is a difference."""
+    """Measures the resource usage of processes. Keeps each previous sample to compute the CPU percentage."""
 
     def __init__(self) -> None:
         self._known: dict[int, psutil.Process] = {}
 
     def read(self, pid: int) -> Usage | None:
-        """What the process uses, None if it is gone; the first CPU percentage is over its whole life."""
+        """Return a process's usage, or None if it has exited. The first CPU percentage covers its whole
+        lifetime.
+        """
         process = self._known.get(pid)
         try:
             if process is None or not process.is_running():

@@ -9,15 +9,15 @@ import attrs
 from pycluster.runtime import clock
 from pycluster.supervisor.report.report import NodeReport
 
-# Slots in more pieces than fit here are counted instead of listed.
+# Slot ranges that are longer than this are shown as a count.
 SLOT_TEXT_MAX = 24
 
 
 @attrs.frozen
 class Column:
-    """A column's title and contents.
+    """A column's title and cell formatter.
 
-    If the table is too wide, columns whose ``dispensability`` is above 0 are left out, the highest first.
+    If the table is too wide, columns with a `dispensability` above 0 are dropped, highest first.
     """
 
     title: str
@@ -104,12 +104,12 @@ USAGE_COLUMNS = (
     Column("restarts", lambda node: str(node.restarts), 5),
     Column("uptime", _uptime, 8),
 )
-# Of COLUMNS while roles and slots are yet to be known: the longest that a new cluster has.
+# The initial widths of `COLUMNS`, before roles and slots are known: the widest values of a new cluster.
 WIDTHS_FIRST = (5, 16, 11, 7, 8)
 
 
 def table_lines(nodes: Sequence[NodeReport], columns: Sequence[Column], *, width: int | None) -> list[str]:
-    """Title and rows as lines of aligned columns, with as many columns as :func:`fitting` finds room for."""
+    """Format the header and rows as aligned lines, with the columns that `fitting` selects."""
     chosen = fitting(columns, nodes, width=width)
     rows = [
         [column.title for column in chosen],
@@ -122,8 +122,9 @@ def table_lines(nodes: Sequence[NodeReport], columns: Sequence[Column], *, width
 def fitting(
     columns: Sequence[Column], nodes: Sequence[NodeReport], *, width: int | None
 ) -> tuple[Column, ...]:
-    """The columns that fit on lines of ``width`` characters, and those that are always shown; None: all of
-    them."""
+    """Select the columns that fit in `width` characters, always keeping the mandatory ones. None
+    selects all.
+    """
     widths = {
         column: max(map(len, (column.title, *(column.cell(node) for node in nodes)))) for column in columns
     }
@@ -139,10 +140,10 @@ def fitting(
 
 
 def format_row(cells: Sequence[str], widths: Sequence[int]) -> str:
-    """Cells as one line of plain text."""
+    """Format cells as one aligned line."""
     return "  ".join(cell.ljust(width) for cell, width in zip(cells, widths, strict=True)).rstrip()
 
 
 def terminal_width() -> int | None:
-    """The width of standard output in characters; None if it is no terminal, where lines may be long."""
+    """Return the width of standard output in characters, or None if it is not a terminal."""
     return shutil.get_terminal_size().columns if sys.stdout.isatty() else None

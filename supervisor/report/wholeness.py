@@ -1,4 +1,4 @@
-"""Finds out whether a cluster can do without one more process for a while."""
+"""Checks whether a cluster has the redundancy to tolerate the restart of another process."""
 
 from collections.abc import Iterator, Mapping
 
@@ -14,13 +14,13 @@ LOADING = "loading"
 
 @attrs.frozen(kw_only=True)
 class Look:
-    """A cluster at one moment, as one of its hosts sees it.
+    """The state of a cluster at one moment, as seen from one host.
 
     Attributes:
         report: The state of this host's nodes.
-        charter: Tells whose copies count on all hosts; None if the bus is of the first version, which does
-            not say.
-        runs: The present runs of this host's nodes, by node id.
+        charter: The cluster map, with the in-sync sets of all hosts; None if the bus is from the first
+            release, which does not report it.
+        runs: The current incarnation of each local node, by node id.
         is_led: Whether there is a coordinator.
     """
 
@@ -31,7 +31,9 @@ class Look:
 
 
 def missing(look: Look) -> list[str]:
-    """The names of everything that is missing: nodes without all their data, and hosts that are away."""
+    """Return the names of the components that are not ready: unsynced nodes, unreachable hosts and the
+    coordinator.
+    """
     names = [node.name for node in look.report.nodes if not _is_whole(node)]
     if look.charter is not None:
         names += (f"host {name_of(host)}" for host in look.charter.hosts if host.is_out)
@@ -42,13 +44,12 @@ def missing(look: Look) -> list[str]:
 
 
 def missing_copies(look: Look, node_id: str) -> dict[str, bool]:
-    """The other copies of a node's shard that do not count: by name, and whether they are receiving data
-    now."""
+    """Map each other node of this node's shard that is out of sync to whether it is loading or syncing."""
     return _missing_of_shard(look, node_id, is_own=False)
 
 
 def missing_copy(look: Look, node_id: str) -> dict[str, bool]:
-    """The node's own copy, if it does not count: by name, and whether it is receiving data now."""
+    """If the node itself is out of sync, map its name to whether it is loading or syncing."""
     return _missing_of_shard(look, node_id, is_own=True)
 
 
@@ -69,7 +70,7 @@ def _missing_of_shard(look: Look, node_id: str, *, is_own: bool) -> dict[str, bo
 
 
 def lone_primaries(look: Look) -> list[str]:
-    """The names of this host's primaries from which no other node can take over."""
+    """Return the names of the local primaries that have no in-sync replica to fail over to."""
     if look.charter is None:
         return []
     alone = {shard.owner for shard in look.charter.shards if not shard.sync_set}
@@ -81,7 +82,9 @@ def _is_whole(node: NodeReport) -> bool:
 
 
 def _uncounted(look: Look, charter: Charter) -> Iterator[str]:
-    """Members that are neither the owner nor a copy that counts; a restarted node counts by its new run."""
+    """Yield the members that are neither primary nor in sync. A restarted node is judged by its new
+    incarnation.
+    """
     here = {node.node_id: node.name for node in look.report.nodes}
     for member in charter.members:
         if charter.hosts_by_id[member.host_id].is_out:
@@ -93,7 +96,7 @@ def _uncounted(look: Look, charter: Charter) -> Iterator[str]:
 def _counts(look: Look, charter: Charter, member: MemberRecord) -> bool:
     run_id = _counted_run(charter, member)
     if run_id is None:
-        # Of one that need not count, its own host sees whether it follows.
+        # For a node that need not be in the in-sync set, its own host checks the replication link.
         return stands_back(charter, member)
     return look.runs.get(member.node_id, run_id) == run_id
 

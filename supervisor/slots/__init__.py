@@ -1,1 +1,1 @@
-"""Moves slots to other shards for the command line: plans, costs and progress."""
+"""Slot migration for the command line: plans, cost estimates and progress."""

@@ -1,7 +1,8 @@
-"""Whether a node that evicts can make room for slots: some of its memory no policy frees.
+"""Estimates the non-evictable memory that a node needs to receive migrated slots.
 
-That is its replication backlog, protected keys, keys without an expiry under a ``volatile`` policy, and all
-keys that are still on their way. A move that needs more would empty the cache, and then fail.
+No policy can free the replication backlog, protected keys, keys without an expiry under a `volatile` policy,
+or keys that are still being imported. A migration that exceeds the limit with these would empty the cache and
+then fail.
 """
 
 from collections import Counter
@@ -25,7 +26,7 @@ PROTECT_SETTING = "eviction-protect"
 
 @attrs.frozen(kw_only=True)
 class Need:
-    """What a node has to hold at once, in bytes, however much it evicts."""
+    """The memory in bytes that a node must hold at once, however much it evicts."""
 
     kept: int
     arriving: int
@@ -33,7 +34,7 @@ class Need:
 
     @property
     def total(self) -> int:
-        """All of it; tables and buffers come on top."""
+        """The sum, excluding hash tables and buffers."""
         return self.kept + self.arriving + self.backlog
 
 
@@ -44,17 +45,17 @@ def need_of(
     memory: Mapping[ShardId, Memory],
     keys: Sequence[int],
 ) -> Need:
-    """What a shard needs for its part in these portions, judged by samples of keys; blocks.
+    """Estimate by sampling keys how much non-evictable memory `target` needs for these transfers. Blocks.
 
     Raises:
-        SupervisorError: a primary does not answer.
+        SupervisorError: a primary does not respond.
     """
     own = memory[target.shard_id]
     is_kept = _rule_of(target, own)
     by_id = {shard.shard_id: shard for shard in shards}
 
     def sizes(shard: Shard, slots: Sequence[SlotRange]) -> tuple[int, int]:
-        """Bytes of these slots, and those of them that the target would not evict."""
+        """Return the size of these slots in bytes, and the part that the target would never evict."""
         size = memory[shard.shard_id].data * key_count(slots, keys) // max(key_count(shard.slots, keys), 1)
         return size, round(size * _kept_share(shard, slots, keys, is_kept)) if is_kept else 0
 
@@ -69,7 +70,9 @@ def need_of(
 
 
 def _rule_of(shard: Shard, memory: Memory) -> Callable[[str, bool], bool] | None:
-    """Says by a key's name, and whether it expires, that a primary never evicts it; None: it evicts all."""
+    """Return a predicate `(name, expires)` for the keys that a primary never evicts, or None if it can evict
+    any key.
+    """
     [reply] = ask_primary(shard, [("CONFIG", "GET", PROTECT_SETTING)])
     patterns = [matcher(_bytes(word)) for word in split_words(str(fields_of(reply).get(PROTECT_SETTING, "")))]
     if not (patterns or memory.evicts_only_expiring):
@@ -85,12 +88,12 @@ def _rule_of(shard: Shard, memory: Memory) -> Callable[[str, bool], bool] | None
 def _kept_share(
     shard: Shard, slots: Sequence[SlotRange], keys: Sequence[int], is_kept: Callable[[str, bool], bool]
 ) -> float:
-    """Which share of the memory of these slots is never evicted, 0 to 1."""
+    """Estimate the non-evictable fraction, from 0 to 1, of the memory of these slots."""
     wanted = [
         ("CLUSTER", "GETKEYSINSLOT", str(slot), str(count)) for slot, count in _spread(slots, keys).items()
     ]
     names = [str(name) for reply in ask_primary(shard, wanted) if isinstance(reply, list) for name in reply]
-    # A name that is no text has not come back as it is, and may be of another slot.
+    # A binary name was altered by decoding, and may now hash to another slot.
     names = [name for name in names if "\ufffd" not in name and name.isprintable()]
     replies = ask_primary(
         shard, [each for name in names for each in (("MEMORY", "USAGE", name), ("PTTL", name))]
@@ -103,7 +106,7 @@ def _kept_share(
 
 
 def _spread(slots: Sequence[SlotRange], keys: Sequence[int]) -> dict[int, int]:
-    """How many keys of which slot make a sample, in which each key is as likely as any other."""
+    """Return how many keys to sample from each slot, in proportion to its key count."""
     each_slot, total = [slot for each in slots for slot in each], max(key_count(slots, keys), 1)
     ends = [0, *(count * SAMPLE_KEYS // total for count in accumulate(keys[slot] for slot in each_slot))]
     return {

@@ -1,4 +1,4 @@
-"""A change of who has which slots, from its plan to its report; several commands make one."""
+"""Validates, executes and reports a slot migration plan, for the commands that move slots."""
 
 import json
 from collections.abc import Mapping, Sequence
@@ -25,7 +25,7 @@ from pycluster.supervisor.slots.slot_costs import Memory, memory_of, shortages
 
 @attrs.define
 class SlotChange:
-    """The shards at the beginning of a command, and the changes that it makes."""
+    """The shard layout and key counts at the start of a command, and the operations on a migration plan."""
 
     directory: ClusterDirectory
     shards: tuple[Shard, ...]
@@ -34,15 +34,19 @@ class SlotChange:
 
     @classmethod
     def begin(cls, directory: ClusterDirectory, config: ClusterConfig) -> Self:
-        """Ask the nodes for the present state; blocks. Raises InputError if there are no shards, and
-        SupervisorError."""
+        """Query the current shards and key counts. Blocks.
+
+        Raises:
+            InputError: this host has no nodes.
+            SupervisorError: a query failed.
+        """
         if not config.nodes:
             raise InputError("this host has no nodes: give the command on one that has")
         shards = ask_shards(config)
         return cls(directory, shards, count_keys(shards), rules_of(config.settings)["ack_replicas"])
 
     def weighted_shards(self, weights: dict[str, float] | None = None) -> list[WeightedShard]:
-        """The shards in the form of the planner; weights are by the names of primaries."""
+        """Convert the shards to the planner's input. `weights` is keyed by primary name."""
         return [
             WeightedShard(
                 shard_id=shard.shard_id, slots=shard.slots, weight=(weights or {}).get(shard.primary, 1.0)
@@ -52,18 +56,18 @@ class SlotChange:
 
     @property
     def names(self) -> dict[str, str]:
-        """The names of primaries by their shards."""
+        """The name of each shard's primary, by shard id."""
         return {shard.shard_id: shard.primary for shard in self.shards}
 
     def lines(self, transfers: Sequence[Transfer]) -> list[str]:
-        """A plan as text for people."""
+        """Format a plan as text, one line per transfer."""
         names = self.names
         return [
             f"{names[each.source]} to {names[each.target]}: {slot_text(each.slots)}" for each in transfers
         ]
 
     def to_plain(self, transfers: Sequence[Transfer], **more: Any) -> str:
-        """A plan as JSON, with further fields."""
+        """Format a plan as JSON, with the additional fields in `more`."""
         names = self.names
         plan = [
             {
@@ -87,8 +91,7 @@ class SlotChange:
                 )
 
     def check_room(self, transfers: Sequence[Transfer]) -> None:
-        """Raises InputError if a node would refuse writes for lack of memory, and prints what would be
-        evicted."""
+        """Raise `InputError` if a target would run out of memory, and warn about expected evictions."""
         memory = {shard.shard_id: memory_of(shard) for shard in self.shards}
         short = shortages(transfers, self.shards, memory, self.keys)
         for shard in self.shards:
@@ -105,7 +108,7 @@ class SlotChange:
     def _check_evictable(
         self, shard: Shard, transfers: Sequence[Transfer], memory: Mapping[ShardId, Memory]
     ) -> None:
-        """Raises InputError if a shard has no room even when it has evicted all that it can."""
+        """Raise `InputError` if a shard would exceed its limit even after evicting all that it can."""
         from pycluster.supervisor.slots.slot_moves import portions
 
         need = need_of(shard, portions(transfers), self.shards, memory, self.keys)
@@ -117,16 +120,17 @@ class SlotChange:
             )
 
     def carry_out(self, transfers: Sequence[Transfer], *, again: str) -> int:
-        """Move the slots, and return how many have moved; blocks.
+        """Migrate the slots and return how many have moved. Blocks.
 
-        After Ctrl-C, the command ends here.
+        Ctrl-C exits the command.
 
         Args:
-            transfers: What moves.
-            again: The command that continues the move.
+            transfers: The plan.
+            again: The command that resumes an incomplete migration.
+
         Raises:
-            InputError: a target lacks memory or replicas.
-            SupervisorError: not all have moved.
+            InputError: a target has too little memory or too few replicas.
+            SupervisorError: some slots did not move.
         """
         from pycluster.supervisor.slots.slot_moves import move
 
@@ -144,8 +148,9 @@ class SlotChange:
 
 
 def open_change(path: Path) -> tuple[SlotChange, ClusterConfig]:
-    """Open the cluster in a directory, and ask for its present state; raises InputError and
-    SupervisorError."""
+    """Open the running cluster in `path` and query its shards. Raise `InputError` or `SupervisorError` on
+    failure.
+    """
     directory, config = open_running_cluster(path)
     return SlotChange.begin(directory, config), config
 

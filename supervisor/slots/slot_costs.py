@@ -1,5 +1,4 @@
-"""Measures what slots cost their shards: keys and processor time, and whether there is memory for them
-elsewhere."""
+"""Measures the cost of slots in keys and CPU time, and whether target shards have the memory for them."""
 
 import time
 from collections import Counter
@@ -15,26 +14,26 @@ from pycluster.supervisor.look.shards import Shard, ask_primary
 from pycluster.supervisor.report.node_replies import info_fields
 
 MEASURED_S = 2.0
-"""How long the load is measured."""
+"""The duration of the load measurement."""
 IDLE_PART = 0.01
-"""Nodes that use less of a core than this are idle, and their load cannot be measured."""
+"""Below this average fraction of a core, the nodes are idle and their load cannot be measured."""
 
 
 def costs_of_keys(keys: Sequence[int]) -> list[int]:
-    """The number of keys as cost; an empty slot counts as one, since there may be keys in it tomorrow."""
+    """Use each slot's key count as its cost, plus one, as an empty slot may receive keys later."""
     return [count + 1 for count in keys]
 
 
 def costs_of_load(shards: Sequence[Shard], keys: Sequence[int]) -> list[int]:
-    """The processor time that each primary uses now as cost, spread over its keys; blocks.
+    """Measure each primary's CPU time and distribute it over its slots by key count. Blocks.
 
     Raises:
         InputError: the cluster is idle.
-        SupervisorError: a primary does not answer.
+        SupervisorError: a primary does not respond.
     """
     before = [_processor_s(shard) for shard in shards]
     time.sleep(MEASURED_S)
-    # A process that has begun meanwhile has used less than the one before.
+    # The counter restarts from zero if the process restarts during the measurement.
     used_s = [max(_processor_s(shard) - begun, 0.0) for shard, begun in zip(shards, before, strict=True)]
     if sum(used_s) < IDLE_PART * MEASURED_S * len(shards):
         raise InputError("the cluster is idle, so there is no load to go by: try --by keys or --by slots")
@@ -53,9 +52,9 @@ def _processor_s(shard: Shard) -> float:
 
 @attrs.frozen(kw_only=True)
 class Memory:
-    """The memory of a primary in bytes; ``limit`` is 0 if there is none.
+    """A primary's memory usage in bytes. `limit` is 0 if there is none.
 
-    ``backlog`` is what its replication backlog takes, which grows to ``backlog_max`` with what is written.
+    `backlog` is the current size of the replication backlog, which writes grow up to `backlog_max`.
     """
 
     used: int
@@ -68,7 +67,7 @@ class Memory:
 
 
 def memory_of(shard: Shard) -> Memory:
-    """Ask a shard's primary; blocks. Raises SupervisorError."""
+    """Query the memory usage of a shard's primary. Blocks; raises `SupervisorError` on failure."""
     fields = _info(shard, "memory", "replication")
     return Memory(
         used=int(fields["used_memory"]),
@@ -87,8 +86,9 @@ def shortages(
     memory: Mapping[ShardId, Memory],
     keys: Sequence[int],
 ) -> dict[ShardId, int]:
-    """How far shards would be above their memory limits in bytes, if keys are as large as others of their
-    shard."""
+    """Estimate by how many bytes each shard would exceed its memory limit, from the average key size of each
+    source.
+    """
     sizes = {
         shard.shard_id: memory[shard.shard_id].data / max(key_count(shard.slots, keys), 1) for shard in shards
     }
@@ -98,7 +98,7 @@ def shortages(
         gained[transfer.target] += size
         gained[transfer.source] -= size
     above = {
-        # What arrives is replicated, so it fills the backlog too.
+        # Imported data is replicated, so it also fills the backlog.
         shard_id: each.used + size + min(size, max(each.backlog_max - each.backlog, 0)) - each.limit
         for shard_id, size in gained.items()
         if size > 0 and (each := memory[shard_id]).limit
@@ -107,7 +107,7 @@ def shortages(
 
 
 def key_count(slots: Sequence[SlotRange], keys: Sequence[int]) -> int:
-    """How many keys these slots have; ``keys`` are those of each slot."""
+    """Return the number of keys in `slots`. `keys` holds the count of every slot."""
     return sum(sum(keys[each.start : each.end + 1]) for each in slots)
 
 

@@ -1,4 +1,4 @@
-"""Has the bus move slots with their data, shows the progress, and can stop between two portions."""
+"""Runs a slot migration through the bus, reports its progress, and supports cancellation between batches."""
 
 import signal
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
@@ -25,17 +25,18 @@ from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.progress import Progress
 
 PORTION_SLOTS = 1_024
-"""How many slots of a shard move at once: the source can free their memory before the next ones go, and what
-has moved stays moved if the rest is cancelled."""
+"""Slots per batch. Batching lets the source free memory as it goes, and completed batches survive a
+cancellation.
+"""
 ATTEMPTS_MAX = 20
 RETRY_S = 0.5
 NUMBER = 1
-"""There is only one request in the conversation."""
+"""The request id. Each connection carries only one request."""
 
 
 @attrs.frozen
 class Outcome:
-    """The result: ``problem`` is empty if all slots have moved, or the user has stopped the rest."""
+    """The result of a migration. `problem` is empty if it completed or the user cancelled it."""
 
     moved_count: int
     total_count: int
@@ -44,7 +45,7 @@ class Outcome:
 
 
 def portions(transfers: Sequence[Transfer]) -> tuple[Transfer, ...]:
-    """Split transfers into portions, each shard's in turn."""
+    """Split transfers into batches, interleaved round-robin."""
     pieces = (tuple(_pieces(transfer)) for transfer in transfers)
     return tuple(piece for each in zip_longest(*pieces) for piece in each if piece is not None)
 
@@ -52,22 +53,24 @@ def portions(transfers: Sequence[Transfer]) -> tuple[Transfer, ...]:
 def move(
     socket: Path, transfers: Sequence[Transfer], progress: Progress, names: Mapping[ShardId, str]
 ) -> Outcome:
-    """Move slots; blocks. Ctrl-C stops after the portion that is being decided, a second one at once.
+    """Migrate slots. Blocks. Ctrl-C cancels after the batch that is being committed; a second Ctrl-C aborts
+    immediately.
 
     Args:
-        socket: The bus's.
-        transfers: What moves.
-        progress: Shows the progress.
-        names: The shards' names for people.
+        socket: The path of the bus socket.
+        transfers: The plan.
+        progress: Receives progress updates.
+        names: The display names of the shards.
+
     Raises:
-        SupervisorError: the bus does not answer.
-        KeyboardInterrupt: there was a second signal.
+        SupervisorError: the bus does not respond.
+        KeyboardInterrupt: a second signal arrived.
     """
     return trio.run(_Mover(portions(transfers), progress, names).run, socket)
 
 
 class _Mover:
-    """One request to the bus."""
+    """The client side of one migration request to the bus."""
 
     def __init__(
         self, transfers: Sequence[Transfer], progress: Progress, names: Mapping[ShardId, str]
@@ -81,7 +84,7 @@ class _Mover:
         self._problem = self._lost = ""
 
     async def run(self, socket: Path) -> Outcome:
-        """Carry the request through to its end, even if the bus is replaced meanwhile."""
+        """Run the request to completion, even across bus restarts."""
         with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
             async with trio.open_nursery() as tasks:
                 tasks.start_soon(self._heed, signals, tasks.cancel_scope)
@@ -100,27 +103,27 @@ class _Mover:
         return Outcome(moved, total, "" if self._is_stopped else self._problem, self._is_stopped)
 
     async def _heed(self, signals: AsyncIterator[int], work: trio.CancelScope) -> None:
-        """Stop at the first signal; leave at once at the second, or if there is no bus that could stop."""
+        """Cancel the migration on the first signal. Abort on the second, or if the bus is not connected."""
         async for _signum in signals:
             self._is_abandoned, self._is_stopped = self._is_stopped, True
             if self._is_abandoned or self._frames is None:
                 work.cancel()
             else:
-                # The bus may have hung up in this moment.
+                # The bus may have just closed the connection.
                 with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
                     await self._frames.send(encode(CancelTransfer(number=NUMBER)))
 
     async def _ask(self, socket: Path) -> None:
-        """Ask one bus after the other, until one has said how the request ended."""
+        """Send the request, retrying after a lost connection until the bus reports the outcome."""
         for _ in range(ATTEMPTS_MAX):
             await self._converse(socket)
             if not self._lost or self._is_stopped:
                 return
-            # The supervisor starts another bus, which is asked for the same: what has moved has moved.
+            # The supervisor restarts the bus. The request is idempotent, so it is safe to resend.
             await trio.sleep(RETRY_S)
 
     async def _converse(self, socket: Path) -> None:
-        """Talk with one bus."""
+        """Send the request over a new connection and process the replies."""
         try:
             async with FrameStream(await trio.open_unix_socket(socket)) as frames:
                 await frames.send(encode(TransferSlots(number=NUMBER, transfers=self._transfers)))
@@ -132,7 +135,7 @@ class _Mover:
             self._frames = None
 
     async def _listen(self, frames: FrameStream) -> None:
-        """Read the bus's messages until the request, or the conversation, is over."""
+        """Process messages from the bus until the request ends or the connection is lost."""
         try:
             while (frame := await frames.receive()) is not None:
                 match decode(frame):

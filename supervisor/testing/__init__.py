@@ -1,1 +1,1 @@
-"""Servers and clusters for the test suites of users."""
+"""Temporary servers and clusters for users' test suites."""

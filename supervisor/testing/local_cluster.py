@@ -1,4 +1,4 @@
-"""A cluster for test suites: started by a ``with`` block, gone after it."""
+"""A temporary cluster for test suites, managed by a `with` block."""
 
 import json
 import os
@@ -23,34 +23,34 @@ from pycluster.supervisor.plan.ports import free_port_range
 from pycluster.supervisor.processes.tied import last_complaint, start_tied
 from pycluster.supervisor.report.report import ClusterReport, NodeReport
 
-# Longer than the supervisor takes to give up by itself and say why, however many nodes there are.
+# Longer than the supervisor's own startup timeout for any number of nodes, so that its error is reported.
 START_TIMEOUT_S = 150
 STOP_TIMEOUT_S = 35
-# How often other ports are tried when those that were free have been taken meanwhile.
+# How many port ranges are tried, as another process may take a free port before the cluster binds it.
 PORT_ATTEMPTS_MAX = 10
 
 
 class LocalCluster:
-    """A whole cluster on this machine, for as long as a ``with`` (or ``async with``) block lasts.
+    """A cluster on this machine that runs for the duration of a `with` or `async with` block.
 
-    Its processes end with the block, and also when this process dies without leaving it.
+    Its processes stop when the block exits, or if the calling process dies.
 
     Args:
-        nodes: Nodes in all; ``replicas`` of every primary are among them.
-        replicas: Replicas of every primary.
-        port: Port of the first node, the others follow; 0 finds a range that is free.
-        directory: Where the cluster's files are; None makes a temporary directory and removes it in the end.
-        maxmemory: Memory a node's data may take, such as ``100mb``; None leaves it unlimited.
-        plain_port: A port for programs that know nothing of clusters, with a shard of its own behind it; 0
-            finds one that is free, None leaves it out.
-        memcached_port: A port for memcached's clients, with a cache of its own behind it; 0 finds one that is
-            free, None leaves it out.
-        settings: Further options of Redis for all nodes, by name. Without ``save`` among them, a new cluster
-            has no save points, and one that is in ``directory`` already keeps its own.
+        nodes: The total number of nodes, including replicas.
+        replicas: The number of replicas per primary.
+        port: The port of the first node; the rest use consecutive ports. 0 picks a free range.
+        directory: The cluster directory. None uses a temporary directory, which is removed on exit.
+        maxmemory: The memory limit per node, such as `100mb`. None means no limit.
+        plain_port: A port for clients without cluster support, served by a dedicated shard. 0 picks a free
+            port; None disables it.
+        memcached_port: A port for memcached clients, served by a dedicated cache. 0 picks a free port; None
+            disables it.
+        settings: Additional Redis settings for all nodes, by name. Unless `save` is given, a new cluster has
+            no save points, and an existing cluster in `directory` keeps its own.
 
-    Raises (by ``start`` and on entering the block):
-        InputError: this cluster is not possible.
-        StartError: it did not come up; the text says why.
+    Raises (from `start` and on entering the block):
+        InputError: the configuration is invalid.
+        StartError: the cluster failed to start; the message gives the cause.
     """
 
     def __init__(
@@ -80,31 +80,33 @@ class LocalCluster:
 
     @property
     def directory(self) -> Path:
-        """The directory with the cluster's files; raises SupervisorError before the start."""
+        """The cluster directory. Raises `SupervisorError` if a temporary directory has not been created
+        yet.
+        """
         return self._opened().path
 
     @property
     def addresses(self) -> list[tuple[str, int]]:
-        """Host and port of every node that cluster clients know."""
+        """The host and port of every node that is visible to cluster clients."""
         return [(node.host, node.port) for node in self._started().nodes if not node.plain_port]
 
     @property
     def address(self) -> tuple[str, int]:
-        """Host and port of the first node, which is enough for a cluster client to find the others."""
+        """The host and port of the first node, from which a cluster client discovers the others."""
         return self.addresses[0]
 
     @property
     def url(self) -> str:
-        """The first node's address as ``redis://HOST:PORT``, or ``rediss://`` if there is a certificate."""
+        """The first node's URL: `redis://HOST:PORT`, or `rediss://` if a certificate is configured."""
         host, port = self.address
         scheme = "rediss" if self._speaks_tls else "redis"
         return f"{scheme}://[{host}]:{port}" if ":" in host else f"{scheme}://{host}:{port}"
 
     @property
     def plain_url(self) -> str:
-        """The URL for programs that know nothing of clusters, such as ``redis://127.0.0.1:6379/0``.
+        """The URL for clients without cluster support, such as `redis://127.0.0.1:6379/0`.
 
-        Raises SupervisorError if the cluster has no plain port.
+        Raises `SupervisorError` if the cluster has no plain port.
         """
         report = self._started()
         if not report.redis_ports:
@@ -113,7 +115,9 @@ class LocalCluster:
 
     @property
     def memcached_address(self) -> tuple[str, int]:
-        """Host and port for memcached's clients; raises SupervisorError if there are none."""
+        """The host and port for memcached clients. Raises `SupervisorError` if the cluster has no memcached
+        port.
+        """
         report = self._started()
         if not report.memcached_ports:
             raise SupervisorError("this cluster has no port for memcached's clients")
@@ -124,7 +128,7 @@ class LocalCluster:
         return "tls-cert-file" in self._settings
 
     def start(self) -> Self:
-        """Start the cluster and return once all nodes serve; does nothing if it runs already."""
+        """Start the cluster and wait until all nodes are serving. Does nothing if it is already running."""
         if self._report is not None:
             return self
         if self._directory is None:
@@ -137,7 +141,7 @@ class LocalCluster:
         return self
 
     def stop(self) -> None:
-        """Stop all processes, and remove the directory if it was a temporary one; may be called twice."""
+        """Stop all processes, and remove the directory if it is temporary. Safe to call more than once."""
         self._report = None
         if self._lifeline is not None:
             self._lifeline.close()
@@ -146,7 +150,8 @@ class LocalCluster:
             try:
                 self._supervisor.communicate(timeout=STOP_TIMEOUT_S)
             except subprocess.TimeoutExpired:
-                # It may wait for data to be saved; one that hangs is killed, and its nodes are stopped.
+                # The supervisor may be waiting for a save. If it is hung, it is killed and its nodes are
+                # stopped directly.
                 _stop_slowly(self._opened())
                 self._supervisor.kill()
                 self._supervisor.communicate()
@@ -156,19 +161,23 @@ class LocalCluster:
             self._directory = None
 
     def status(self) -> ClusterReport:
-        """Nodes, roles, slots, pids and what they use, as of now; raises SupervisorError."""
+        """Return the current roles, slots, pids and resource usage of the nodes. Raise `SupervisorError` on
+        failure.
+        """
         self._started()
         return control.request_report(self._opened().control_socket)
 
     def kill(self, node: int | str) -> int:
-        """End a node's process as a crash would (SIGKILL); the supervisor starts it again.
+        """Simulate a crash by sending SIGKILL to a node. The supervisor restarts it.
 
         Args:
-            node: The node's place in ``addresses``, its port, or its id.
+            node: The node's index in `addresses`, its port, or its id.
+
         Returns:
-            The pid that was killed.
+            The pid of the killed process.
+
         Raises:
-            InputError: there is no such node, or it has no process just now.
+            InputError: the node does not exist or is not running.
         """
         target = self._find(node)
         if target.pid is None:
@@ -178,13 +187,15 @@ class LocalCluster:
         return target.pid
 
     def wait_serving(self) -> None:
-        """Return once all nodes serve, those that were killed in a new process; raises SupervisorError."""
+        """Wait until all nodes are serving and every killed node has restarted. Raise `SupervisorError` on
+        failure.
+        """
         request = {"t": "Wait", "without_pids": self._killed_pids}
         control.request(self._opened().control_socket, request)
         self._killed_pids.clear()
 
     def restart(self, node: int | str) -> None:
-        """Stop a node gracefully and start it again; returns once it serves. Raises as :meth:`kill`."""
+        """Restart a node gracefully and wait until it is serving. Raise `InputError` for an unknown node."""
         target = self._find(node)
         control.request(self._opened().control_socket, {"t": "Restart", "node": target.node_id})
 
@@ -197,7 +208,7 @@ class LocalCluster:
         self.stop()
 
     async def __aenter__(self) -> Self:
-        """Start without blocking the event loop (trio or asyncio); the methods themselves do block."""
+        """Start the cluster without blocking the trio or asyncio event loop. The other methods do block."""
         return await anyio.to_thread.run_sync(self.start)
 
     async def __aexit__(
@@ -217,7 +228,8 @@ class LocalCluster:
                 if not attempts or "in use" not in str(exc):
                     raise
             except StartError as exc:
-                # The port was taken after the directory was laid out for it, so that takes another one.
+                # The port was taken after it had been written to the directory, so retry with a new
+                # directory.
                 if not attempts or "in use" not in str(exc) or not self._is_temporary:
                     raise
                 shutil.rmtree(self._opened().path, ignore_errors=True)
@@ -244,7 +256,7 @@ class LocalCluster:
         self._raise_failure()
 
     def _read_line(self) -> bytes:
-        """The line that says that all nodes serve; empty if the supervisor ended before."""
+        """Read the supervisor's readiness message. Return empty bytes if it exits first."""
         assert self._lifeline is not None
         received = b""
         deadline_ms = clock.monotonic_ms() + 1000 * START_TIMEOUT_S

@@ -1,4 +1,4 @@
-"""One node for test suites: started by a ``with`` block, gone after it."""
+"""A temporary standalone node for test suites, managed by a `with` block."""
 
 import contextlib
 import shutil
@@ -18,22 +18,22 @@ HOST = "127.0.0.1"
 READY = "Ready to accept connections"
 STOP_TIMEOUT_S = 10
 TIMEOUT_S = 30
-# How often another port is tried when one that was free has been taken meanwhile.
+# How many ports are tried, as another process may take a free port before the server binds it.
 PORT_ATTEMPTS_MAX = 10
 
 
 class LocalServer:
-    """A single node on this machine, for as long as a ``with`` block lasts, without save points.
+    """A standalone node without save points that runs on this machine for the duration of a `with` block.
 
-    It ends with the block, and also when this process dies without leaving it.
+    It stops when the block exits, or if the calling process dies.
 
     Args:
-        port: 0 finds one that is free.
-        settings: Options of Redis by name, as in redis.conf.
+        port: The port to listen on; 0 picks a free port.
+        settings: Redis settings by name, as in redis.conf.
 
-    Raises (by ``start`` and on entering the block):
-        InputError: a setting is wrong, or the port is in use.
-        StartError: it did not come up; the text says why.
+    Raises (from `start` and on entering the block):
+        InputError: a setting is invalid, or the port is in use.
+        StartError: the server failed to start; the message gives the cause.
     """
 
     def __init__(self, *, port: int = 0, settings: Mapping[str, str] | None = None) -> None:
@@ -46,23 +46,23 @@ class LocalServer:
 
     @property
     def address(self) -> tuple[str, int]:
-        """Host and port."""
+        """The server's host and port."""
         self._started()
         return HOST, self._port
 
     @property
     def url(self) -> str:
-        """The address as ``redis://HOST:PORT``, with the password if it has one."""
+        """The server's URL, `redis://HOST:PORT`, including the password if one is set."""
         host, port = self.address
         return f"redis://{self._login()}{host}:{port}"
 
     @property
     def unix_socket(self) -> Path:
-        """The path of its Unix socket."""
+        """The path of the server's Unix socket."""
         return self._started() / "redis.sock"
 
     def start(self) -> Self:
-        """Start it and return once it serves; does nothing if it runs already."""
+        """Start the server and wait until it accepts connections. Does nothing if it is already running."""
         attempts = 1 if self._wanted_port else PORT_ATTEMPTS_MAX
         while self._process is None:
             attempts -= 1
@@ -79,7 +79,7 @@ class LocalServer:
         return self
 
     def stop(self) -> None:
-        """End it, and remove its files; may be called twice."""
+        """Stop the server and remove its files. Safe to call more than once."""
         if self._lifeline is not None:
             self._lifeline.close()
             self._lifeline = None
@@ -95,8 +95,8 @@ class LocalServer:
             self._directory = None
 
     def empty(self) -> None:
-        """Remove all keys of all databases; raises SupervisorError if it does not answer."""
-        # Nobody else can be there, as may be at the port of a server that has died.
+        """Delete all keys in all databases. Raise `SupervisorError` if the server rejects the command."""
+        # Use the Unix socket: if the server has died, an unrelated server may be listening on its port.
         with socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(TIMEOUT_S)
             connection.connect(str(self.unix_socket))
