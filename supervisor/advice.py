@@ -51,8 +51,8 @@ def shown_host(host: str) -> str:
 def advice_to_save(path: Path) -> str:
     """Explain how to enable snapshots in a cluster that was created without save points."""
     return (
-        f"this cluster was made without save points; "
-        f'`{command_words("up", path)} --save "{SAVE_POINTS_DEFAULT}"` turns them on'
+        "this cluster was created without save points; enable them with "
+        f'`{command_words("up", path)} --save "{SAVE_POINTS_DEFAULT}"`'
     )
 
 
@@ -66,9 +66,9 @@ def notes_on_writes(config: "ClusterConfig", replicas: int) -> list[str]:
     if replicas < wanted:
         # Possible only in a multi-host cluster.
         missing = "a replica" if wanted == 1 else f"{wanted} replicas"
-        return [f"each write needs {missing}: writes fail with NOACK until further hosts have joined"]
-    which = "its replica" if wanted == 1 else f"all {wanted} replicas"
+        return [f"each write must be acknowledged by {missing}: writes fail with NOACK until more hosts join"]
+    which = "the only replica" if wanted == 1 else f"all {wanted} replicas"
     return [
-        f"each write needs {which}: writes fail with NOACK while a replica is down. To avoid that, give "
-        "each primary another replica with `add-node --replica-of PORT`"
+        f"each write must be acknowledged by {which}: writes fail with NOACK while a replica is "
+        "down. To avoid this, add a replica to each primary with `add-node --replica-of PORT`"
     ]

@@ -60,12 +60,15 @@ COMMANDS = {
 
 # Hints for users who type the name that another tool uses for one of our commands.
 MEANT = {
-    **dict.fromkeys(("start", "run", "create", "serve"), "`up` starts a cluster, `node` a single node"),
-    **dict.fromkeys(("stop", "kill", "shutdown"), "`down` stops a cluster"),
-    **dict.fromkeys(("ps", "info", "list", "nodes"), "`status` shows a cluster"),
-    "server": "`node` runs a single node",
-    "settings": "`config` shows and changes settings",
-    "failover": "`restart NODE` has a replica take over, and so has redis-cli's CLUSTER FAILOVER",
+    **dict.fromkeys(
+        ("start", "run", "create", "serve"),
+        "use `up` to start a cluster, or `node` to start a standalone node",
+    ),
+    **dict.fromkeys(("stop", "kill", "shutdown"), "use `down` to stop a cluster"),
+    **dict.fromkeys(("ps", "info", "list", "nodes"), "use `status` to show the state of a cluster"),
+    "server": "use `node` to run a standalone node",
+    "settings": "use `config` to show or change settings",
+    "failover": "use `restart NODE`, or send CLUSTER FAILOVER to a replica",
 }
 
 
@@ -86,9 +89,9 @@ class LazyGroup(click.Group):
             if ctx.resilient_parsing:
                 return None
             if cmd_name in MEANT:
-                raise click.UsageError(f"there is no command {cmd_name!r}: {MEANT[cmd_name]}")
-            hint = suggest(cmd_name, [*COMMANDS, "--help"]) or f"; there are {', '.join(COMMANDS)}"
-            raise click.UsageError(f"there is no command {cmd_name!r}{hint}")
+                raise click.UsageError(f"unknown command {cmd_name!r}: {MEANT[cmd_name]}")
+            hint = suggest(cmd_name, [*COMMANDS, "--help"]) or f"; the commands are {', '.join(COMMANDS)}"
+            raise click.UsageError(f"unknown command {cmd_name!r}{hint}")
         module, attribute = COMMANDS[cmd_name]
         command = getattr(importlib.import_module(module), attribute)
         assert isinstance(command, click.Command)

@@ -76,7 +76,11 @@ def _run_node(spec: dict[str, Any], log_file: Path, core: int | None) -> None:
     try:
         start_keeper()
     except OSError as exc:
-        print(f"if this node is killed, it frees its memory before its sockets close: {exc}", file=sys.stderr)
+        print(
+            "cannot start the memory holder, so connections will close more slowly if this node is "
+            f"killed: {exc}",
+            file=sys.stderr,
+        )
     paths = {field: Path(spec[field]) for field in ("directory", "bus_socket")}
     run_member(NodeSpec(**{**spec, **paths, "log_file": log_file, "cpu": core}))
 

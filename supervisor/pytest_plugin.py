@@ -21,12 +21,16 @@ REPLICAS_DEFAULT = 0
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Register the ini options."""
     parser.addini(
-        "pycluster_nodes", "nodes of the cluster that pycluster_cluster starts", default=str(NODES_DEFAULT)
+        "pycluster_nodes",
+        "total number of nodes in the pycluster_cluster fixture",
+        default=str(NODES_DEFAULT),
     )
-    parser.addini("pycluster_replicas", "replicas of every primary in it", default=str(REPLICAS_DEFAULT))
     parser.addini(
-        "pycluster_settings", "lines of redis.conf for the server of pycluster_server", type="linelist"
+        "pycluster_replicas",
+        "replicas per primary in the pycluster_cluster fixture",
+        default=str(REPLICAS_DEFAULT),
     )
+    parser.addini("pycluster_settings", "redis.conf lines for the pycluster_server fixture", type="linelist")
 
 
 @pytest.fixture(scope="session")

@@ -19,7 +19,7 @@ from pycluster.supervisor.renewal.renewal import renew_host
 def main(path: Path) -> None:
     """Restart all processes of the cluster in `path`, and record the progress."""
     identity = ProcessIdentity.of(os.getpid())
-    assert identity is not None, "a process that runs has a start time"
+    assert identity is not None, "a running process has a start time"
     record = RestartRecord(path, identity)
     try:
         with supervisor_needed(path, "this host cannot be restarted"):

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 @click.command(context_settings={"ignore_unknown_options": True})
 @click.argument("action", type=click.Choice(["list", "set", "delete"]))
 @click.argument("words", nargs=-1, type=click.UNPROCESSED, metavar="[USER [RULE]...]")
-@click.option("--json", "as_json", is_flag=True, help="Print what `list` finds as JSON.")
+@click.option("--json", "as_json", is_flag=True, help="Print the output of `list` as JSON.")
 @directory_option
 def acl(*, action: str, words: tuple[str, ...], as_json: bool, path: Path) -> None:
     """Show or change ACL users on all nodes.
@@ -57,7 +57,7 @@ def acl(*, action: str, words: tuple[str, ...], as_json: bool, path: Path) -> No
         _list(path, words, as_json=as_json)
         return
     if not words:
-        raise InputError(f"`acl {action}` needs the name of a user")
+        raise InputError(f"`acl {action}` needs a user name")
     if action == "delete":
         if DEFAULT_USER in words:
             raise InputError("The 'default' user cannot be removed")
@@ -79,7 +79,7 @@ def _set(path: Path, name: str, rules: Sequence[str]) -> None:
         return ChangeSettings(since=common.version, given={COMMON_USER + name: line.partition(" ")[2]})
 
     late = change_all(directory, change_of)
-    click.echo(f"{name} is the same on all nodes now")
+    click.echo(f"updated user {name} on all nodes")
     for line in late:
         click.echo(line, err=True)
 
@@ -98,12 +98,12 @@ def _delete(path: Path, names: Sequence[str]) -> None:
             # The users may have been created on individual nodes with ACL SETUSER.
             known |= {each.name for each in look_at_users(config, load_charter(directory))[0]}
         if missing := [name for name in names if join_words([name]) not in known]:
-            raise InputError(f"there is no user {few(missing)}")
+            raise InputError(f"unknown user {few(missing)}")
         # An empty rule list deletes the user, even on a host where `up` defined it.
         return ChangeSettings(since=common.version, given={COMMON_USER + name: "" for name in names})
 
     late = change_all(directory, change_of)
-    click.echo(f"no node has {few(names)} any more")
+    click.echo(f"deleted {few(names)} from all nodes")
     for line in late:
         click.echo(line, err=True)
 
@@ -123,10 +123,10 @@ def _list(path: Path, names: Sequence[str], *, as_json: bool) -> None:
         for each in shown:
             click.echo(escape_line(f"user {_line(each)}"))
     if silent:
-        click.echo(f"no answer from {few(silent)}", err=True)
+        click.echo(f"no response from {few(silent)}", err=True)
     there = {each.name for each in shown}
     if missing := [name for name, quoted in zip(names, wanted, strict=True) if quoted not in there]:
-        raise SupervisorError(f"there is no user {few(missing)}")
+        raise SupervisorError(f"unknown user {few(missing)}")
 
 
 def _line(user: "SeenSetting") -> str:
@@ -135,6 +135,6 @@ def _line(user: "SeenSetting") -> str:
         return f"{next(iter(user.others.values()))}  (only on {few([*user.others])})"
     missing = [node for node, line in user.others.items() if not line]
     others = [node for node, line in user.others.items() if line]
-    notes = [f"other rules on {few(others)}"] if others else []
+    notes = [f"different rules on {few(others)}"] if others else []
     notes += [f"missing on {few(missing)}"] if missing else []
     return f"{user.value}  ({'; '.join(notes)})" if notes else user.value

@@ -33,24 +33,29 @@ from pycluster.supervisor.wording import listed
 @click.option(
     "--replica-of",
     metavar="NODE",
-    help="Add a replica of this node: its port or id, or HOST:PORT of one elsewhere.",
+    help="Add a replica of NODE: a port, a node id, or HOST:PORT on another host.",
 )
 @click.option(
-    "--count", type=click.IntRange(1, NODE_COUNT_MAX), default=1, help="How many to add.  [default: 1]"
+    "--count",
+    type=click.IntRange(1, NODE_COUNT_MAX),
+    default=1,
+    help="Number of primaries to add, or of replicas with --replica-of.  [default: 1]",
 )
 @click.option(
     "--replicas",
     type=click.IntRange(0),
-    help="Replicas of each new primary on this host.  [default: as in `up`, or as many as a write needs]",
+    help="Replicas per new primary on this host.  [default: as given to `up`, or as many as "
+    "acknowledged writes need]",
 )
 @click.option(
     "--port",
     type=click.IntRange(1, PORT_MAX),
-    help="Port of the first; the others take the next ones.  [default: free ones above the cluster's]",
+    help="Port of the first new node; the rest use consecutive ports.  [default: free ports above "
+    "the cluster's]",
 )
 @yes_option
 @directory_option
-@click.option("--json", "as_json", is_flag=True, help="For machines: one JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def add_node(
     *,
     replica_of: str | None,
@@ -76,7 +81,7 @@ def add_node(
     """
     outlive_the_terminal()
     directory, config = open_cluster(path)
-    with control.supervisor_needed(path, "no node can be added"):
+    with control.supervisor_needed(path, "nodes cannot be added"):
         control.request(directory.control_socket, {"t": "Ping"})
     new_nodes = NewNodes(count=count, replicas=replicas, replica_of=replica_of, port=port)
     confirm_impact(_impact(directory, config, new_nodes), assume_yes=yes)
@@ -94,14 +99,17 @@ def add_node(
         with contextlib.suppress(SupervisorError):
             nodes = control.request_report(directory.control_socket).nodes
             new = [node for node in nodes if node.node_id not in known]
-            progress.show(sum(node.state == SERVING for node in new), len(new), "nodes serve")
+            progress.show(sum(node.state == SERVING for node in new), len(new), "nodes ready")
 
     known = {plan.node_id for plan in config.nodes}
     try:
-        with progress, control.supervisor_needed(path, "no node can be added"):
+        with progress, control.supervisor_needed(path, "nodes cannot be added"):
             reply = control.request(directory.control_socket, request, watcher=show)
     except KeyboardInterrupt:
-        click.echo(f"the nodes join all the same: `{command_words('status', path)}` shows them", err=True)
+        click.echo(
+            f"interrupted, but the nodes will still join; check with `{command_words('status', path)}`",
+            err=True,
+        )
         raise
     joined = reply["joined"]
     if as_json:
@@ -111,7 +119,7 @@ def add_node(
         click.echo(f"{listed(joined)} {_verb(joined, 'replicates')} {reply.get('replicated', replica_of)}")
     else:
         click.echo(f"{listed(joined)} {_verb(joined, 'has')} joined")
-        click.echo(f"`{command_words('rebalance', path)}` gives new primaries their share of the slots")
+        click.echo(f"run `{command_words('rebalance', path)}` to move slots to the new primaries")
         if has_other_hosts(directory):
             command = f"{program()} add-node --replica-of {config.public_host}:{joined[0]}"
             click.echo(f"to survive the loss of this host, add a replica on another host: `{command}`")

@@ -36,8 +36,8 @@ class Finding:
 
 @click.command()
 @click.argument("path", metavar="FILE", type=click.Path(path_type=Path, exists=True, dir_okay=False))
-@click.option("--fix", is_flag=True, help="Cut off an incomplete command at the end of an append-only file.")
-@click.option("--json", "as_json", is_flag=True, help="For machines: one JSON object.")
+@click.option("--fix", is_flag=True, help="Truncate an incomplete command at the end of an append-only file.")
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def check(*, path: Path, fix: bool, as_json: bool) -> None:
     """Verify an RDB file or append-only file (AOF).
 
@@ -69,7 +69,7 @@ def check_rdb_file(path: Path) -> Finding:
     """Check an RDB file. Raise `OSError` if it cannot be read."""
     report = check_rdb(path)
     maker = "Valkey" if report["valkey"] else "Redis"
-    version = f"{maker}'s, version {report['version']}" if report["version"] else "none"
+    version = f"{maker}, version {report['version']}" if report["version"] else "none"
     facts = [
         ("format", version),
         ("bytes", f"{report['total_bytes']:,}"),
@@ -81,7 +81,7 @@ def check_rdb_file(path: Path) -> Finding:
         "functions": report["functions"],
         "modules' data": report["module_data"],
     }
-    facts += [(f"left out: {name}", str(count)) for name, count in left_out.items() if count]
+    facts += [(f"skipped: {name}", str(count)) for name, count in left_out.items() if count]
     place = rdb_place(path)
     tables = [
         _table(("RDB", str(path)), facts),
@@ -102,7 +102,7 @@ def check_rdb_file(path: Path) -> Finding:
         "aux": {_text(name): _text(value) for name, value in report["aux"]},
         "damage": None if damage is None else {"offset": damage[0], "reason": damage[1]},
     }
-    verdict = "the file is whole"
+    verdict = "the file is intact"
     if damage is not None:
         offset, reason = damage
         verdict = f"damaged at offset {offset} of {report['total_bytes']}: {reason}"
@@ -116,7 +116,7 @@ def check_aof_files(path: Path, *, fix: bool) -> Finding:
     try:
         files = check_aof(path, fix)
     except ValueError as exc:
-        raise InputError(f"{path} is no manifest: {exc}") from exc
+        raise InputError(f"{path} is not a valid AOF manifest: {exc}") from exc
     rows = [
         (
             file["path"].name,
@@ -129,11 +129,11 @@ def check_aof_files(path: Path, *, fix: bool) -> Finding:
     ]
     bad = [file for file in files if file["damage"] is not None and not file["is_fixed"]]
     damages = [
-        f"{file['path']}: good up to offset {file['good_bytes']}: {file['damage']}"
+        f"{file['path']}: valid up to offset {file['good_bytes']}: {file['damage']}"
         for file in files
         if file["damage"] is not None
     ]
-    verdict = "\n".join([*damages, "damaged" if bad else "whole now" if damages else "whole"])
+    verdict = "\n".join([*damages, "damaged" if bad else "repaired" if damages else "intact"])
     plain: Plain = {
         "file": str(path),
         "kind": "aof",
@@ -181,12 +181,12 @@ def _examine(path: Path, *, fix: bool) -> Finding:
         return check_aof_files(path, fix=fix)
     if start.startswith(_RDB_MAGIC):
         return check_rdb_file(path)
-    raise InputError(f"{path} is no RDB file and no append-only file: it begins with neither's first bytes")
+    raise InputError(f"{path} is neither an RDB file nor an append-only file: unrecognized header")
 
 
 def _checksum(report: "RdbReport") -> str:
     if report["damage"] is not None:
-        return "not reached" if "checksum" not in report["damage"][1] else "wrong"
+        return "not checked" if "checksum" not in report["damage"][1] else "wrong"
     return "right" if report["has_checksum"] else "none"
 
 

@@ -36,7 +36,10 @@ def run_cluster_node(
     """
     bus_port = int(settings.get("cluster-port", "0")) or port + BUS_PORT_ABOVE
     if not 0 < port < bus_port <= PORT_MAX:
-        raise InputError(f"a node of a cluster on port {port} needs --cluster-port: {bus_port} is none")
+        raise InputError(
+            f"cannot use bus port {bus_port} for a cluster node on port {port}: set a higher, valid "
+            "port with --cluster-port"
+        )
     directory = ClusterDirectory(path / f"cluster-{port}")
     up_options = UpOptions(
         nodes=1,
@@ -51,7 +54,7 @@ def run_cluster_node(
     keep_from_others()
     started_ms = clock.monotonic_ms()
     claimed = _claim(directory, up_options)
-    assert claimed is not None, "a claim that may not find it up is made or refused"
+    assert claimed is not None, "claim() with may_be_up=False either succeeds or raises"
     for note in notes_on_exposure(directory, claimed.config):
         click.echo(note, err=True)
     audience = Audience(

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     metavar="[PATTERN|NAME [VALUE]]...",
     shell_complete=complete_setting,
 )
-@click.option("--json", "as_json", is_flag=True, help="Print what `get` finds as JSON.")
+@click.option("--json", "as_json", is_flag=True, help="Print the output of `get` as JSON.")
 @yes_option
 @directory_option
 def config(*, action: str, words: tuple[str, ...], as_json: bool, yes: bool, path: Path) -> None:
@@ -56,13 +56,13 @@ def config(*, action: str, words: tuple[str, ...], as_json: bool, yes: bool, pat
         _get(path, words or ("*",), as_json=as_json)
         return
     if not words:
-        raise InputError(f"`config {action}` needs the name of a setting")
+        raise InputError(f"`config {action}` needs a setting name")
     if action == "unset":
         _change(path, {}, words, assume_yes=yes)
         return
     words = _with_one_value(words)
     if len(words) % 2:
-        raise InputError(f"`config set` takes names and values in turn: {words[-1]!r} has no value")
+        raise InputError(f"`config set` takes NAME VALUE pairs, but {words[-1]!r} has no value")
     _change(path, dict(_pairs(words)), (), assume_yes=yes)
 
 
@@ -79,7 +79,7 @@ def _pairs(words: Sequence[str]) -> list[tuple[str, str]]:
     pairs = [(_current_name(name), value) for name, value in zip(words[::2], words[1::2], strict=True)]
     names = [name for name, _value in pairs]
     if twice := [name for name in names if names.count(name) > 1]:
-        raise InputError(f"{twice[0]} is given twice")
+        raise InputError(f"{twice[0]} is specified more than once")
     return pairs
 
 
@@ -89,7 +89,7 @@ def _current_name(name: str) -> str:
 
     known = facts_by_name()
     if name.lower() not in known:
-        raise InputError(f"there is no setting {name!r}{suggest(name.lower(), known)}")
+        raise InputError(f"unknown setting {name!r}{suggest(name.lower(), known)}")
     return known[name.lower()]["name"]
 
 
@@ -108,8 +108,8 @@ def _change(path: Path, given: dict[str, str], taken_back: Sequence[str], *, ass
         entries = (each for each in common.entries if not each.name.startswith(COMMON_USER))
         before.update({each.name: each.value for each in entries})
         if missing := [name for name in names if name not in before]:
-            has = f"; these are: {few([*before])}" if before else ""
-            raise InputError(f"{listed(missing)}: not set for all hosts{has}")
+            has = f"; the cluster-wide settings are {few([*before])}" if before else ""
+            raise InputError(f"cannot unset {listed(missing)}: not set cluster-wide{has}")
         given.update(with_other_parts(config.with_common(common).settings, given))
         return ChangeSettings(since=common.version, given=given, taken_back=tuple(names))
 
@@ -121,10 +121,10 @@ def _change(path: Path, given: dict[str, str], taken_back: Sequence[str], *, ass
         confirm_impact(impact, assume_yes=assume_yes)
     late = change_all(directory, change_of)
     for name, value in given.items():
-        was = f", was {before[name] or 'none'}" if before.get(name, value) != value else ""
-        click.echo(escape_line(f"{name} is {value or 'none'} on all hosts now{was}"))
+        was = f" (was {before[name] or 'none'})" if before.get(name, value) != value else ""
+        click.echo(escape_line(f"set {name} to {value or 'none'} on all hosts{was}"))
     for name in names:
-        click.echo(f"{name} is again what `up` has given each host")
+        click.echo(f"unset {name}: each host uses its value from `up` again")
     for line in (*describe_exceptions(config, given), *late):
         click.echo(line, err=True)
 
@@ -141,9 +141,9 @@ def _get(path: Path, patterns: Sequence[str], *, as_json: bool) -> None:
         for each in found:
             click.echo(f"{each.name:{width}}  {escape_line(_line(each))}".rstrip())
     if silent:
-        click.echo(f"no answer from {few(silent)}", err=True)
+        click.echo(f"no response from {few(silent)}", err=True)
     if not found:
-        raise SupervisorError(f"there is no setting {few(patterns)}")
+        raise SupervisorError(f"no setting matches {few(patterns)}")
 
 
 def _fields(seen: "SeenSetting") -> dict[str, object]:
@@ -156,5 +156,5 @@ def _line(seen: "SeenSetting") -> str:
     for node, value in seen.others.items():
         by_value.setdefault(value, []).append(node)
     differing = [f"{value or 'none'} on {few(nodes)}" for value, nodes in by_value.items()]
-    notes = [*(["set for all hosts"] if seen.is_common else []), *differing]
+    notes = [*(["set cluster-wide"] if seen.is_common else []), *differing]
     return f"{seen.value or 'none'}  ({'; '.join(notes)})" if notes else seen.value

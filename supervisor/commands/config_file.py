@@ -22,12 +22,12 @@ from pycluster.supervisor.wording import suggest
 
 INCLUDES_DEPTH_MAX = 16
 NOT_HERE = {
-    "config": "`include FILE` reads another file",
-    "dir": "the cluster's folder is named on the command line, by --dir",
-    "loadmodule": "modules are not supported here",
-    "rename-command": "commands keep their names in a cluster: ACL rules say who may use them",
-    "replicaof": "who replicates whom is up to the cluster",
-    "slaveof": "who replicates whom is up to the cluster",
+    "config": "use `include FILE` to read another file",
+    "dir": "pass the cluster directory on the command line with --dir",
+    "loadmodule": "modules are not supported",
+    "rename-command": "commands cannot be renamed in a cluster; restrict them with ACL rules instead",
+    "replicaof": "not allowed, because the cluster manages replication itself",
+    "slaveof": "not allowed, because the cluster manages replication itself",
 }
 """Directives that are not allowed in the file, with the error message for each."""
 _CHECKS: Mapping[str, Callable[[str], object]] = {
@@ -84,7 +84,9 @@ def _lines(path: Path, text: str, depth: int) -> Iterator[tuple[Path, Directive]
                 yield path, line
                 continue
             if depth == INCLUDES_DEPTH_MAX:
-                raise _error(path, line.number, f"more than {INCLUDES_DEPTH_MAX} files include each other")
+                raise _error(
+                    path, line.number, f"includes are nested more than {INCLUDES_DEPTH_MAX} levels deep"
+                )
             for included in _included(path, line):
                 text_there = _text(included, f"{path}, line {line.number}: ")
                 yield from _lines(included, text_there, depth + 1)
@@ -96,7 +98,7 @@ def _lines(path: Path, text: str, depth: int) -> Iterator[tuple[Path, Directive]
 def _included(path: Path, line: Directive) -> Sequence[Path]:
     """Resolve the file name or glob pattern of an `include`, relative to the including file."""
     if len(line.values) != 1:
-        raise _error(path, line.number, "include takes the name of one file")
+        raise _error(path, line.number, "include takes exactly one file name")
     name = Path(line.values[0])
     if not any(character in str(name) for character in "*?["):
         return [path.parent / name]
@@ -114,12 +116,12 @@ def _option_of(line: Directive, own: Mapping[str, click.Option], ctx: click.Cont
     if name in NOT_HERE:
         raise InputError(NOT_HERE[name])
     if not values:
-        raise InputError("it has no value")
+        raise InputError("missing value")
     if (option := own.get(name)) is not None and not option.hidden:
         value = " ".join(values)
         if option.is_flag:
             if value.lower() not in ("yes", "no"):
-                raise InputError("it has to be yes or no")
+                raise InputError("must be yes or no")
             return [GivenOption(name)] if value.lower() == "yes" else []
         option.process_value(ctx, [value] if option.multiple else value)
         if (check := _CHECKS.get(name)) is not None:
@@ -140,11 +142,11 @@ def _check_setting(name: str, values: Sequence[str], names: Sequence[str]) -> No
     from pycluster.node.setting_facts import facts_by_name
 
     if name not in facts_by_name():
-        raise InputError(f"there is no such setting{suggest(name, [*names, *facts_by_name()])}")
+        raise InputError(f"unknown setting{suggest(name, [*names, *facts_by_name()])}")
     if name == USERS:
         return
     if name in SECRET_SETTINGS and len(values) > 1:
-        raise InputError("it takes one word: put it in quotes if it has blanks")
+        raise InputError("expected a single value; quote it if it contains spaces")
     value = with_whole_sizes({name: joined_values(name, values)})[name]
     try:
         read_setting(name, value)

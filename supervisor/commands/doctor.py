@@ -37,10 +37,12 @@ CHANGE_S = 10.0
 
 @click.command()
 @click.option(
-    "--fix", is_flag=True, help="Close slots that were left open on one side, and rebuild a lost bus.state."
+    "--fix",
+    is_flag=True,
+    help="Close slots left MIGRATING or IMPORTING on one side only, and rebuild a lost bus.state.",
 )
 @directory_option
-@click.option("--json", "as_json", is_flag=True, help="For machines: one JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def doctor(*, fix: bool, path: Path, as_json: bool) -> None:
     """Diagnose problems and suggest a fix for each.
 
@@ -71,7 +73,7 @@ def doctor(*, fix: bool, path: Path, as_json: bool) -> None:
         click.echo(json.dumps(lists, indent=2))
     else:
         is_up = adoption.is_up(directory, config) or adoption.out_of_sight(directory, config)
-        well = "all is well" if is_up else "its files are well; the cluster is down"
+        well = "no problems found" if is_up else "the cluster is down; no problems found in its files"
         problems = [*done, *map(str, findings)] or [well]
         for line in [*problems, *map(str, notes)]:
             click.echo(escape_line(line))
@@ -88,7 +90,7 @@ def _exposure(warning: str, words: Words) -> Finding:
         remedy = Remedy(f"install this release on all hosts, then run `{command}`")
     else:
         command = words("acl set USER resetpass '>PASSWORD'")
-        remedy = Remedy(f"give every user a password, with `{command}` or in the ACL file if there is one")
+        remedy = Remedy(f"set a password for every user with `{command}`, or in the ACL file if you use one")
     return Finding(kind="exposure", where="network", problem=warning, remedy=remedy, is_note=True)
 
 
@@ -123,21 +125,21 @@ def mend(directory: ClusterDirectory, config: ClusterConfig, findings: Sequence[
     """Apply the safe repairs and return a description of each."""
     done = [f"{each.where}: closed" for each in findings if each.closes and _close(directory, each)]
     if any(each.kind == "state" for each in findings) and _rebuild(directory, config):
-        done.append("bus.state: made again from what the nodes have kept")
+        done.append("bus.state: rebuilt from the nodes' files")
     return done
 
 
 def _close(directory: ClusterDirectory, finding: Finding) -> bool:
     """Request that the bus close a finding's open slots. On failure, print the reason and return False."""
-    assert finding.closes is not None, "only such findings are closed"
+    assert finding.closes is not None, "the finding has no slots to close"
     request = ChangeSlots(number=1, close=(finding.closes,))
     try:
         answer = trio.run(partial(ask, directory.bus_socket, request, RequestEnded, timeout_s=CHANGE_S))
         problem = answer.problem
     except NoStatusError as exc:
-        problem = f"the bus does not answer: {exc}"
+        problem = f"the bus is not responding: {exc}"
     if problem:
-        click.echo(f"{finding.where}: stays open: {problem}", err=True)
+        click.echo(f"{finding.where}: cannot close the slots: {problem}", err=True)
     return not problem
 
 
@@ -145,15 +147,15 @@ def _rebuild(directory: ClusterDirectory, config: ClusterConfig) -> bool:
     """Rebuild a lost `bus.state` like `up --rebuild-state`. On failure, print the reason and return False."""
     if config.bus_port:
         # The rebuilt state would contain only this host, which could cause a split brain.
-        click.echo("bus.state: not made again, as other hosts may go on without this one", err=True)
+        click.echo("bus.state: not rebuilt, because other hosts may be running without this one", err=True)
         return False
     lock = FileLock(directory.lock_file)
     if not lock.acquire():
-        click.echo("bus.state: not made again, as the cluster is up", err=True)
+        click.echo("bus.state: not rebuilt, because the cluster is running; stop it first", err=True)
         return False
     try:
         if adoption.living_bus(directory) is not None or adoption.out_of_sight(directory, config):
-            click.echo("bus.state: not made again, as the bus is alive", err=True)
+            click.echo("bus.state: not rebuilt, because the bus is running; stop the cluster first", err=True)
             return False
         prepare_state(directory, config, rebuild=True)
     except SupervisorError as exc:

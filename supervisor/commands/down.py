@@ -55,7 +55,7 @@ def down(*, path: Path) -> None:
     notes = notes_on_stop(directory, config)
     stopped = stop_cluster(directory, config)
     if stopped is None:
-        click.echo("nothing was running")
+        click.echo("the cluster was not running")
         return
     for note in notes:
         click.echo(note, err=True)
@@ -74,7 +74,10 @@ def stop_deleted(directory: ClusterDirectory) -> None:
     # The supervisor stops its children, giving each the time that it needs.
     stop_all([supervisor] if supervisor else [], timeout_ms=2 * (STOP_TIMEOUT_MS + KILL_TIMEOUT_MS))
     stop_all(adoption.deleted(directory).values())
-    raise SupervisorError(f"stopped, but not saved: the files in {directory.path} had been deleted")
+    raise SupervisorError(
+        f"stopped without saving data: the files in {directory.path} were deleted while the cluster was "
+        "running"
+    )
 
 
 def stop_cluster(directory: ClusterDirectory, config: ClusterConfig) -> list[str] | None:
@@ -102,7 +105,9 @@ def stop_cluster(directory: ClusterDirectory, config: ClusterConfig) -> list[str
     except NoAnswerError as exc:
         if supervisor is None:
             raise
-        progress.say(f"{exc}: killing it (pid {supervisor.pid}), then stopping the others by signals")
+        progress.say(
+            f"{exc}: killing it (pid {supervisor.pid}) and stopping the remaining processes with signals"
+        )
         supervisor.send_signal(signal.SIGKILL)
         wait_ended([supervisor], timeout_ms=KILL_TIMEOUT_MS)
         problems = []
@@ -137,7 +142,7 @@ class Progress:
         alive = adoption.living_nodes(self._directory, self._config)
         names = [plan.name for plan in self._config.nodes if plan.node_id in alive]
         if names:
-            reason = "to save and end" if self._config.saves_on_stop else "to end"
+            reason = "to save and exit" if self._config.saves_on_stop else "to exit"
             self.say(f"waiting for {few(names)} {reason}")
 
     def say(self, text: str) -> None:
@@ -199,7 +204,7 @@ def _wait_released(
             problems, answered_ms = reply.get("problems", []), clock.monotonic_ms()
         except NotRunningError as exc:
             if looked_ms - answered_ms >= STOP_TIMEOUT_MS:
-                raise NoAnswerError("the supervisor does not end") from exc
+                raise NoAnswerError("the supervisor did not exit in time") from exc
     return problems
 
 
@@ -209,7 +214,7 @@ def _stop_orphans(directory: ClusterDirectory, config: ClusterConfig, progress: 
     if not lock.acquire():
         _wait_for_record(directory)
         if not lock.acquire():
-            raise SupervisorError("another `up` or `down` has just begun here")
+            raise SupervisorError("another `up` or `down` has just started in this directory; try again")
     try:
         bus = adoption.living_bus(directory)
         nodes = {id_: node.identity for id_, node in adoption.living_nodes(directory, config).items()}
@@ -221,7 +226,9 @@ def _stop_orphans(directory: ClusterDirectory, config: ClusterConfig, progress: 
         plans = [plan for plan in config.nodes if plan.node_id in nodes]
         problems += filter(None, (unsaved(directory, config, plan, None) for plan in plans))
         if hidden := adoption.out_of_sight(directory, config):
-            raise SupervisorError(f"{few(hidden)}: run by {adoption.OUT_OF_SIGHT}; stop them there")
+            raise SupervisorError(
+                f"cannot stop {few(hidden)}: run by {adoption.OUT_OF_SIGHT}; run `down` in that namespace"
+            )
         return problems if bus or helpers or nodes else None
     finally:
         end_full_stop(directory.path)

@@ -26,8 +26,8 @@ FOLLOW_INTERVAL_S = 0.2
 
 @click.command()
 @directory_option
-@click.option("--json", "as_json", is_flag=True, help="Print one JSON object a line.")
-@click.option("-f", "--follow", is_flag=True, help="Go on with all that happens, until Ctrl-C.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
+@click.option("-f", "--follow", is_flag=True, help="Keep printing cluster events until Ctrl-C.")
 def history(*, path: Path, as_json: bool, follow: bool) -> None:
     """Show past failovers with their cause, data loss and timing.
 
@@ -61,7 +61,7 @@ def history(*, path: Path, as_json: bool, follow: bool) -> None:
         for _unix_ms, line in sorted(lines):
             click.echo(escape_line(line))
         if not past.passages and not follow:
-            click.echo("no change of a primary is known here")
+            click.echo("no failovers recorded")
     for line in past.missing:
         click.echo(escape_line(line), err=True)
     if follow:
@@ -110,7 +110,7 @@ def line_of(passage: Passage) -> str:
     what = f"{before} -> {after}" if before and passage.reason != "started" else after
     reason = f"{passage.reason} in {passage.command.upper()}" if passage.command else passage.reason
     lost = f", {passage.lost_bytes} B lost" if passage.lost_bytes is not None and passage.before else ""
-    steps = [f"chosen after {passage.decided_ms} ms", f"in force after {passage.counted_ms} ms"]
+    steps = [f"elected after {passage.decided_ms} ms", f"committed after {passage.counted_ms} ms"]
     if passage.first_write_ms is not None:
         steps.append(f"first write after {passage.first_write_ms} ms")
     return f"{when}  {passage.slots}  {what}: {reason}{lost}; {', '.join(steps)}"

@@ -28,16 +28,16 @@ TITLES = ("key", "reads/s", "writes/s", "size", "slot", "owner")
 
 @click.command()
 @directory_option
-@click.option("--big", is_flag=True, help="Show the biggest keys.")
+@click.option("--big", is_flag=True, help="Show the largest keys instead.")
 @click.option(
     "-n",
     "--count",
     type=click.IntRange(1, COUNT_MAX),
     default=COUNT_DEFAULT,
     show_default=True,
-    help="How many keys.",
+    help="Number of keys to show.",
 )
-@click.option("--json", "as_json", is_flag=True, help="Print one JSON object a line.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
 def hotkeys(*, path: Path, big: bool, count: int, as_json: bool) -> None:
     """Show the most frequently used keys, or the largest keys.
 
@@ -60,7 +60,7 @@ def hotkeys(*, path: Path, big: bool, count: int, as_json: bool) -> None:
     now = trio.run(gatherer.look)
     silent = [f"{answer.plan.name}: {answer.problem}" for answer in now.answers if answer.figures is None]
     if len(silent) == len(now.answers):
-        raise SupervisorError(f"no node says which keys it has: {', '.join(silent[:1])}")
+        raise SupervisorError(f"no node reported its hot keys: {', '.join(silent[:1])}")
     keys = keys_of_all(now, by_size=big)[:count]
     if as_json:
         for each in keys:
@@ -70,7 +70,7 @@ def hotkeys(*, path: Path, big: bool, count: int, as_json: bool) -> None:
 
         click.echo("\n".join(lines_of(keys, width=terminal_width())))
     else:
-        click.echo("there are no keys" if big else "no key is used often enough to be named")
+        click.echo("no keys found" if big else "no hot keys: no key is accessed often enough to be listed")
     for line in silent:
         click.echo(escape_line(line), err=True)
 

@@ -37,7 +37,7 @@ _SOURCE = re.compile(r"^(\S+ [A-Z]+ )(?:node:\d+|bus|supervisor) ")
     type=click.IntRange(0),
     default=LINES_DEFAULT,
     show_default=True,
-    help="How many of the last lines of each log to show.",
+    help="Number of trailing lines to show from each log.",
 )
 def logs(*, node: str | None, path: Path, follow: bool, lines: int) -> None:
     """Show the logs of one process or of all processes.
@@ -74,7 +74,7 @@ def log_files(directory: ClusterDirectory, config: ClusterConfig, name: str | No
     try:
         plan = config.node(name)
     except InputError as exc:
-        raise InputError(f"{exc}; there are also the logs of bus and supervisor") from exc
+        raise InputError(f"{exc}; `bus` and `supervisor` also have logs") from exc
     return [(plan.name, directory.node_log(plan))]
 
 

@@ -23,11 +23,11 @@ from pycluster.supervisor.slots.slot_change import open_change
     "node",
     required=True,
     metavar="NODE",
-    help="A node of the shard that gets them.",
+    help="Any node of the target shard.",
     shell_complete=complete_node,
 )
 @directory_option
-@click.option("--json", "as_json", is_flag=True, help="For machines: one JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def move_slots(*, slots: tuple[str, ...], node: str, path: Path, as_json: bool) -> None:
     """Migrate slots and their keys to another shard.
 
@@ -49,9 +49,9 @@ def move_slots(*, slots: tuple[str, ...], node: str, path: Path, as_json: bool) 
     if as_json:
         click.echo(change.to_plain(transfers, moved=moved))
     elif moved:
-        click.echo(f"{target.primary} has {slot_text(wanted)} now")
+        click.echo(f"{target.primary} now owns {slot_text(wanted)}")
     else:
-        click.echo(f"{target.primary} has {slot_text(wanted)} already")
+        click.echo(f"{target.primary} already owns {slot_text(wanted)}")
 
 
 def plan_transfers(
@@ -65,7 +65,7 @@ def plan_transfers(
     if unassigned := slots.difference(*held.values()):
         whose = "belongs" if len(unassigned) == 1 else "belong"
         raise InputError(
-            f"{slot_text(compress(unassigned))} {whose} to nobody: CLUSTER ADDSLOTS gives slots to a node"
+            f"{slot_text(compress(unassigned))} {whose} to no shard: assign slots with CLUSTER ADDSLOTS"
         )
     return tuple(
         Transfer(source=shard_id, target=target.shard_id, slots=compress(taken))

@@ -40,13 +40,13 @@ _FOREGROUND_VALUES = {
     type=click.IntRange(0, PORT_MAX),
     default=PORT_DEFAULT,
     show_default=True,
-    help="0: any free port.",
+    help="Port to listen on; 0 picks a free port.",
 )
 @click.option(
     "--memcached-port",
     type=click.IntRange(0, PORT_MAX),
     default=0,
-    help="A further port, for memcached's clients.  [default: none]",
+    help="Additional port for memcached clients.  [default: none]",
 )
 @click.option(
     "--bind",
@@ -59,7 +59,7 @@ _FOREGROUND_VALUES = {
     "--dir",
     "path",
     type=click.Path(path_type=Path, file_okay=False),
-    help="Directory for its files.  [default: the current one]",
+    help="Data directory.  [default: the current directory]",
 )
 @click.option("--log-format", type=click.Choice(logs.LOG_FORMATS), default="text", show_default=True)
 @click.option("--only-check", "is_check", is_flag=True, hidden=True)
@@ -102,7 +102,8 @@ def node(
     if settings.get("cluster-enabled", "no").lower() == "yes":
         if memcached_port:
             raise InputError(
-                "--memcached-port is for a node alone, and for `up`, not for --cluster-enabled yes"
+                "--memcached-port cannot be combined with --cluster-enabled yes; use a standalone "
+                "node or `up`"
             )
 
         from pycluster.supervisor.commands.cluster_node import run_cluster_node
@@ -114,7 +115,7 @@ def node(
     saves_by_default = "save" not in settings
     settings = {**saving_defaults(settings), **settings}
     if path is not None and not path.is_dir():
-        raise InputError(f"there is no directory {path}")
+        raise InputError(f"directory {path} does not exist")
     log_file = settings.get("logfile", "")
     if log_file:
         _keep_own_words()
@@ -161,11 +162,11 @@ def node(
 def _check_process_options(settings: dict[str, str], level: str) -> None:
     """Remove the process options from `settings`. Raise `InputError` for an unsupported value."""
     if level not in logs.LEVELS:
-        raise InputError(f"--loglevel has to be one of {', '.join(logs.LEVELS)}, not {level!r}")
+        raise InputError(f"--loglevel must be one of {', '.join(logs.LEVELS)}, not {level!r}")
     for name, allowed in _FOREGROUND_VALUES.items():
         value = settings.pop(name, allowed[0]).lower()
         if value not in allowed:
-            raise InputError(f"--{name} {value} is not possible: a node stays in the foreground")
+            raise InputError(f"--{name} {value} is not supported: a node always runs in the foreground")
 
 
 def _take_primary(settings: dict[str, str]) -> tuple[str, int] | None:
@@ -177,7 +178,7 @@ def _take_primary(settings: dict[str, str]) -> tuple[str, int] | None:
     if not words or [word.lower() for word in words] == ["no", "one"]:
         return None
     if len(words) != 2 or not words[1].isdecimal() or not 0 < int(words[1]) <= PORT_MAX:
-        raise InputError(f"--replicaof {texts[-1]!r}: it has to be HOST PORT")
+        raise InputError(f"invalid --replicaof {texts[-1]!r}: expected HOST PORT")
     return words[0], int(words[1])
 
 

@@ -104,7 +104,7 @@ def joined_values(name: str, values: Sequence[str]) -> str:
     try:
         return " ".join(split_value(name, values))
     except ValueError as exc:
-        raise InputError(f"--{name}: a quotation mark is missing") from exc
+        raise InputError(f"--{name}: unbalanced quotes") from exc
 
 
 def stray_word(word: str, names: Collection[str] = ()) -> InputError:
@@ -115,8 +115,8 @@ def stray_word(word: str, names: Collection[str] = ()) -> InputError:
     elif word.endswith(".conf") and "config" in names:
         hint = f"; did you mean --config {word}?"
     elif word.endswith(".conf"):
-        hint = f"; `pycluster-server {word}` reads configuration files"
-    return InputError(f"unexpected argument {word!r}{hint or ': settings are options, --NAME VALUE'}")
+        hint = f"; to use a configuration file, run `pycluster-server {word}`"
+    return InputError(f"unexpected argument {word!r}{hint or ': pass settings as --NAME VALUE'}")
 
 
 def _read_name(word: str) -> GivenOption:
@@ -128,4 +128,4 @@ def _read_name(word: str) -> GivenOption:
     try:
         return GivenOption(name.lower(), shlex.split(rest[0]) if rest else [])
     except ValueError as exc:
-        raise InputError(f"--{name}: a quotation mark is missing") from exc
+        raise InputError(f"--{name}: unbalanced quotes") from exc

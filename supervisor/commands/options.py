@@ -52,7 +52,10 @@ def _why_closed(path: Path) -> str:
         name = owner_of(path)
     except OSError as exc:
         return f"cannot use {path}: {exc.strerror}"
-    return f"{path} is {name}'s, and closed to others: run this as {name}, or name another folder by --dir"
+    return (
+        f"cannot access {path}, which belongs to {name}: run this command as {name}, or choose another "
+        "directory with --dir"
+    )
 
 
 def directory_option(command: F) -> F:
@@ -62,7 +65,7 @@ def directory_option(command: F) -> F:
         "path",
         type=ClusterPath(),
         default=DIRECTORY_DEFAULT,
-        help=f"The cluster's directory.  [default: ./{DIRECTORY_DEFAULT}]",
+        help=f"Cluster directory.  [default: ./{DIRECTORY_DEFAULT}]",
     )(command)
 
 
@@ -74,18 +77,18 @@ def tls_options(command: F) -> F:
         metavar="NAME",
         multiple=True,
         callback=_read_tls_names,
-        help="With --tls: another name or address by which clients call this host; may be repeated.",
+        help="With --tls: an additional host name or address for the certificate. May be repeated.",
     )(command)
     command = click.option(
         "--tls",
         "makes_certificates",
         is_flag=True,
-        help="Use TLS, with certificates that the cluster makes itself.",
+        help="Enable TLS with automatically generated certificates.",
     )(command)
     for name, text in (
-        ("--tls-ca-cert-file", "Whose certificates are accepted of clients and other hosts."),
-        ("--tls-key-file", "Its key."),
-        ("--tls-cert-file", "Certificate of this host, for TLS."),
+        ("--tls-ca-cert-file", "CA certificate for verifying clients and other hosts."),
+        ("--tls-key-file", "Private key of the certificate."),
+        ("--tls-cert-file", "TLS certificate of this host."),
     ):
         command = click.option(name, metavar="FILE", help=text)(command)
     return command
@@ -104,7 +107,7 @@ def _read_tls_names(
 
     for value in values:
         if value and not is_certifiable(value):
-            raise click.BadParameter(f"{value!r} is no host name or address")
+            raise click.BadParameter(f"{value!r} is not a valid host name or IP address")
     return tuple(value for value in values if value)
 
 
@@ -112,22 +115,28 @@ def host_options(command: F) -> F:
     """Add the options for joining a cluster, the host's addresses, its directory and its log format."""
     options = (
         click.option(
-            "--join", metavar="HOST:BUSPORT", default="", help="Become part of a cluster on other hosts."
+            "--join",
+            metavar="HOST:BUSPORT",
+            default="",
+            help="Join an existing cluster through one of its hosts.",
         ),
         click.option(
             "--secret-file",
             type=click.Path(path_type=Path, dir_okay=False),
-            help="File with the cluster's secret: `secret` in the directory of a host that has a bus port.",
+            help="File with the cluster secret: a copy of `secret` from the directory of a host "
+            "that has a bus port.",
         ),
         click.option(
-            "--announce-host", metavar="HOST", help="The address of this host for others, if not --bind."
+            "--announce-host",
+            metavar="HOST",
+            help="Address that this host advertises, if different from --bind.",
         ),
         click.option(
             "--bind", callback=read_bind, help=f"Addresses to listen on.  [default: {BIND_DEFAULT}]"
         ),
         directory_option,
         click.option(
-            "--log-format", type=click.Choice(logs.LOG_FORMATS), help="Format of the logs.  [default: text]"
+            "--log-format", type=click.Choice(logs.LOG_FORMATS), help="Log format.  [default: text]"
         ),
     )
     for option in reversed(options):

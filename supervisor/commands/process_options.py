@@ -27,9 +27,9 @@ class ProcessOptions:
         """Remove the process options from `settings`. Raise `InputError` for an invalid value."""
         daemonize = settings.pop("daemonize", "no").lower()
         if daemonize not in ("yes", "no"):
-            raise InputError(f"--daemonize has to be yes or no, not {daemonize!r}")
+            raise InputError(f"--daemonize must be yes or no, not {daemonize!r}")
         pid_file = settings.pop("pidfile", "")
         notes = []
         if settings.pop("logfile", ""):
-            notes.append("--logfile has no effect here: a cluster's logs are in its directory")
+            notes.append("--logfile is ignored: a cluster writes its logs to its directory")
         return cls(str(Path(pid_file).absolute()) if pid_file else "", daemonize == "yes", tuple(notes))

@@ -24,18 +24,18 @@ TOLERANCES = {"slots": 0.0, "keys": 0.02, "load": 0.1}
     "--by",
     type=click.Choice(list(TOLERANCES)),
     default="slots",
-    help="What is shared out.  [default: slots]",
+    help="Quantity to balance.  [default: slots]",
 )
 @click.option(
     "--weight",
     "weights",
     multiple=True,
     metavar="NODE=WEIGHT",
-    help="A primary's share compared with the others', which is 1; 0: none. May be repeated.",
+    help="Relative share of a primary: 1 by default, 0 to drain it. May be repeated.",
 )
-@click.option("--dry-run", is_flag=True, help="Say what would move, and move nothing.")
+@click.option("--dry-run", is_flag=True, help="Print the plan without moving anything.")
 @directory_option
-@click.option("--json", "as_json", is_flag=True, help="For machines: one JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def rebalance_command(*, by: str, weights: tuple[str, ...], dry_run: bool, path: Path, as_json: bool) -> None:
     """Balance slots, keys or load across the primaries.
 
@@ -71,11 +71,11 @@ def rebalance_command(*, by: str, weights: tuple[str, ...], dry_run: bool, path:
         click.echo(line)
     count = sum(transfer.slot_count for transfer in transfers)
     if count:
-        click.echo(f"{count} slots would move" if dry_run else f"{moved} slots have moved")
+        click.echo(f"would move {count} slots" if dry_run else f"moved {moved} slots")
     elif not takeovers:
-        click.echo("each primary has its share")
+        click.echo("the cluster is already balanced")
     for node, before in takeovers:
-        click.echo(f"{node.name} {'would lead' if dry_run else 'leads'} in place of {before.name}")
+        click.echo(f"{node.name} {'would replace' if dry_run else 'replaces'} {before.name} as primary")
 
 
 def _choose_takeovers(shards: Sequence[Shard]) -> list[tuple[ShardNode, ShardNode]]:
@@ -131,7 +131,7 @@ def _plan(change: SlotChange, by: str, weights: Sequence[str]) -> tuple[Transfer
     try:
         return rebalance(change.weighted_shards(chosen), costs, tolerance=TOLERANCES[by])
     except NoTakerError as exc:
-        raise InputError(f"{exc}: not every --weight can be 0") from exc
+        raise InputError(f"{exc}: at least one --weight must be greater than 0") from exc
 
 
 def _weight(text: str, change: SlotChange) -> tuple[str, float]:
@@ -141,5 +141,5 @@ def _weight(text: str, change: SlotChange) -> tuple[str, float]:
     except ValueError:
         weight = -1.0
     if not equals or not 0 <= weight < float("inf"):
-        raise InputError(f"--weight {text!r} has to be NODE=WEIGHT, such as 7000=2")
+        raise InputError(f"invalid --weight {text!r}: expected NODE=WEIGHT, such as 7000=2")
     return shard_of(name, change.shards).primary, weight

@@ -33,9 +33,9 @@ RELEASE_S = 30.0
     multiple=True,
     required=True,
     metavar="HOST",
-    help="A host that is off for good: the beginning of its id, or its address. May be repeated.",
+    help="A permanently lost host: its address or a prefix of its id. May be repeated.",
 )
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @directory_option
 def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
     """Remove permanently lost hosts and restore the quorum.
@@ -65,20 +65,23 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
     are_needed = not charter.has_majority(remaining)
     is_decided = has_lease(directory.path, renewed=are_needed)
     if not is_decided and not are_needed:
-        raise InputError("the other hosts can decide without these: start them, or look at the network")
+        raise InputError(
+            "the remaining hosts can form a quorum without the lost ones: start them, or check the "
+            "network between them"
+        )
     for line in _consequences(charter, lost):
         click.echo(line, err=True)
     if is_decided:
         if not yes:
-            click.confirm("Are they off for good?", abort=True, err=True)
+            click.confirm("Are these hosts permanently off?", abort=True, err=True)
         _release(directory, lost)
         return
     for shard in lost_shards(charter, {host.host_id for host in lost}):
-        click.echo(f"{shard.title}: no other host has this data, which is lost", err=True)
+        click.echo(f"{shard.title}: the data will be lost, because no remaining host has a replica", err=True)
     if not yes:
-        click.confirm("Are they off, and stay so?", abort=True, err=True)
+        click.confirm("Are these hosts off, and will they stay off?", abort=True, err=True)
     _request(directory, path, [host.host_id for host in lost])
-    click.echo("this host decides alone now")
+    click.echo("recovered: this host is now the only voter")
 
 
 def has_lease(path: Path, *, renewed: bool) -> bool:
@@ -117,9 +120,9 @@ def _release(directory: ClusterDirectory, lost: Sequence["HostRecord"]) -> None:
                 partial(ask, directory.bus_socket, request, MembersChanged, timeout_s=RELEASE_S)
             )
         except NoStatusError as exc:
-            raise SupervisorError(f"the bus does not answer: {exc}") from exc
+            raise SupervisorError(f"the bus is not responding: {exc}") from exc
         if answer.problem:
-            raise SupervisorError(f"host {name_of(host)} stays: {answer.problem}")
+            raise SupervisorError(f"cannot remove host {name_of(host)}: {answer.problem}")
 
 
 def _request(directory: ClusterDirectory, path: Path, lost: Sequence[str]) -> None:
@@ -127,7 +130,7 @@ def _request(directory: ClusterDirectory, path: Path, lost: Sequence[str]) -> No
         control.request(directory.control_socket, {"t": "Recover", "lost": [*lost]})
     except NotRunningError as exc:
         raise SupervisorError(
-            f"no supervisor looks after this host: `{command_words('up', path)}` starts one"
+            f"no supervisor is running on this host: start one with `{command_words('up', path)}`"
         ) from exc
 
 
@@ -138,7 +141,7 @@ def _consequences(charter: "Charter", lost: Sequence["HostRecord"]) -> list[str]
     for host in lost:
         nodes = [member.name for member in charter.members if member.host_id == host.host_id]
         which = f" and its nodes {', '.join(nodes)}" if nodes else ""
-        lines.append(f"host {name_of(host)}{which} will belong to the cluster no more")
+        lines.append(f"host {name_of(host)}{which} will be removed from the cluster")
     return lines
 
 
@@ -154,8 +157,8 @@ def _host_named(name: str, charter: "Charter", host_id: str) -> "HostRecord":
         from pycluster.bus.runner.shared_lease import name_of
 
         known = few([name_of(host) for host in found or charter.hosts])
-        what = "may be any of" if found else "is no host of this cluster, which has"
+        what = "is ambiguous; it matches" if found else "matches no host; the hosts are"
         raise InputError(f"--lost {name!r} {what} {known}")
     if found[0].host_id == host_id:
-        raise InputError(f"--lost {name!r} is this host")
+        raise InputError(f"--lost {name!r} is this host, which cannot remove itself")
     return found[0]

@@ -23,9 +23,9 @@ from pycluster.supervisor.wording import listed
 
 @click.command("remove-node")
 @click.argument("node", shell_complete=complete_node)
-@click.option("--force", is_flag=True, help="Do without the last replica of a primary.")
+@click.option("--force", is_flag=True, help="Remove the node even if it is the last replica of its primary.")
 @directory_option
-@click.option("--json", "as_json", is_flag=True, help="For machines: one JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def remove_node(*, node: str, force: bool, path: Path, as_json: bool) -> None:
     """Remove a node and delete its files.
 
@@ -42,7 +42,7 @@ def remove_node(*, node: str, force: bool, path: Path, as_json: bool) -> None:
     directory, config = open_cluster(path)
     plan = config.node(node)
     again, moved_count = command_words(f"remove-node {node}{' --force' if force else ''}", path), 0
-    with control.supervisor_needed(path, "no node can be removed"):
+    with control.supervisor_needed(path, "nodes cannot be removed"):
         control.request(directory.control_socket, {"t": "Ping"})
         # The removal is planned again after the migration. Planning it now reports errors before any slot
         # moves.
@@ -51,7 +51,7 @@ def remove_node(*, node: str, force: bool, path: Path, as_json: bool) -> None:
         if any(shard.slots for shard in charter.shards if shard.owner == plan.node_id):
             change = SlotChange.begin(directory, config)
             if problem := disk_problem(directory.path):
-                raise SupervisorError(f"{problem}: nothing has moved")
+                raise SupervisorError(f"{problem}; no slots were moved")
             leaving = shard_of(plan.node_id, change.shards).shard_id
             transfers = vacate(change.weighted_shards(), [leaving])
             moved_count = change.carry_out(transfers, again=again)
@@ -64,12 +64,12 @@ def remove_node(*, node: str, force: bool, path: Path, as_json: bool) -> None:
             if not moved_count:
                 raise
             raise SupervisorError(
-                f"{plan.name} has not left, though its {moved_count} slots have moved: {exc}; `{again}` "
-                f"goes on, `{command_words('rebalance', path)}` gives it slots again"
+                f"moved {moved_count} slots, but could not remove {plan.name}: {exc}; retry with "
+                f"`{again}`, or give it slots again with `{command_words('rebalance', path)}`"
             ) from exc
     if as_json:
         click.echo(json.dumps({"left": reply["left"], "moved": reply["moved"]}))
         return
-    click.echo(f"{listed(reply['left'])} {'has' if len(reply['left']) == 1 else 'have'} left")
+    click.echo(f"{listed(reply['left'])} {'has' if len(reply['left']) == 1 else 'have'} left the cluster")
     for replica, primary in reply["moved"].items():
-        click.echo(f"{replica} replicates {primary} now")
+        click.echo(f"{replica} now replicates {primary}")

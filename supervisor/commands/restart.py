@@ -23,20 +23,20 @@ from pycluster.supervisor.settings.settings import check_together
 @click.option(
     "--rolling",
     is_flag=True,
-    help="Restart supervisor, bus and all nodes of this host, one after the other, in the version that is "
-    "installed now.",
+    help="Restart the supervisor, the bus and all nodes of this host one at a time, using the "
+    "installed version.",
 )
 @click.option(
     "--all-hosts",
     is_flag=True,
-    help="With --rolling: then have the other hosts do the same, one after the other, each in the version "
-    "that is installed there.",
+    help="With --rolling: then restart the other hosts one at a time, each using the version "
+    "installed there.",
 )
 @click.option(
     "--force",
     is_flag=True,
-    help="Write nothing first: what no replica and no file of the node has is lost. A replica that is being "
-    "sent all data is waited for, a minute at most.",
+    help="Do not save first: data that is on no replica and not on disk is lost. Waits up to a "
+    "minute for a full sync in progress.",
 )
 @directory_option
 def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, path: Path) -> None:
@@ -54,18 +54,20 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
     """
     outlive_the_terminal()
     if all_hosts and not rolling:
-        raise InputError("--all-hosts is for --rolling")
+        raise InputError("--all-hosts requires --rolling")
     if rolling == (node is not None):
-        raise InputError("name a node, or give --rolling for all of them")
+        raise InputError("specify either a NODE, or --rolling to restart all nodes")
     if force and rolling:
-        raise InputError("--force is for one node")
+        raise InputError("--force applies to a single node and cannot be combined with --rolling")
     directory, config = open_cluster(path)
     if not (config.nodes or rolling):
-        raise InputError("a witness has no nodes; `restart --rolling` restarts it")
+        raise InputError("a witness has no nodes; restart it with `restart --rolling`")
     try:
         check_together(config.settings)
     except InputError as exc:
-        raise InputError(f"nothing is restarted, as no node would start again: {exc}") from exc
+        raise InputError(
+            f"restart refused, because the nodes would fail to start with the current settings: {exc}"
+        ) from exc
     for note in notes_on_writes(config, replicas_of_all(directory, config)):
         click.echo(note, err=True)
     if node is not None:

@@ -115,6 +115,6 @@ def _with_files(
     found: list[GivenOption] = []
     for file in files:
         if len(file.values) != 1:
-            raise InputError("--config needs the name of a file")
+            raise InputError("--config takes exactly one file name")
         found += read_config_file(file.values[0], own, ctx)
     return [*(option for option in found if option.name not in names), *typed]

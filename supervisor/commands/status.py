@@ -72,7 +72,7 @@ BUS_TIMEOUT_S = 2.0
 
 @click.command()
 @directory_option
-@click.option("--json", "as_json", is_flag=True, help="For machines: one JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print the report as JSON.")
 def status(*, path: Path, as_json: bool) -> None:
     """Show cluster health and each node's role, slots and usage.
 
@@ -110,7 +110,7 @@ def notes_on_slots(report: ClusterReport, path: Path) -> list[str]:
     free = ranges_of(((1 << SLOT_COUNT) - 1) & ~owned)
     if not owned or not free:
         return []
-    return [f"{slot_text(free)}: without an owner; `{command_words('doctor', path)}` says what helps"]
+    return [f"{slot_text(free)}: not assigned to any shard; run `{command_words('doctor', path)}` for a fix"]
 
 
 def notes_on_copies(report: ClusterReport, config: ClusterConfig, path: Path) -> list[str]:
@@ -125,7 +125,7 @@ def notes_on_copies(report: ClusterReport, config: ClusterConfig, path: Path) ->
     if not alone or not config.replicas or any(node.role is None for node in report.nodes):
         return []
     command = command_words("add-node", path)
-    return [f"{few(alone)}: no replica; `{command} --replica-of {alone[0]}` gives {alone[0]} one"]
+    return [f"{few(alone)}: no replica; add one with `{command} --replica-of {alone[0]}`"]
 
 
 def cluster_report(directory: ClusterDirectory, config: ClusterConfig) -> ClusterReport:
@@ -208,16 +208,20 @@ def status_text(
     lines = [f"cluster {report.cluster_id:.8} is {report.state}: {report.host}, {report.directory}"]
     bus = f"bus {report.bus.state}" + (f", pid {report.bus.pid}" if report.bus.pid else "")
     if report.supervisor_pid is not None and not report.supervisor_answers:
-        lines.append(f"supervisor pid {report.supervisor_pid} does not answer (suspended, or hung), {bus}")
+        lines.append(f"supervisor pid {report.supervisor_pid} is not responding (suspended or hung), {bus}")
     elif report.supervisor_pid is not None:
         lines.append(f"supervisor pid {report.supervisor_pid}, {bus}")
     elif not report.nodes and report.bus.pid is not None:
-        lines.append(f"witness, pid {report.bus.pid}: it votes, and has no nodes")
+        lines.append(f"witness, pid {report.bus.pid}: a voter without nodes")
     else:
-        outlook = "brings it up" if report.state == "down" else "takes over, and starts what has died"
-        lines.append(f"no supervisor, {bus}; `{up}` {outlook}")
+        outlook = (
+            "to start the cluster"
+            if report.state == "down"
+            else "to adopt the running processes and restart the dead ones"
+        )
+        lines.append(f"no supervisor, {bus}; run `{up}` {outlook}")
     if report.unix_sockets:
-        lines.append(f"on this host, without TCP: redis-cli -s {report.unix_sockets}/PORT.sock")
+        lines.append(f"Unix sockets for local clients: redis-cli -s {report.unix_sockets}/PORT.sock")
     # Omit the replication columns if there are no replicas.
     replication = REPLICATION_COLUMNS if any(node.primary for node in report.nodes) else ()
     # Omit the failover column if there has never been a failover.
@@ -226,7 +230,9 @@ def status_text(
     columns = (*COLUMNS, *replication, *past, *limits, *USAGE_COLUMNS)
     problems = [*map(str, report.waits), *report.replication_stalls]
     problems += [
-        f"{node.name} {node.disk_problem}; its log says why" for node in report.nodes if node.disk_problem
+        f"{node.name} {node.disk_problem}; see its log for the cause"
+        for node in report.nodes
+        if node.disk_problem
     ]
     problems += [f"{node.name} {node.memory_problem}" for node in report.nodes if node.memory_problem]
     problems += [

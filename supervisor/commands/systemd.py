@@ -31,11 +31,11 @@ Type={type}
 User={user}
 WorkingDirectory={folder}
 ExecStart={command}
-# It serves when its data is loaded, and ends when that is saved, however long that takes.
+# Loading data at startup and saving it at shutdown can take arbitrarily long.
 TimeoutStartSec=infinity
 TimeoutStopSec=infinity
-# Only the main process is told to end, and ends the others in their order. If it dies, they serve on, and its
-# next start takes them over.
+# Signal only the main process, which stops its children in order. If it crashes, they keep serving, and the
+# restarted main process adopts them.
 KillMode=process
 OOMPolicy=continue
 # Retry after every failure, including status 2: a busy port or an unreachable peer may be temporary.
@@ -49,7 +49,12 @@ WantedBy=multi-user.target
 
 
 @click.command(context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False})
-@click.option("--user", metavar="USER", default=getpass.getuser, help="Who runs it.  [default: you]")
+@click.option(
+    "--user",
+    metavar="USER",
+    default=getpass.getuser,
+    help="User that runs the service.  [default: the current user]",
+)
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
 def systemd(*, user: str, command: tuple[str, ...]) -> None:
     """Print a systemd unit that runs COMMAND in this directory.
@@ -64,7 +69,9 @@ def systemd(*, user: str, command: tuple[str, ...]) -> None:
     """
     name, *options = command or ("up",)
     if name not in NOTIFYING:
-        raise InputError(f"systemd can run {', '.join(NOTIFYING)}, not {name!r}")
+        raise InputError(
+            f"cannot generate a unit for {name!r}: COMMAND must be one of {', '.join(NOTIFYING)}"
+        )
     check(name, options)
     for note in (*notes_on_program(Path(sys.prefix)), *notes_on_secrets(name, options)):
         click.echo(note, err=True)
@@ -87,9 +94,9 @@ def check(name: str, options: list[str]) -> None:
     command = _command(name)
     with command.make_context(name, list(options)) as context:
         if context.params.get("detach"):
-            raise InputError("systemd looks after it in the foreground: leave out --detach")
+            raise InputError("remove --detach: systemd runs the service in the foreground")
         if parse_options(context.params.get("options", ())).get("daemonize", "").lower() == "yes":
-            raise InputError("systemd looks after it in the foreground: leave out --daemonize yes")
+            raise InputError("remove --daemonize yes: systemd runs the service in the foreground")
         if "is_check" in context.params:
             context.params["is_check"] = True
             command.invoke(context)
@@ -102,8 +109,9 @@ def notes_on_program(environment: Path) -> list[str]:
     if not any(os.access(folder / "CACHEDIR.TAG", os.F_OK) for folder in environment.resolve().parents):
         return []
     return [
-        f"the unit starts pycluster from {environment}, which is in a cache and goes when that is cleaned: "
-        "install it, as by `uv tool install`, and make the unit with that"
+        f"the unit runs pycluster from {environment}, which is deleted when that cache is cleaned: "
+        "install pycluster permanently, for example with `uv tool install`, and generate the unit "
+        "again"
     ]
 
 
@@ -118,12 +126,14 @@ def notes_on_secrets(name: str, options: list[str]) -> list[str]:
     ]
     for option in read_words(options, flags=flags):
         if option.name in SECRET_SETTINGS and any(option.values):
-            other = "use a key without one" if name == "witness" else f"use --{option.name}-file FILE"
+            other = "use an unencrypted key" if name == "witness" else f"use --{option.name}-file FILE"
         elif option.name == USERS and re.search(r"(^|[\s\"'])>", " ".join(option.values)):
             other = "use #DIGEST instead of >PASSWORD, or --aclfile FILE"
         else:
             continue
-        notes.append(f"the password of --{option.name} is in the unit, where every user can read it: {other}")
+        notes.append(
+            f"the unit contains the password of --{option.name}, and every user can read unit files: {other}"
+        )
     return notes
 
 

@@ -34,15 +34,15 @@ EVENTS_KEPT = 20
 
 @click.command()
 @directory_option
-@click.option("--once", is_flag=True, help="Show it once, and end.")
-@click.option("--json", "as_json", is_flag=True, help="For machines: one JSON object a line.")
+@click.option("--once", is_flag=True, help="Print one sample and exit.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
 @click.option(
     "--interval",
     "interval_s",
     type=Seconds(0.1),
     default=INTERVAL_S_DEFAULT,
     show_default=True,
-    help="The time between two refreshes, such as 2 or 500ms.",
+    help="Refresh interval, such as 2 or 500ms.",
 )
 def top(*, path: Path, once: bool, as_json: bool, interval_s: float) -> None:
     """Monitor throughput, hit rate, memory, latency and lag.

@@ -62,93 +62,97 @@ from pycluster.supervisor.wording import few
 @click.option(
     "--nodes",
     type=click.IntRange(1, NODE_COUNT_MAX),
-    help=f"Total number of nodes.  [default: {NODES_DEFAULT}]",
+    help=f"Total number of nodes, including replicas.  [default: {NODES_DEFAULT}]",
 )
 @click.option(
-    "--replicas", type=click.IntRange(0), help=f"Replicas of each primary.  [default: {REPLICAS_DEFAULT}]"
+    "--replicas", type=click.IntRange(0), help=f"Replicas per primary.  [default: {REPLICAS_DEFAULT}]"
 )
 @click.option(
     "--port",
     type=click.IntRange(1, PORT_MAX),
-    help=f"Port of the first node; the others take the next ones.  [default: {PORT_DEFAULT}]",
+    help=f"Port of the first node; the rest use consecutive ports.  [default: {PORT_DEFAULT}]",
 )
 @click.option(
     "--plain-port",
     "plain_ports",
     metavar="PORT[,maxmemory=SIZE...]",
     multiple=True,
-    help="Port for programs that know nothing of clusters; may be repeated. PORT=0 closes it.",
+    help="Port for Redis clients without cluster support, served by a dedicated shard. May be "
+    "repeated. PORT=0 closes PORT.",
 )
 @click.option(
     "--memcached-port",
     "memcached_ports",
     metavar="PORT[=PLAINPORT/DATABASE][,maxmemory=SIZE...]",
     multiple=True,
-    help="Port for memcached's clients, with a cache or a plain port's data; PORT=0 closes it, 0 all.",
+    help="Port for memcached clients, with a dedicated cache or the data of a plain port. PORT=0 "
+    "closes PORT; 0 closes all.",
 )
 @click.option(
     "--bus-port",
     type=click.IntRange(0, PORT_MAX),
-    help="Port where other hosts reach this one; 0: none.  [default: 0; with --join, 10000 above --port]",
+    help="Port for connections from other hosts; 0 disables it.  [default: 0; with --join, --port "
+    "plus 10000]",
 )
 @click.option(
     "--metrics-port",
     type=click.IntRange(0, PORT_MAX),
-    help="Port where Prometheus reads /metrics of all nodes here; 0: none.  [default: 0]",
+    help="Port that serves Prometheus /metrics for this host's nodes; 0 disables it.  [default: 0]",
 )
 @click.option(
     "--console-port",
     metavar="[ADDRESS:]PORT",
-    help="Port of a web page that shows the cluster, for this host alone without ADDRESS; 0: none.",
+    help="Port of the web console; 0 disables it. Without ADDRESS, only this host can connect.",
 )
 @host_options
 @click.option(
     "--primaries",
     type=click.IntRange(0, NODE_COUNT_MAX),
     default=0,
-    help="With --join: how many of the nodes are new primaries without slots, not replicas.",
+    help="With --join: how many of the new nodes become primaries without slots instead of replicas.",
 )
-@click.option("--detach", "-d", is_flag=True, help="Run in the background; return once all nodes serve.")
+@click.option(
+    "--detach", "-d", is_flag=True, help="Run in the background; return once all nodes are serving."
+)
 @click.option(
     "--cache",
     metavar="SIZE|PERCENT%",
-    help="Memory that all nodes of this host share as a cache, such as 8gb or 60%.",
+    help="Run as a cache with this total memory for all nodes of this host, such as 8gb or 60%.",
 )
-@click.option("--maxmemory", metavar="SIZE", help="Memory that the data of one node may take, such as 100mb.")
+@click.option("--maxmemory", metavar="SIZE", help="Memory limit per node, such as 100mb.")
 @click.option(
-    "--maxmemory-policy", metavar="POLICY", help="What to evict when it is full, such as allkeys-lru."
+    "--maxmemory-policy", metavar="POLICY", help="Eviction policy at the memory limit, such as allkeys-lru."
 )
 @click.option(
     "--appendonly",
     type=YES_NO,
-    help="Whether every write is logged to disk.  [default: no]",
+    help="Log every write to an append-only file (AOF).  [default: no]",
 )
 @click.option(
     "--appendfsync",
     type=click.Choice(["always", "everysec", "no"]),
-    help="When that log is synced to disk.  [default: everysec]",
+    help="When to fsync the AOF.  [default: everysec]",
 )
 @click.option(
     "--config",
     metavar="FILE",
     expose_value=False,
-    help="File with these options and settings, in the syntax of redis.conf.",
+    help="Read options and settings from a file in redis.conf syntax.",
 )
 @tls_options
 @backup_options
 @click.option(
     "--consistency",
     type=click.Choice(["eventual", "acknowledged"]),
-    help="Whether a write is confirmed at once, or once replicas have it.  [default: eventual]",
+    help="Reply to a write immediately (eventual), or after replicas have acknowledged it.  "
+    "[default: eventual]",
 )
 @click.option(
     "--ack-replicas",
     type=click.IntRange(1, ACK_REPLICAS_MAX),
-    help="How many replicas have to have it.  [default: 1]",
+    help="Replicas that must acknowledge each write in acknowledged mode.  [default: 1]",
 )
-@click.option(
-    "--rebuild-state", is_flag=True, help="Make a lost bus.state again from what the nodes' files hold."
-)
+@click.option("--rebuild-state", is_flag=True, help="Rebuild a lost bus.state from the nodes' files.")
 @yes_option
 @click.option("--lifeline", type=int, hidden=True)
 @click.option("--successor", "is_successor", is_flag=True, hidden=True)
@@ -383,7 +387,7 @@ def serve(
     from pycluster.supervisor.directory.formats import release_record
 
     identity = ProcessIdentity.of(os.getpid())
-    assert identity is not None, "a process that runs has a start time"
+    assert identity is not None, "a running process has a start time"
     claimed.lock.write({**release_record(), **identity.to_record()})
 
     import trio

@@ -39,13 +39,15 @@ BUS_PORT_DEFAULT = 17_000
 @click.option(
     "--bus-port",
     type=click.IntRange(1, PORT_MAX),
-    help=f"Port where other hosts reach this one.  [default: {BUS_PORT_DEFAULT}]",
+    help=f"Port for connections from other hosts.  [default: {BUS_PORT_DEFAULT}]",
 )
 @host_options
 @tls_options
-@click.option("--tls-key-file-pass", metavar="TEXT", help="The password of the key.")
-@click.option("--tls-cluster", type=YES_NO, help="Whether this host calls others by TLS.  [default: yes]")
-@click.option("--tls-required", type=YES_NO, help="Whether others have to do the same.  [default: yes]")
+@click.option("--tls-key-file-pass", metavar="TEXT", help="Password of the private key.")
+@click.option("--tls-cluster", type=YES_NO, help="Use TLS for connections to other hosts.  [default: yes]")
+@click.option(
+    "--tls-required", type=YES_NO, help="Require TLS for connections from other hosts.  [default: yes]"
+)
 def witness(
     *,
     join: str,
@@ -91,7 +93,10 @@ def witness(
         guest = _arrive(up_options, bind or BIND_DEFAULT, settings, makes_certificate=makes_certificates)
         config = _config_of(guest, up_options, bind or BIND_DEFAULT, settings)
     elif before.nodes:
-        raise InputError(f"{directory.path} has nodes: it is no witness's")
+        raise InputError(
+            f"{directory.path} belongs to a host with nodes: choose another directory for the witness "
+            "with --dir"
+        )
     else:
         config = up_options.applied_to(before.with_settings(settings))
         if bind is not None:
@@ -105,7 +110,7 @@ def witness(
     directory.make()
     lock = FileLock(directory.bus_pid_file)
     if not lock.acquire():
-        raise InputError(f"another witness runs in {directory.path}")
+        raise InputError(f"another witness is already running in {directory.path}")
     check_bus_port(config)
     make_certificate(directory, config)
     if guest is not None:
@@ -114,7 +119,7 @@ def witness(
     elif config != before:
         directory.write(config)
     identity = ProcessIdentity.of(os.getpid())
-    assert identity is not None, "a process that runs has a start time"
+    assert identity is not None, "a running process has a start time"
     lock.write({**bus_facts(config), **release_record(), **identity.to_record()})
     # Reap children automatically: one may exit after this process has exec'd a new version, which would not
     # wait for it.
@@ -148,7 +153,7 @@ def _arrive(
     guest = attrs.evolve(up_options, bus_port=port).arrive(
         main_host(bind), 0, settings, makes_certificate=makes_certificate
     )
-    assert guest is not None, "it was told whom to ask"
+    assert guest is not None, "--join was given"
     return guest
 
 

@@ -137,7 +137,7 @@ class NodeLinks:
         except ProbeError as exc:
             said = {"problem": str(exc)}
         except UNREADABLE as exc:
-            said = {"problem": f"its answer cannot be read: {exc!r:.200}"}
+            said = {"problem": f"malformed reply: {exc!r:.200}"}
         answers[node.plan.node_id] = answer(took_s=(clock.monotonic_ms() - began_ms) / 1_000, **said)
 
 
@@ -178,7 +178,7 @@ class Gatherer(Generic[F]):
         if self._config is None or stamp not in (None, self._stamp):
             loaded = self._directory.load()
             if loaded is None:
-                raise SupervisorError(f"there is no cluster in {self._directory.path}")
+                raise SupervisorError(f"no cluster found in {self._directory.path}")
             self._config, self._stamp = loaded, stamp
         return self._config
 

@@ -68,7 +68,7 @@ def examine(directory: ClusterDirectory, config: ClusterConfig, words: Words) ->
     """Run all checks once. If the cluster is down, only its files are checked. Blocks."""
     if old := left_behind(directory, config):
         # Skip the other checks, which would misreport the old bus's reply as a separate problem.
-        problem = f"of a version that this one cannot take over from; `{words('down')}` saves all data"
+        problem = f"running an old version that cannot be upgraded online; `{words('down')}` saves all data"
         return [Finding(kind="version", where=few(old), problem=problem, remedy=restart_cluster(words))]
     files = read_files(directory, config)
     findings = [*in_files(files, words), *_in_host(directory, config, words)]
@@ -132,10 +132,11 @@ def _in_running(
     """Query the bus and the nodes, and check their replies."""
     for host in hosts_away(directory):
         remedy = Remedy(
-            f"start that host with `{program()} up --detach` or `{program()} witness`, or repair the "
-            f"network; if it is gone for good, run `{words(f'recover --lost {host.split()[0]}')}`"
+            f"start that host with `{program()} up --detach` or `{program()} witness`, or repair "
+            "the network; if it is permanently lost, run "
+            f"`{words(f'recover --lost {host.split()[0]}')}`"
         )
-        problem = "the others do not hear it"
+        problem = "unreachable from the other hosts"
         yield Finding(kind="host-away", where=f"host {host}", problem=problem, remedy=remedy)
     answers = ask_everybody(directory, config, cluster.view)
     cluster = attrs.evolve(cluster, revivals=revivals(directory, config, answers, words, supervisor))
@@ -162,7 +163,7 @@ def _deleted_sockets(
         Finding(
             kind="socket",
             where=f"port {port}",
-            problem=f"{path} is gone, so clients come by TCP alone",
+            problem=f"the Unix socket {path} is missing, so clients can connect only over TCP",
             remedy=remedy,
             is_note=True,
         )
@@ -227,7 +228,9 @@ def read_files(directory: ClusterDirectory, config: ClusterConfig) -> Files:
             return attrs.evolve(files, state_problem=problem)
         return _with_state(files)
     except OSError as exc:
-        return attrs.evolve(files, state_problem=f"cannot be used: {exc.strerror}", is_state_accessible=False)
+        return attrs.evolve(
+            files, state_problem=f"cannot be accessed: {exc.strerror}", is_state_accessible=False
+        )
 
 
 def _with_state(files: Files) -> Files:

@@ -100,7 +100,7 @@ def in_files(files: Files, words: Words) -> Iterator[Finding]:
             yield Finding(
                 kind="kept-view",
                 where=name,
-                problem="its file cluster.view is damaged, from which a lost bus.state would be made again",
+                problem="its cluster.view file is damaged; that file is needed to rebuild a lost bus.state",
                 remedy=restart_node(name, words) if files.is_up else start_cluster(words),
             )
 
@@ -115,7 +115,7 @@ def _different_nodes(files: Files, agreed: ClusterView, words: Words) -> Iterato
         yield Finding(
             kind="nodes",
             where="bus.state",
-            problem=f"lacks {few(unknown)}, which cluster.json names",
+            problem=f"does not list {few(unknown)}, although cluster.json does",
             remedy=restart_cluster(words) if files.is_up else start_cluster(words),
         )
     surplus = [node for node in agreed.nodes if node.node_id in files.local_ids - planned.keys()]
@@ -123,7 +123,8 @@ def _different_nodes(files: Files, agreed: ClusterView, words: Words) -> Iterato
         yield Finding(
             kind="nodes",
             where="cluster.json",
-            problem=f"lacks {few([node.name for node in surplus])}, which bus.state has on this host",
+            problem=f"does not list {few([node.name for node in surplus])}, although bus.state does "
+            "for this host",
             remedy=_forget(files, agreed, surplus[0]),
         )
 
@@ -143,14 +144,12 @@ def _rebuild(files: Files, words: Words) -> Remedy:
     """
     if files.config.bus_port:
         return Remedy(
-            f"if other hosts continue without this one, run `{words('down')}`, delete its directory and let "
-            f"it join again with `{program()} up --join HOST`; only if it is the sole host, run "
-            f"`{words('down')}` and `{words('up --detach --rebuild-state')}`"
+            f"if other hosts are running without this one, run `{words('down')}`, delete this "
+            f"host's directory and rejoin with `{program()} up --join HOST`; only if this is the "
+            f"sole host, run `{words('down')}` and `{words('up --detach --rebuild-state')}`"
         )
     stop = [words("down")] if files.is_up else []
     action = "rebuild it from the nodes' files"
     if not files.is_state_accessible:
-        action = (
-            f"make {files.state_path} a file that this user can read and write; or remove it and {action}"
-        )
+        action = f"make {files.state_path} readable and writable for this user, or remove it and {action}"
     return Remedy(action, " && ".join([*stop, words("up --detach --rebuild-state")]))

@@ -44,7 +44,7 @@ def of_restart(restart: Restart, host: str = "") -> Happening:
     return Happening(
         unix_ms=restart.unix_ms,
         kind="restart",
-        text=f"{place}{restart.process} ended and starts again",
+        text=f"{place}{restart.process} exited and is restarting",
         reason=restart.reason,
     )
 
@@ -53,8 +53,8 @@ def of_hang(hang: Hang, host: str = "") -> Happening:
     """Build the event for a node that hung or resumed. `host` is its address if it is on another host."""
     text = {
         KILLED: "hung and was killed",
-        SPARED: "hangs, and is not killed yet because it may hold the only copy of data",
-        RESUMED: "responds again",
+        SPARED: "is hung, but has not been killed because it may hold the only current data",
+        RESUMED: "is responding again",
     }.get(hang.outcome, "hung")
     place = f"{host}:" if host else ""
     return Happening(unix_ms=hang.unix_ms, kind="hang", text=f"{place}{hang.process} {text}")
@@ -69,7 +69,7 @@ def of_passage(passage: Passage) -> Happening:
     return Happening(
         unix_ms=passage.unix_ms,
         kind="primary",
-        text=f"{after} leads {passage.slots}",
+        text=f"{after} became primary of {passage.slots}",
         reason="started" if is_first else f"{before} {reason}{lost}",
         passage=passage,
     )
@@ -84,20 +84,20 @@ def changes_between(before: Charter, after: Charter, *, unix_ms: int) -> Iterato
         return Happening(unix_ms=unix_ms, kind=kind, text=text, reason=reason)
 
     for node_id in after.members_by_id.keys() - before.members_by_id.keys():
-        yield happened("member", f"{after.names[node_id]} has joined")
+        yield happened("member", f"{after.names[node_id]} joined the cluster")
     for node_id in before.members_by_id.keys() - after.members_by_id.keys():
-        yield happened("member", f"{before.names[node_id]} has left")
+        yield happened("member", f"{before.names[node_id]} left the cluster")
     yield from (happened("move", text) for text in _moves(before, after))
     for host_id, host in after.hosts_by_id.items():
         old = before.hosts_by_id.get(host_id)
         if old is not None and old.is_out is not host.is_out:
             name = _host_name(after, host_id)
-            text = f"host {name} is out" if host.is_out else f"host {name} is back"
-            yield happened("host", text, "it is not heard" if host.is_out else "")
+            text = f"host {name} is down" if host.is_out else f"host {name} is back"
+            yield happened("host", text, "unreachable" if host.is_out else "")
     if set(before.voters) != set(after.voters):
         names = ", ".join(_host_name(after, host_id) for host_id in after.voters)
         gone = [_host_name(before, host_id) for host_id in before.voters if host_id not in after.voters]
-        yield happened("vote", f"hosts that vote: {names}", f"without {', '.join(gone)} now" if gone else "")
+        yield happened("vote", f"the voters are now {names}", f"removed {', '.join(gone)}" if gone else "")
 
 
 def new_owners(before: Charter, after: Charter, *, unix_ms: int) -> Iterator[tuple[str, Happening]]:
@@ -111,8 +111,8 @@ def new_owners(before: Charter, after: Charter, *, unix_ms: int) -> Iterator[tup
                 Happening(
                     unix_ms=unix_ms,
                     kind="primary",
-                    text=f"{name} leads {shard.title}",
-                    reason=f"in place of {was}",
+                    text=f"{name} became primary of {shard.title}",
+                    reason=f"replacing {was}",
                 ),
             )
 
@@ -125,7 +125,7 @@ def _moves(before: Charter, after: Charter) -> Iterator[str]:
                 continue
             if moved := ranges_of(bits_of(source.slots) & bits_of(shard.slots)):
                 was, now = before.names[source.owner], after.names[shard.owner]
-                yield f"slots {' '.join(map(str, moved))} have moved from {was} to {now}"
+                yield f"slots {' '.join(map(str, moved))} moved from {was} to {now}"
 
 
 def _host_name(charter: Charter, host_id: HostId) -> str:

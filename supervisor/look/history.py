@@ -52,7 +52,7 @@ def past_of_all(directory: ClusterDirectory, *, bytes_max: int, asks_voters: boo
     answers = trio.run(ask_others, directory, bytes_max, asks_voters)
     others = [with_address(each, host) for host, answer in answers for each in passages_of(answer.lines)]
     missing = [
-        f"what host {name_of(host)} has changed is missing: {answer.problem}"
+        f"the history of host {name_of(host)} is unavailable: {answer.problem}"
         for host, answer in answers
         if answer.problem
     ]
@@ -78,13 +78,13 @@ async def ask_others(
 
     async def ask_one(host: "HostRecord") -> None:
         if host.is_out:
-            answers[host.host_id] = HistoryAnswer(problem="it is not heard")
+            answers[host.host_id] = HistoryAnswer(problem="the host is unreachable")
             return
         question = HistoryQuestion(host_id=host.host_id, bytes_max=bytes_max, with_restarts=with_restarts)
         try:
             answer = await ask(directory.bus_socket, question, HistoryAnswer, timeout_s=ANSWER_S)
         except NoStatusError:
-            answer = HistoryAnswer(problem="this host's bus does not answer")
+            answer = HistoryAnswer(problem="the local bus is not responding")
         answers[host.host_id] = answer
 
     async with trio.open_nursery() as tasks:
@@ -159,14 +159,14 @@ def why(passage: Passage) -> str:
 
 def describe_death(node: NodeReport) -> str:
     """Describe the node's last crash: the command that it was executing, and the time."""
-    return f"{node.name} died in the command {node.died_in} at {_when(node.died_unix_ms)}"
+    return f"{node.name} crashed while executing {node.died_in} at {_when(node.died_unix_ms)}"
 
 
 def describe_loss(node: NodeReport) -> str:
     """Describe the writes that a primary's shard has recently lost."""
     return (
-        f"{node.name} lacks {node.lost_bytes} B of writes that were lost when a primary was replaced, "
-        f"last at {_when(node.lost_unix_ms)}; `history` says more"
+        f"{node.name} is missing {node.lost_bytes} B of writes that were lost in failovers, most "
+        f"recently at {_when(node.lost_unix_ms)}; run `history` for details"
     )
 
 

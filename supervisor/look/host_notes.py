@@ -25,13 +25,13 @@ def notes_on_settings(config: ClusterConfig) -> list[str]:
     notes = []
     if is_loopback(config.public_host):
         notes.append(
-            f"hosts on other machines cannot reach {config.public_host}: --bind names another address"
+            f"other machines cannot reach {config.public_host}: choose an external address with --bind"
         )
     wanted_ms = rules_of(config.settings)["node_timeout_ms"]
     if wanted_ms < NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN:
         notes.append(
-            f"cluster-node-timeout {wanted_ms} counts as {NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN} here: "
-            "hosts that are given up earlier replace each other for no reason"
+            f"cluster-node-timeout {wanted_ms} is raised to {NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN}: a "
+            "shorter timeout causes spurious failovers between hosts"
         )
     return notes
 
@@ -50,12 +50,12 @@ def notes_on_stop(directory: ClusterDirectory, config: ClusterConfig) -> list[st
     """Warn about the effects of stopping this host: unsaved data, or loss of the quorum."""
     if not has_other_hosts(directory):
         if config.was_made_to_forget:
-            return [f"data is saved at this end, but not before: {advice_to_save(directory.path)}"]
+            return [f"data is saved at this shutdown, but not periodically: {advice_to_save(directory.path)}"]
         return [_what_is_forgotten(directory)] if config.nodes and not config.has_files else []
     memory = load_memory(directory)
     if not is_needed(memory.known, memory.host_id):
         return []
-    return ["the other hosts accept no writes until this one is back: they cannot decide without it"]
+    return ["the other hosts have no quorum without this one, and refuse writes until it is back"]
 
 
 def _what_is_forgotten(directory: ClusterDirectory) -> str:
@@ -64,13 +64,13 @@ def _what_is_forgotten(directory: ClusterDirectory) -> str:
     """
     nodes = directory.path / "nodes"
     files = [file for pattern in ("*/*.rdb", "*/*/*.aof") for file in nodes.glob(pattern)]
-    reason = "there are no save points, and no append-only file"
+    reason = "save points and the append-only file are disabled"
     if not files:
-        return f"no data is kept: {reason}"
+        return f"the data is not saved: {reason}"
     saved = datetime.fromtimestamp(max(file.stat().st_mtime for file in files), UTC)
     return (
-        f"nothing written since {saved:%Y-%m-%d %H:%M:%S} UTC is kept: {reason}. "
-        f"The next start has what files in {nodes} hold from then"
+        f"writes since {saved:%Y-%m-%d %H:%M:%S} UTC are not saved: {reason}. The next start loads "
+        f"the older files in {nodes}"
     )
 
 
@@ -129,7 +129,8 @@ def confirmed_at_home(charter: "Charter") -> list[str]:
         hosts = {member.host_id for member in members if member.node_id in counting}
         if hosts == {home} and any(member.host_id != home for member in members):
             lines.append(
-                f"{shard.title}: only the primary's own host confirms writes, as no other has all data"
+                f"{shard.title}: acknowledged writes exist only on the primary's host, because no "
+                "replica on another host is in sync"
             )
     return lines
 
@@ -141,19 +142,19 @@ def host_lines(charter: "Charter", host_id: str, problems: Mapping[str, str]) ->
     lines = []
     for host in charter.hosts:
         count = sum(member.host_id == host.host_id for member in charter.members)
-        facts = ["this one"] if host.host_id == host_id else []
+        facts = ["this host"] if host.host_id == host_id else []
         facts.append(f"{count} node{'s' if count > 1 else ''}" if count else "no nodes")
-        facts += ["votes"] if host.host_id in charter.voters else []
-        facts += ["not heard"] if host.is_out else []
+        facts += ["voter"] if host.host_id in charter.voters else []
+        facts += ["unreachable"] if host.is_out else []
         facts += [problems[host.host_id]] if host.host_id in problems else []
         lines.append(f"host {name_of(host)}: {', '.join(facts)}")
     voters = len(charter.voters)
     if voters == 1:
         decides = charter.hosts_by_id[charter.voters[0]]
         lines.append(
-            f"if host {name_of(decides)} is lost, no writes are accepted: it alone decides "
-            "(a third host would help, if only as `pycluster witness`)"
+            f"host {name_of(decides)} is the only voter: if it is lost, the cluster refuses writes "
+            "(add a third host, which can be a `pycluster witness`)"
         )
     else:
-        lines.append(f"writes go on while {voters // 2 + 1} of the {voters} hosts that vote are there")
+        lines.append(f"quorum: writes need {voters // 2 + 1} of the {voters} voting hosts")
     return lines

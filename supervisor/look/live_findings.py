@@ -92,7 +92,7 @@ class Cluster:
     def name_of(self, node_id: NodeId) -> str:
         """Return the display name of a node that may have left the cluster."""
         node = self.view.get(node_id)
-        return f"node {node_id:.8}, which has left" if node is None else self.name(node)
+        return f"node {node_id:.8}, which has left the cluster" if node is None else self.name(node)
 
     @property
     def fix(self) -> Remedy:
@@ -135,7 +135,9 @@ def in_shards(cluster: Cluster, words: Words) -> Iterator[Finding]:
     view = cluster.view
     owned = bits_of(slots for node in view.nodes for slots in node.slots)
     if free := ranges_of(((1 << SLOT_COUNT) - 1) & ~owned) if view.sharded.nodes else ():
-        yield Finding(kind="no-owner", where=slot_text(free), problem="without an owner", remedy=cluster.fix)
+        yield Finding(
+            kind="no-owner", where=slot_text(free), problem="not assigned to any shard", remedy=cluster.fix
+        )
     holders = [node for node in view.nodes if node.role is Role.PRIMARY and (node.slots or node.plain_port)]
     wants_replicas = cluster.wants_replicas or any(node.role is Role.REPLICA for node in view.nodes)
     has_other_hosts = len({(node.bus_host, node.bus_port) for node in view.nodes if node.bus_port}) > 1
@@ -143,9 +145,9 @@ def in_shards(cluster: Cluster, words: Words) -> Iterator[Finding]:
         name, replicas = cluster.name(primary), view.replicas_of(primary)
         if not replicas and wants_replicas:
             remedy = cluster.add_replica(primary, words)
-            yield Finding(kind="no-copy", where=name, problem="it has no replica", remedy=remedy)
+            yield Finding(kind="no-copy", where=name, problem="this primary has no replica", remedy=remedy)
         elif replicas and has_other_hosts and all(_are_together(primary, each) for each in replicas):
-            problem = "all its replicas are on the same host as it"
+            problem = "this primary and all its replicas are on the same host"
             remedy = on_other_host(
                 f"a host other than {primary.bus_host}", f"add-node --replica-of {address_of(primary)}"
             )
@@ -158,7 +160,7 @@ def in_answers(cluster: Cluster, answers: Answers, words: Words) -> Iterator[Fin
     newest = max([cluster.view.current_epoch, answers.bus_version or 0, *versions])
     if answers.bus_version is None:
         remedy = cluster.revivals.get(BUS) or start_cluster(words)
-        yield Finding(kind="silent", where="bus", problem="it does not answer", remedy=remedy)
+        yield Finding(kind="silent", where="bus", problem="not responding", remedy=remedy)
     elif answers.bus_version < newest:
         remedy = restart_cluster(words)
         if any(node.node_id not in cluster.names for node in cluster.view.nodes):
@@ -212,7 +214,7 @@ def in_users(
             yield Finding(
                 kind="users",
                 where=name,
-                problem=f"it has another password, or other rules, for {few(names)} than most nodes",
+                problem=f"the password or rules of {few(names)} differ from those on most nodes",
                 remedy=remedy,
             )
 
@@ -258,8 +260,8 @@ def in_open_slots(cluster: Cluster, answers: Answers, words: Words) -> Iterator[
                 yield Finding(
                     kind="import",
                     where=slot_text(each.slots),
-                    problem=f"on their way to {cluster.name(node)}, and stand still: "
-                    f"{few([cluster.name(one) for one in away])} does not answer",
+                    problem=f"the migration to {cluster.name(node)} is stalled: no response from "
+                    f"{few([cluster.name(one) for one in away])}",
                     remedy=cluster.revive(away[0], words),
                 )
         groups: dict[tuple[NodeId, bool, bool], list[int]] = {}
@@ -276,9 +278,7 @@ def _in_node(
     name, view = cluster.name(node), cluster.view
     restart = cluster.restart(node, words)
     if answer is None:
-        yield Finding(
-            kind="silent", where=name, problem="it does not answer", remedy=cluster.revive(node, words)
-        )
+        yield Finding(kind="silent", where=name, problem="not responding", remedy=cluster.revive(node, words))
         return
     if 0 < answer.version < newest:
         problem = _behind(answer.version, newest)
@@ -291,17 +291,19 @@ def _in_node(
             if not each.plain_port and bits_of(answer.slots.get(each.node_id, ())) != bits_of(each.slots)
         ]
         if differing:
-            problem = f"it has other slots for {few(differing)} than the charter of the same version"
+            problem = (
+                f"its slot assignments for {few(differing)} differ from the cluster map of the same version"
+            )
             yield Finding(kind="slots", where=name, problem=problem, remedy=restart)
     moving = {slot for each in node.imports for slots in each.slots for slot in slots}
     moving |= {each.slot for each in node.open_slots}
     if stray := answer.stray - moving:
-        problem = f"it has keys in {slot_text(compress(stray))}, which it does not own"
+        problem = f"has keys in {slot_text(compress(stray))}, which it does not own"
         yield Finding(kind="stray-keys", where=name, problem=problem, remedy=restart)
 
 
 def _behind(version: int, newest: int) -> str:
-    return f"it knows version {version} of the charter, and others {newest}"
+    return f"its cluster map is outdated: version {version}, but the newest is {newest}"
 
 
 def _are_together(one: NodeRecord, other: NodeRecord) -> bool:
@@ -333,7 +335,9 @@ def _open(
     is_safe: bool,
 ) -> Finding:
     state = "IMPORTING from" if is_import else "MIGRATING to"
-    alone = ", which knows nothing of it" if is_safe and cluster.view.get(other) is not None else ""
+    alone = (
+        ", which has no matching migration state" if is_safe and cluster.view.get(other) is not None else ""
+    )
     close = Remedy("close the slots", words("doctor --fix"), needs_supervisor=True)
     return Finding(
         kind="open-slots",

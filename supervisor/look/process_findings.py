@@ -19,16 +19,16 @@ def in_processes(directory: ClusterDirectory, config: ClusterConfig, words: Word
     """Report a missing or hung supervisor, or else the nodes that it has had to restart. Blocks."""
     supervisor = adoption.living_supervisor(directory)
     if supervisor is not None and supervisor.is_suspended():
-        return [_of_supervisor("it is suspended", _resume(SUPERVISOR, supervisor))]
+        return [_of_supervisor("suspended", _resume(SUPERVISOR, supervisor))]
     try:
         report = control.request_report(directory.control_socket)
     except NotRunningError:
         if not config.nodes:
             return []
-        problem = "there is none, so what dies is not started again"
+        problem = "not running, so crashed processes are not restarted"
         remedy = start_cluster(words, "start a supervisor")
         if supervisor is not None:
-            problem, remedy = "its control socket accepts no connections", _replace(supervisor, words)
+            problem, remedy = "its control socket refuses connections", _replace(supervisor, words)
         return [_of_supervisor(problem, remedy)]
     except SupervisorError as exc:
         return [_of_supervisor(str(exc), _replace(supervisor, words))]
@@ -92,7 +92,8 @@ def _unblock(config: ClusterConfig, plan: NodePlan, words: Words) -> Remedy:
         return Remedy(action, words(f"restart {plan.name}"), needs_supervisor=True)
     force = words(f"restart --force {plan.name}")
     return Remedy(
-        f"abort its script (one that has written needs `{force}`, which loses unreplicated writes)",
+        f"abort the running script (if it has already written, use `{force}`, which loses "
+        "unreplicated writes)",
         f"{cli_of_node(config, plan)} {'function' if 'FUNCTION KILL' in reply else 'script'} kill",
     )
 

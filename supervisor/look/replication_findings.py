@@ -20,7 +20,7 @@ def in_replication(cluster: Cluster, answers: Answers, words: Words) -> Iterator
         where = f"port {fault.plain_port}" if fault.plain_port else slot_text(fault.slots)
         remedy = _remedy(cluster, answers, shard, words)
         if isinstance(fault, ShardWait):
-            problem = f"cannot be written to: waiting for {fault.waits_for}"
+            problem = f"cannot accept writes: waiting for {fault.waits_for}"
             if remedy is None or not ("NOACK" in fault.waits_for or _silent(answers, shard)):
                 remedy = _await_progress(words)
             yield Finding(kind="waits", where=where, problem=problem, remedy=remedy)

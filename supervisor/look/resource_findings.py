@@ -41,7 +41,7 @@ def _write_again(config: ClusterConfig, plan: NodePlan, problem: str, words: Wor
 
 def _raise_limit(config: ClusterConfig, plan: NodePlan, reply: NodeReply, words: Words) -> Remedy:
     """Raise the limit through the setting that determines it, as other settings would have no effect."""
-    action = "delete keys, choose a maxmemory-policy that evicts, or"
+    action = "delete keys, choose an evicting maxmemory-policy, or"
     configured = size_of(settings_of(config, plan).get("maxmemory", "0"))
     wanted = _MIB * math.ceil(
         max(GROWTH * max(reply.used_bytes, reply.maxmemory_bytes), SHARE_BYTES_MIN) / _MIB

@@ -23,11 +23,14 @@ def in_settings(
                 command = words(f"config set {each.name} {shlex.quote(each.value)}")
                 action = "apply the cluster-wide value again"
                 if each.value == HIDDEN:
-                    command, action = words(f"config set {each.name} VALUE"), f"{action}, in place of VALUE"
+                    command, action = (
+                        words(f"config set {each.name} VALUE"),
+                        f"{action}, replacing VALUE with it",
+                    )
                 yield Finding(
                     kind="settings",
                     where=node,
-                    problem=f"its {each.name} is {value or 'none'}, and all hosts were given {wanted}",
+                    problem=f"{each.name} is {value or 'none'}, but the cluster-wide value is {wanted}",
                     remedy=Remedy(action, command, needs_supervisor=True),
                     is_note=node not in refusing,
                 )

@@ -71,7 +71,7 @@ def ask_shards(config: ClusterConfig) -> tuple[Shard, ...]:
     Raises:
         SupervisorError: no node responds.
     """
-    problem = "none is up"
+    problem = "no node is running"
     for plan in config.sharded_nodes:
         try:
             [reply] = execute(Target.to(config, plan), [("CLUSTER", "SHARDS")])
@@ -82,7 +82,9 @@ def ask_shards(config: ClusterConfig) -> tuple[Shard, ...]:
             problem = str(exc)
         else:
             return tuple(sorted(found, key=lambda shard: (len(shard.primary), shard.primary)))
-    raise SupervisorError(f"the cluster has to be up, and no node says which shards there are: {problem}")
+    raise SupervisorError(
+        f"cannot get the shard layout from any node; is the cluster up? Last error: {problem}"
+    )
 
 
 def shard_of(name: str, shards: Sequence[Shard]) -> Shard:
@@ -91,7 +93,10 @@ def shard_of(name: str, shards: Sequence[Shard]) -> Shard:
     if not found and len(name) >= 8:
         found = [shard for shard in shards if any(node.node_id.startswith(name) for node in shard.nodes)]
     if len(found) != 1:
-        raise InputError(f"no node {name!r} for slots; there are {few([shard.primary for shard in shards])}")
+        raise InputError(
+            f"{name!r} is not a node that can own slots; the primaries are "
+            f"{few([shard.primary for shard in shards])}"
+        )
     return found[0]
 
 
@@ -120,10 +125,10 @@ def ask_node(node: ShardNode, commands: Sequence[tuple[str, ...]]) -> list[objec
     try:
         replies = execute(node.target, commands, timeout_s=ANSWER_TIMEOUT_S) if commands else []
     except OSError as exc:
-        raise SupervisorError(f"{node.name} does not answer: {exc}") from exc
+        raise SupervisorError(f"{node.name} is not responding: {exc}") from exc
     for reply in replies:
         if isinstance(reply, hiredis.ReplyError):
-            raise SupervisorError(f"{node.name} answers {reply}")
+            raise SupervisorError(f"{node.name} returned an error: {reply}")
     return replies
 
 

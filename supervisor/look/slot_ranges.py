@@ -15,18 +15,18 @@ def parse_slots(words: Sequence[str]) -> tuple[SlotRange, ...]:
     for part in (part for word in words for part in word.replace(",", " ").split()):
         first, _, last = part.partition("-")
         if not (first.isdecimal() and (last or first).isdecimal()):
-            raise InputError(f"{part!r} is no slot and no range of slots, such as 0-100")
+            raise InputError(f"invalid slot {part!r}: expected a number or a range, such as 0-100")
         start, end = int(first), int(last or first)
         if max(start, end) >= SLOT_COUNT:
-            raise InputError(f"there is no slot {max(start, end)}: the last one is {SLOT_COUNT - 1}")
+            raise InputError(f"slot {max(start, end)} is out of range: the highest slot is {SLOT_COUNT - 1}")
         if end < start:
-            raise InputError(f"{part} ends before it begins")
+            raise InputError(f"invalid slot range {part}: the end is lower than the start")
         slots += range(start, end + 1)
     if not slots:
-        raise InputError("name the slots to be moved, such as 0-100")
+        raise InputError("specify the slots to move, such as 0-100")
     twice = next((slot for slot, after in pairwise(sorted(slots)) if slot == after), None)
     if twice is not None:
-        raise InputError(f"slot {twice} is named twice")
+        raise InputError(f"slot {twice} is specified more than once")
     return compress(slots)
 
 

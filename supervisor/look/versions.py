@@ -87,7 +87,7 @@ def check_successor(directory: ClusterDirectory, config: ClusterConfig) -> None:
     """
     check_living(directory, config)
     if problem := problem_of_state(directory, config):
-        raise InputError(f"pycluster {VERSION} cannot go on with this cluster: its bus.state {problem}")
+        raise InputError(f"pycluster {VERSION} cannot take over this cluster: its bus.state {problem}")
 
 
 def check_living(directory: ClusterDirectory, config: ClusterConfig) -> None:
@@ -95,12 +95,12 @@ def check_living(directory: ClusterDirectory, config: ClusterConfig) -> None:
     if old := left_behind(directory, config):
         down, up = (command_words(command, directory.path) for command in ("down", "up"))
         raise InputError(
-            f"{few(old)}: of a version that this one cannot take over from while it runs. "
-            f"`{down}` saves their data and stops them, and `{up}` starts them in this version"
+            f"{few(old)}: running an old version that cannot be upgraded online. Run `{down}` to "
+            f"save the data and stop the nodes, then `{up}` to start this version"
         )
     for _name, record in _living_records(directory, config):
         if problem := unreadable(record):
-            raise InputError(f"pycluster {VERSION} cannot go on with this cluster: {problem}")
+            raise InputError(f"pycluster {VERSION} cannot take over this cluster: {problem}")
 
 
 def unreadable(record: Mapping[str, Any]) -> str:
@@ -110,7 +110,10 @@ def unreadable(record: Mapping[str, Any]) -> str:
     written = record.get("formats", {})
     for file, known in FORMATS.items():
         if (version := written.get(file, 0)) > known:
-            return f"{record.get('version')} writes {file} in format {version}, and this one reads {known}"
+            return (
+                f"version {record.get('version')} writes {file} in format {version}, but this version "
+                f"reads only up to format {known}"
+            )
     return ""
 
 

@@ -58,5 +58,5 @@ def how_to_connect(report: ClusterReport, needed: Credentials) -> str:
     if files is not None and needed.metrics_port:
         lines.append(f"metrics   https://{shown_host(report.host)}:{needed.metrics_port}/metrics")
     if authority := (files or {}).get("cacert"):
-        lines.append(f"elsewhere the same with a copy of {authority}, which browsers have to import")
+        lines.append(f"remote    other machines need a copy of {authority}; browsers must import it")
     return "\n".join(lines)

@@ -40,16 +40,18 @@ def memory_problem(fields: Mapping[str, str]) -> str:
         # Only the node knows which keys are protected. Evicting down to a lowered limit also takes time, but
         # causes no OOM errors.
         is_stuck = int(fields.get("current_eviction_exceeded_time", "0")) >= EVICTING_MS_MAX
-        is_full, reason = is_stuck and "errorstat_OOM" in fields, "no key is left that may be evicted"
+        is_full, reason = is_stuck and "errorstat_OOM" in fields, "no evictable keys remain"
     else:
         left_bytes = limit_bytes - int(fields.get("used_memory", "0"))
         is_full = left_bytes <= min(MEMORY_LEFT_BYTES_MAX, MEMORY_LEFT_SHARE_MAX * limit_bytes)
-        reason = "nothing is evicted" if policy == "noeviction" else "no key expires that could be evicted"
+        reason = (
+            "the policy is noeviction"
+            if policy == "noeviction"
+            else "the policy evicts only keys with an expiry, of which there are none"
+        )
     if not is_full:
         return ""
-    return (
-        f"refuses writes that need memory: maxmemory ({limit_bytes / 2**20:.1f} MiB) is reached, and {reason}"
-    )
+    return f"refuses writes with OOM: maxmemory ({limit_bytes / 2**20:.1f} MiB) is reached and {reason}"
 
 
 def memory_advice(fields: Mapping[str, str]) -> str:
@@ -65,10 +67,10 @@ def memory_advice(fields: Mapping[str, str]) -> str:
     rate, way = max(ways, default=(0.0, ""))
     if rate < present + CLEAR_GAIN:
         # Suggest more memory only if no policy helps, as a policy change is free.
-        rate, way = rates.get("memory_125", 0.0), "with a quarter more memory"
+        rate, way = rates.get("memory_125", 0.0), "with 25 % more memory"
     if rate < present + CLEAR_GAIN:
         return ""
-    return f"would find {rate:.0f} % of the requested keys {way}, not {present:.0f} %"
+    return f"would have a hit rate of {rate:.0f} % {way}, up from {present:.0f} %"
 
 
 def link_problem(fields: Mapping[str, str]) -> str:
@@ -78,7 +80,7 @@ def link_problem(fields: Mapping[str, str]) -> str:
 
 def _disk_problems(fields: Mapping[str, str]) -> Iterator[str]:
     if fields.get("rdb_last_bgsave_status") == "err":
-        yield "could not save its data"
+        yield "could not save its RDB snapshot"
     if fields.get("aof_last_write_status") == "err":
         yield "cannot write its append-only file"
     elif fields.get("aof_last_bgrewrite_status") == "err" and fields.get("aof_enabled") == "1":
@@ -89,14 +91,14 @@ def _disk_problems(fields: Mapping[str, str]) -> Iterator[str]:
 def _link_problems(fields: Mapping[str, str]) -> Iterator[str]:
     seconds = int(fields.get("master_link_problem_since_seconds", "0"))
     if seconds >= LINK_PROBLEM_S:
-        yield f"has not got on with its primary for {seconds} s: {fields['master_link_problem']}"
+        yield f"has made no replication progress for {seconds} s: {fields['master_link_problem']}"
     for number in range(min(int(fields.get("connected_slaves", "0")), len(fields))):
         behind = _parts(fields.get(f"slave{number}_behind", ""))
         if int(behind.get("seconds", "0")) >= LINK_PROBLEM_S:
             replica = _parts(fields[f"slave{number}"])
             place = f"{replica['ip']}:{replica['port']}"
-            how = f"behind for {behind['seconds']} s"
-            yield f"has a replica that has been {how}: {place}, by {behind['bytes']} bytes"
+            how = f"lagging for {behind['seconds']} s"
+            yield f"has a replica that has been {how}: {place} is {behind['bytes']} bytes behind"
 
 
 def _parts(text: str) -> dict[str, str]:

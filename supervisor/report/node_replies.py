@@ -232,7 +232,7 @@ def _parse_replication(fields: Mapping[str, str]) -> ReplicationState:
         is_loading = fields.get("master_sync_in_progress") == "1"
         return ReplicationState(offset=offset, link="sync" if is_loading else fields["master_link_status"])
     except (KeyError, ValueError) as exc:
-        raise ProbeError(f"not a reply to INFO replication: {fields!s:.200}") from exc
+        raise ProbeError(f"malformed INFO replication reply: {fields!s:.200}") from exc
 
 
 def pack_words(words: tuple[str, ...]) -> bytes:
@@ -249,7 +249,7 @@ def _parse_line(line: str) -> NodeRole:
         # A bracketed slot is being migrated. Its owner also lists it among its slots.
         slots = tuple(_parse_range(text) for text in fields[8:] if text and not text.startswith("["))
     except (IndexError, ValueError) as exc:
-        raise ProbeError(f"not a line of CLUSTER NODES: {line!r}") from exc
+        raise ProbeError(f"malformed CLUSTER NODES line: {line!r}") from exc
     return NodeRole(
         node_id=node_id,
         role="primary" if "master" in flags else "replica",

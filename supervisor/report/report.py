@@ -125,7 +125,7 @@ class WaitReport:
 
     def __str__(self) -> str:
         what = f"port {self.plain_port}" if self.plain_port else f"slots {self.slots}"
-        return f"{what} cannot be written to: waiting for {self.waits_for}"
+        return f"{what} cannot accept writes: waiting for {self.waits_for}"
 
 
 @attrs.frozen(kw_only=True)
@@ -357,7 +357,7 @@ def _not_run(node_reply: NodeReply | None) -> str:
     """Describe the replicated commands that a replica failed to execute, if any."""
     if node_reply is None or not node_reply.not_run:
         return ""
-    return f"{NOT_RUN} {node_reply.not_run} commands of its primary; its log names them"
+    return f"{NOT_RUN} {node_reply.not_run} commands replicated from its primary; see its log for details"
 
 
 def _databases(

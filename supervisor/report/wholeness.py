@@ -39,7 +39,7 @@ def missing(look: Look) -> list[str]:
         names += (f"host {name_of(host)}" for host in look.charter.hosts if host.is_out)
         names += _uncounted(look, look.charter)
     if not look.is_led:
-        names.append("a host that makes the changes")
+        names.append("a coordinator")
     return list(dict.fromkeys(names))
 
 

@@ -41,7 +41,7 @@ class SlotChange:
             SupervisorError: a query failed.
         """
         if not config.nodes:
-            raise InputError("this host has no nodes: give the command on one that has")
+            raise InputError("this host has no nodes: run the command on a host with nodes")
         shards = ask_shards(config)
         return cls(directory, shards, count_keys(shards), rules_of(config.settings)["ack_replicas"])
 
@@ -86,8 +86,9 @@ class SlotChange:
             if shard.shard_id in targets and len(shard.nodes) - 1 < self.ack_replicas:
                 address = f"{shard.nodes[0].host}:{shard.nodes[0].target.port}"
                 raise InputError(
-                    f"{shard.primary} cannot take slots: it has {len(shard.nodes) - 1} replicas, and a write "
-                    f"needs {self.ack_replicas}; `add-node --replica-of {address}` adds one"
+                    f"cannot move slots to {shard.primary}: it has {len(shard.nodes) - 1} replicas, "
+                    f"but ack-replicas is {self.ack_replicas}; add one with `add-node --replica-of "
+                    f"{address}`"
                 )
 
     def check_room(self, transfers: Sequence[Transfer]) -> None:
@@ -99,11 +100,13 @@ class SlotChange:
                 continue
             if not memory[shard.shard_id].evicts:
                 size = _mib(short[shard.shard_id])
-                raise InputError(f"{shard.primary} would be {size} above its maxmemory: raise that first")
+                raise InputError(
+                    f"{shard.primary} would exceed its maxmemory by {size}: raise the limit first"
+                )
             self._check_evictable(shard, transfers, memory)
         for shard_id, above in short.items():
             name = self.names[shard_id]
-            click.echo(f"{name} will evict about {_mib(above)}, as it is above its maxmemory then", err=True)
+            click.echo(f"{name} will evict about {_mib(above)} to stay within its maxmemory", err=True)
 
     def _check_evictable(
         self, shard: Shard, transfers: Sequence[Transfer], memory: Mapping[ShardId, Memory]
@@ -114,9 +117,10 @@ class SlotChange:
         need = need_of(shard, portions(transfers), self.shards, memory, self.keys)
         if need.total > (limit := memory[shard.shard_id].limit):
             raise InputError(
-                f"{shard.primary} cannot evict enough for a maxmemory of {_mib(limit)}: it needs about "
-                f"{_mib(need.kept)} for keys that are never evicted, {_mib(need.arriving)} for others on "
-                f"their way and {_mib(need.backlog)} of replication backlog; raise it, or move fewer slots"
+                f"{shard.primary} cannot evict enough to stay within its maxmemory of "
+                f"{_mib(limit)}: it needs about {_mib(need.kept)} for non-evictable keys, "
+                f"{_mib(need.arriving)} for keys being imported and {_mib(need.backlog)} for the "
+                "replication backlog; raise the limit or move fewer slots"
             )
 
     def carry_out(self, transfers: Sequence[Transfer], *, again: str) -> int:
@@ -138,12 +142,12 @@ class SlotChange:
         self.check_room(transfers)
         with make_progress("moving") as progress:
             outcome = move(self.directory.bus_socket, transfers, progress, self.names)
-        done = f"{outcome.moved_count} of {outcome.total_count} slots have moved"
+        done = f"moved {outcome.moved_count} of {outcome.total_count} slots"
         if outcome.is_stopped:
-            click.echo(f"stopped: {done}; `{again}` goes on", err=True)
+            click.echo(f"cancelled: {done}; resume with `{again}`", err=True)
             raise click.exceptions.Exit(STATUS_INTERRUPTED)
         if outcome.problem:
-            raise SupervisorError(f"{done}: {outcome.problem}; `{again}` goes on")
+            raise SupervisorError(f"{done}: {outcome.problem}; resume with `{again}`")
         return outcome.moved_count
 
 

@@ -36,7 +36,7 @@ def costs_of_load(shards: Sequence[Shard], keys: Sequence[int]) -> list[int]:
     # The counter restarts from zero if the process restarts during the measurement.
     used_s = [max(_processor_s(shard) - begun, 0.0) for shard, begun in zip(shards, before, strict=True)]
     if sum(used_s) < IDLE_PART * MEASURED_S * len(shards):
-        raise InputError("the cluster is idle, so there is no load to go by: try --by keys or --by slots")
+        raise InputError("cannot balance by load because the cluster is idle: use --by keys or --by slots")
     costs = [0] * SLOT_COUNT
     for shard, load_s in zip(shards, used_s, strict=True):
         counts = {slot: keys[slot] + 1 for each in shard.slots for slot in each}

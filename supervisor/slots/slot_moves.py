@@ -93,7 +93,9 @@ class _Mover:
         if self._is_abandoned:
             raise KeyboardInterrupt
         if self._lost:
-            raise SupervisorError(f"lost the bus, which leaves the rest where it is: {self._lost}")
+            raise SupervisorError(
+                f"lost the connection to the bus, so the remaining slots were not moved: {self._lost}"
+            )
         moved = sum(
             transfer.slot_count
             for transfer, state in zip(self._transfers, self._states, strict=False)
@@ -145,7 +147,7 @@ class _Mover:
                     case RequestEnded(problem=problem):
                         self._problem = problem
                         return
-            self._lost = "it closed the connection"
+            self._lost = "the bus closed the connection"
         except (trio.BrokenResourceError, FrameError, MessageError) as exc:
             self._lost = str(exc)
 

@@ -110,7 +110,7 @@ class LocalCluster:
         """
         report = self._started()
         if not report.redis_ports:
-            raise SupervisorError("this cluster has no plain port")
+            raise SupervisorError("this cluster has no plain port: pass plain_port=0 to create one")
         return plain_url(report.host, report.redis_ports[0], tls=self._speaks_tls)
 
     @property
@@ -120,7 +120,7 @@ class LocalCluster:
         """
         report = self._started()
         if not report.memcached_ports:
-            raise SupervisorError("this cluster has no port for memcached's clients")
+            raise SupervisorError("this cluster has no memcached port: pass memcached_port=0 to create one")
         return report.host, report.memcached_ports[0].port
 
     @property
@@ -181,7 +181,7 @@ class LocalCluster:
         """
         target = self._find(node)
         if target.pid is None:
-            raise InputError(f"node {target.name} has no process")
+            raise InputError(f"node {target.name} is not running")
         os.kill(target.pid, signal.SIGKILL)
         self._killed_pids.append(target.pid)
         return target.pid
@@ -265,7 +265,7 @@ class LocalCluster:
             try:
                 data = self._lifeline.recv(64 * 1024)
             except TimeoutError as exc:
-                raise StartError(f"the cluster did not come up in {START_TIMEOUT_S} s") from exc
+                raise StartError(f"the cluster did not start within {START_TIMEOUT_S} s") from exc
             except ConnectionResetError:
                 return b""
             if not data:
@@ -278,7 +278,7 @@ class LocalCluster:
         message = last_complaint(self._supervisor)
         status = self._supervisor.returncode
         self._supervisor = None
-        message = message or f"the supervisor ended with status {status}"
+        message = message or f"the supervisor exited with status {status}"
         raise (InputError if status == 2 else StartError)(message)
 
     def _find(self, node: int | str) -> NodeReport:
@@ -288,7 +288,7 @@ class LocalCluster:
         for each in nodes:
             if str(node) in (each.name, each.node_id):
                 return each
-        raise InputError(f"no node {node!r} here; the nodes are {', '.join(each.name for each in nodes)}")
+        raise InputError(f"unknown node {node!r}; the nodes are {', '.join(each.name for each in nodes)}")
 
     def _opened(self) -> ClusterDirectory:
         if self._directory is None:

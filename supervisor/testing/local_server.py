@@ -103,7 +103,7 @@ class LocalServer:
             password = self._settings.get("requirepass")
             for command in [*([["AUTH", password]] if password else []), ["FLUSHALL"]]:
                 if not _is_done(connection, command):
-                    raise SupervisorError(f"the server at port {self._port} refuses {command[0]}")
+                    raise SupervisorError(f"the server on port {self._port} rejected {command[0]}")
 
     def __enter__(self) -> Self:
         return self.start()
@@ -133,7 +133,9 @@ class LocalServer:
             if READY in line:
                 return
             said.append(line)
-        raise (InputError if said else StartError)("".join(said).strip() or "the server has ended")
+        raise (InputError if said else StartError)(
+            "".join(said).strip() or "the server exited during startup"
+        )
 
     def _login(self) -> str:
         password = self._settings.get("requirepass")
