@@ -1,7 +1,7 @@
-"""Which folders are packages: each at the top that has an ``__init__.py`` is one below ``pycluster``.
+"""Package layout: every top-level folder with an ``__init__.py`` is a subpackage of ``pycluster``.
 
-``pycluster`` itself is `package/`, not the top folder: Python, started in the folder that a checkout is in,
-would take the checkout for the installed package, and miss the engine.
+``pycluster`` itself is `package/`, not the repository root. Otherwise, Python started in the checkout's
+parent directory would import the checkout instead of the installed package, and not find the engine.
 """
 
 import os
@@ -20,7 +20,7 @@ COMPILING = {"bdist_wheel", "build", "build_ext", "build_rust", "develop", "edit
 
 
 def missing() -> str:
-    """What this machine lacks to compile the engine, and what to do; empty if it has all."""
+    """Return the missing build tool and how to install it, or "" if the engine can be compiled."""
     needed = tomllib.loads(Path("Cargo.toml").read_text())["workspace"]["package"]["rust-version"]
     rustc = shutil.which("rustc") if shutil.which("cargo") else None
     if rustc is None:
@@ -36,7 +36,7 @@ def missing() -> str:
     return ""
 
 
-# Said before anything is copied or compiled, it is all that pip has to show.
+# Fail before copying or compiling anything, so that this message is the only output that pip shows.
 if COMPILING & set(sys.argv) and (lack := missing()):
     sys.exit(f"pycluster: without a wheel for this machine ({platform.machine()}), installing takes {lack}")
 

@@ -1,4 +1,4 @@
 """A Redis-compatible, sharded, replicated in-memory cache cluster.
 
-Programs that use a cluster need `pycluster.client`; `pycluster.supervisor` starts one, also in tests.
+Use `pycluster.client` to connect to a cluster, and `pycluster.supervisor` to start one, for example in tests.
 """

@@ -1,1 +1,1 @@
-"""What all processes share: clock and randomness, logs, files, framed streams, logins, certificates."""
+"""Utilities shared by all processes: clock, randomness, logging, files, framing, authentication and TLS."""

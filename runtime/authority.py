@@ -1,7 +1,7 @@
-"""The authority of a cluster that makes its own certificates.
+"""The certificate authority (CA) of a cluster that issues its own TLS certificates.
 
-Its key is made from the secret that the cluster's hosts share. So every host has it, a host that joins can
-show a certificate from the first connection on, and nothing is lost with any of them.
+The CA key is derived from the cluster secret, so every host has it. A joining host can present a certificate
+on its first connection, and losing a host never loses the key.
 """
 
 import hashlib
@@ -17,31 +17,31 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 SCRYPT_COST = 2**14
-"""Everybody sees the public key: this makes it slow to guess a secret that somebody has thought up."""
+"""The CA's public key is public, so derivation must be slow to resist brute-forcing a human-chosen secret."""
 P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 HOST_NAME = "pycluster host"
 
 _FIRST_DAY = datetime(1970, 1, 1, tzinfo=UTC)
-# What RFC 5280 (4.1.2.5) has for certificates that do not end.
+# The RFC 5280 (4.1.2.5) value for a certificate without an expiration date.
 _NO_END = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
 
 
 @attrs.frozen
 class Authority:
-    """Signs the certificates of hosts."""
+    """The cluster's CA, which signs host certificates."""
 
     key: ec.EllipticCurvePrivateKey = attrs.field(repr=False)
 
     @classmethod
     def of(cls, secret: str) -> Self:
-        """The authority of the hosts that have this secret; takes some ten milliseconds."""
+        """Derive the CA from the cluster secret. Takes tens of milliseconds."""
         data = hashlib.scrypt(secret.encode(), salt=b"pycluster authority", n=SCRYPT_COST, r=8, p=1, dklen=48)
         number = int.from_bytes(data, "big") % (P256_ORDER - 1) + 1
         return cls(ec.derive_private_key(number, ec.SECP256R1()))
 
     @classmethod
     def read(cls, key_pem: bytes) -> Self:
-        """The authority with this key; raises ValueError if it is none."""
+        """Load the CA from a PEM private key. Raises ValueError unless it is a valid EC key."""
         key = serialization.load_pem_private_key(key_pem, None)
         if not isinstance(key, ec.EllipticCurvePrivateKey):
             raise ValueError("the authority's key is of another kind")
@@ -49,11 +49,11 @@ class Authority:
 
     @property
     def key_pem(self) -> bytes:
-        """Its key, as a file has it."""
+        """The CA's private key as unencrypted PKCS#8 PEM."""
         return pem_of(self.key)
 
     def certificate_pem(self) -> bytes:
-        """Its own certificate: whoever has that believes the hosts' certificates."""
+        """Return the self-signed CA certificate, with which peers verify host certificates."""
         public_key = self.key.public_key()
         usage = _key_usage(signs_certificates=True)
         certificate = (
@@ -65,7 +65,7 @@ class Authority:
         return certificate.public_bytes(serialization.Encoding.PEM)
 
     def has_made(self, certificate_pem: bytes) -> bool:
-        """Whether this is the authority's own certificate."""
+        """Return whether `certificate_pem` is this CA's own certificate."""
         try:
             certificate = x509.load_pem_x509_certificate(certificate_pem)
         except ValueError:
@@ -75,7 +75,7 @@ class Authority:
     def certify(
         self, key: ec.EllipticCurvePrivateKey, names: Iterable[str], begins: datetime, valid_for: timedelta
     ) -> bytes:
-        """A certificate for a host that clients call by these names and addresses, which also is a client."""
+        """Issue a host certificate for these hostnames and IP addresses, valid for server and client auth."""
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, HOST_NAME)])
         usages = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
         issuer_key = x509.AuthorityKeyIdentifier.from_issuer_public_key(self.key.public_key())
@@ -97,17 +97,17 @@ class Authority:
 
 
 def new_key() -> ec.EllipticCurvePrivateKey:
-    """A key for a host."""
+    """Generate a P-256 private key for a host."""
     return ec.generate_private_key(ec.SECP256R1())
 
 
 def read_key(key_pem: bytes) -> ec.EllipticCurvePrivateKey:
-    """A host's key; raises ValueError if it is none."""
+    """Load a host's PEM private key. Raises ValueError unless it is a valid EC key."""
     return Authority.read(key_pem).key
 
 
 def pem_of(key: ec.EllipticCurvePrivateKey) -> bytes:
-    """A key as a file has it."""
+    """Serialize a private key as unencrypted PKCS#8 PEM."""
     return key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )

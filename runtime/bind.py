@@ -1,6 +1,6 @@
-"""Reads the value of ``--bind``: the addresses that a server listens on, as in redis.conf.
+"""Parses ``--bind``: the addresses that a server listens on, in redis.conf syntax.
 
-``127.0.0.1 -::1`` are two addresses, of which the second may be missing on this host.
+``127.0.0.1 -::1`` lists two addresses. The ``-`` marks the second as optional: it is skipped if unavailable.
 """
 
 import errno
@@ -8,12 +8,12 @@ import socket
 from typing import NamedTuple
 
 PORT_MAX = 65_535
-# As many as Redis takes.
+# The same limit as in Redis.
 ADDRESSES_MAX = 16
 
-# Redis's words for all addresses of a family.
+# Redis's wildcards for all IPv4 and all IPv6 addresses.
 _WILDCARDS = {"*": "0.0.0.0", "::*": "::"}
-# The error numbers for listening at an address, or of a family, that the host does not have.
+# The errno values from binding to an address or address family that this host does not have.
 MISSING = frozenset({
     errno.EADDRNOTAVAIL,
     errno.EAFNOSUPPORT,
@@ -25,14 +25,14 @@ MISSING = frozenset({
 
 
 class BindAddress(NamedTuple):
-    """A name or an address to listen on; an optional one may be missing on this host."""
+    """A hostname or IP address to listen on. An optional address is skipped if it is unavailable."""
 
     host: str
     is_optional: bool = False
 
 
 def parse_bind(text: str) -> tuple[BindAddress, ...]:
-    """Read the value of ``--bind``; raises ValueError if it names no address, or too many."""
+    """Parse a ``--bind`` value. Raises ValueError if it has no addresses or too many."""
     addresses = []
     for word in text.split():
         host = word.removeprefix("-")
@@ -43,25 +43,25 @@ def parse_bind(text: str) -> tuple[BindAddress, ...]:
 
 
 def main_host(text: str) -> str:
-    """The one address that represents all: the first that may not be missing, or else the first."""
+    """Return the main bind address: the first required address, or the first address if all are optional."""
     addresses = parse_bind(text)
     return next((each.host for each in addresses if not each.is_optional), addresses[0].host)
 
 
 def is_loopback(host: str) -> bool:
-    """Whether a host of this name can only be reached from this machine."""
+    """Return whether `host` is a loopback name or address."""
     return host.startswith("127.") or host in ("localhost", "::1")
 
 
 def resolve_bind(text: str) -> dict[str, bool]:
-    """Resolve the value of ``--bind``: the addresses, each with whether this host may lack it.
+    """Resolve a ``--bind`` value to a mapping from IP address to whether that address is optional.
 
-    Of a name that stands for several addresses any may be missing: ``localhost`` is often ``::1`` as well,
-    whether or not there is IPv6.
+    If a hostname resolves to several addresses, all are optional: ``localhost`` often includes ``::1`` even
+    when IPv6 is disabled.
 
     Raises:
-        ValueError: as :func:`parse_bind`.
-        OSError: a name is unknown.
+        ValueError: see :func:`parse_bind`.
+        OSError: a hostname cannot be resolved.
     """
     resolved: dict[str, bool] = {}
     for address in parse_bind(text):
@@ -73,6 +73,6 @@ def resolve_bind(text: str) -> dict[str, bool]:
 
 
 def _text(address: tuple[str, int] | tuple[str, int, int, int] | tuple[int, bytes]) -> str:
-    # A link-local address is only valid with its link, which getaddrinfo returns as a number beside it.
+    # A link-local address needs its interface, which getaddrinfo returns separately as the scope ID.
     link = address[3] if len(address) == 4 else 0
     return f"{address[0]!s}%{socket.if_indextoname(link)}" if link else str(address[0])

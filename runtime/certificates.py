@@ -1,6 +1,6 @@
-"""Reads Redis's ``tls-*`` settings for links between hosts, and checks the files that they name."""
+"""Builds TLS contexts for inter-host links from Redis's ``tls-*`` settings, and validates the files."""
 
-# Annotations are not evaluated, so that the nursery need not load ssl.
+# Annotations are not evaluated, so the fork server does not have to import ssl.
 from __future__ import annotations
 
 import codecs
@@ -17,43 +17,44 @@ import attrs
 
 SOON_S = 14 * 86_400
 SOON_PART = 0.2
-"""A certificate ends soon in its last two weeks, or in the last fifth of its time if that is less."""
+"""A certificate expires soon in its last two weeks, or in the last fifth of its lifetime if that is
+shorter.
+"""
 
 # OpenSSL's X509_V_FLAG_NO_CHECK_TIME, which has no name in Python.
 _NO_CHECK_TIME = 0x200000
 
 
 class CertificateError(ValueError):
-    """The files cannot be used; the text says which and why."""
+    """The TLS files are unusable. The message names the file and the cause."""
 
 
 @attrs.frozen(kw_only=True)
 class Validity:
-    """The time in which a certificate is valid, in seconds of Unix time, and the names and addresses of its
-    server."""
+    """A certificate's validity period in Unix seconds, and the server's subject alternative names."""
 
     begins_s: float
     ends_s: float
     names: frozenset[str] = frozenset()
 
     def problem(self, now_s: float) -> str:
-        """Why it is not valid now; empty if it is."""
+        """Return why the certificate is invalid at `now_s`, or "" if it is valid."""
         if now_s < self.begins_s:
             return f"is not valid before {_date(self.begins_s)}"
         return f"has expired on {_date(self.ends_s)}" if now_s >= self.ends_s else ""
 
     def ends_soon(self, now_s: float) -> bool:
-        """Whether it should be renewed."""
+        """Return whether the certificate is due for renewal."""
         return self.ends_s - now_s <= min(SOON_S, SOON_PART * (self.ends_s - self.begins_s))
 
     def warning(self, now_s: float) -> str:
-        """A warning about it; empty if it is valid for long."""
+        """Return a warning if the certificate is invalid or expires soon, otherwise ""."""
         return self.problem(now_s) or (f"expires on {_date(self.ends_s)}" if self.ends_soon(now_s) else "")
 
 
 @attrs.frozen(kw_only=True)
 class Pair:
-    """A certificate and its key."""
+    """The paths of a certificate and its private key, and the key's passphrase."""
 
     cert_file: str
     key_file: str
@@ -61,7 +62,7 @@ class Pair:
 
     @classmethod
     def of(cls, settings: Mapping[str, str], prefix: str) -> Self:
-        """The pair that the settings with this prefix name; empty if they name nothing."""
+        """Read the pair from the settings that start with `prefix`. Unset fields are empty."""
         return cls(
             cert_file=settings.get(f"{prefix}-cert-file", ""),
             key_file=settings.get(f"{prefix}-key-file", ""),
@@ -69,11 +70,11 @@ class Pair:
         )
 
     def load_into(self, context: ssl.SSLContext) -> None:
-        """Have connections of this context show the certificate; raises CertificateError."""
+        """Load the certificate and key into `context`. Raises CertificateError."""
         certificate, key = map(_read, (self.cert_file, self.key_file))
         try:
             with _without_marks(self.cert_file) as cert_file, _without_marks(self.key_file) as key_file:
-                # With a password at hand OpenSSL never asks for one at the terminal.
+                # Passing a password callback keeps OpenSSL from prompting on the terminal.
                 context.load_cert_chain(cert_file, key_file, lambda: self.key_pass)
         except ssl.SSLError as exc:
             problem = f"{self.key_file} has no key"
@@ -88,9 +89,9 @@ class Pair:
 
 @attrs.frozen(kw_only=True)
 class TlsFiles:
-    """A host's certificate, its key, and the authorities whose certificates it accepts.
+    """A host's certificate, private key and trusted CAs.
 
-    As a client, the host shows another pair if the settings name one.
+    Outgoing connections use a separate client certificate if one is configured.
     """
 
     pair: Pair
@@ -101,7 +102,7 @@ class TlsFiles:
 
     @classmethod
     def of(cls, settings: Mapping[str, str]) -> Self | None:
-        """The files that the settings name; None if there is no certificate."""
+        """Return the files configured in `settings`, or None if no certificate is configured."""
         pair = Pair.of(settings, "tls")
         if not pair.cert_file:
             return None
@@ -116,7 +117,7 @@ class TlsFiles:
 
     @classmethod
     def between_hosts(cls, settings: Mapping[str, str]) -> Self | None:
-        """The files for connections to other hosts; None if these do not use TLS."""
+        """Return the files for inter-host connections, or None if those do not use TLS."""
         files = cls.of(settings)
         is_wanted = (
             files is not None and files.knows_authorities and settings.get("tls-cluster", "yes") == "yes"
@@ -125,22 +126,21 @@ class TlsFiles:
 
     @property
     def knows_authorities(self) -> bool:
-        """Whether others' certificates can be checked."""
+        """Whether a CA is configured, so that peer certificates can be verified."""
         return bool(self.ca_cert_file or self.ca_cert_dir)
 
     @property
     def stamps(self) -> tuple[tuple[int, int, int] | None, ...]:
-        """Values that change as soon as a file is written or replaced."""
+        """The mtime, inode and size of each file, to detect that one was modified or replaced."""
         pairs = (self.pair, self.client_pair)
         paths = [path for pair in pairs for path in (pair.cert_file, pair.key_file)]
         return tuple(_stamp(path) for path in (*paths, self.ca_cert_file, self.ca_cert_dir) if path)
 
     def context(self, *, server_side: bool) -> ssl.SSLContext:
-        """The context for links to other hosts. Both ends show certificates, of which the chain is checked,
-        not the name.
+        """Build the context for inter-host links: mutual TLS that verifies the chain but not the hostname.
 
         Raises:
-            CertificateError: a file is missing, unreadable or damaged, or the key belongs to another
+            CertificateError: a file is missing, unreadable or corrupt, or the key does not match the
                 certificate.
         """
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if server_side else ssl.PROTOCOL_TLS_CLIENT)
@@ -157,17 +157,18 @@ class TlsFiles:
         return context
 
     def examine(self, *, between_hosts: bool) -> Validity:
-        """Check the files by a handshake of both ends in memory, whatever the time is.
+        """Validate the files with an in-memory handshake, ignoring expiry, and return their validity period.
 
         Args:
-            between_hosts: Whether the certificate has to be valid for links to other hosts, not only for
-                clients.
+            between_hosts: Whether the certificate must also be valid for inter-host links, not only for
+                serving clients.
+
         Raises:
-            CertificateError: the files cannot be used; the text says why.
+            CertificateError: the files are unusable.
         """
         server, client = (self.context(server_side=server_side) for server_side in (True, False))
         if not between_hosts:
-            # It vouches for itself here; it is up to clients whom they trust.
+            # Use the certificate as its own trust anchor: clients decide which CAs they trust.
             server.verify_mode = ssl.CERT_NONE
             client.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
             _load_authorities(client, self.pair.cert_file, "")
@@ -185,14 +186,14 @@ class TlsFiles:
             raise CertificateError(f"{self.pair.cert_file} is of no use: {words_of(exc)}") from exc
 
     def _versions(self) -> tuple[ssl.TLSVersion, ssl.TLSVersion]:
-        """The oldest and the newest protocol; between hosts none is older than TLS 1.2."""
+        """Return the minimum and maximum protocol versions. Inter-host links require at least TLS 1.2."""
         known = {"tlsv1.2": ssl.TLSVersion.TLSv1_2, "tlsv1.3": ssl.TLSVersion.TLSv1_3}
         wanted = [known[name] for name in self.protocols.lower().split() if name in known] or known.values()
         return min(wanted), max(wanted)
 
 
 def words_of(error: ssl.SSLError) -> str:
-    """OpenSSL's message, in small letters."""
+    """Return OpenSSL's error reason as lowercase text."""
     return (error.reason or str(error)).replace("_", " ").lower()
 
 
@@ -206,13 +207,15 @@ def _load_authorities(context: ssl.SSLContext, file: str, directory: str) -> Non
 
 
 def _authorities_in(directory: str) -> list[str]:
-    """The certificate files in a directory. OpenSSL itself would find only those named by its ``rehash``."""
+    """List the certificate files in a directory. OpenSSL alone would only find names created by
+    ``rehash``.
+    """
 
     def has_certificate(path: Path) -> bool:
         try:
             return b" CERTIFICATE-" in _read(str(path))
         except CertificateError:
-            # A folder, or something else that is not a certificate.
+            # A subdirectory or an unreadable file.
             return False
 
     try:
@@ -223,7 +226,9 @@ def _authorities_in(directory: str) -> list[str]:
 
 @contextmanager
 def _without_marks(path: str) -> Iterator[str]:
-    """The file's name, or that of a copy without byte-order marks: OpenSSL misses certificates after them."""
+    """Yield the path of the file, or of a copy without BOMs: OpenSSL skips a certificate that follows a
+    BOM.
+    """
     text = _read(path)
     if text == Path(path).read_bytes():
         yield path
@@ -235,7 +240,7 @@ def _without_marks(path: str) -> Iterator[str]:
 
 
 def _anonymous_file() -> IO[bytes]:
-    """Open a private file without a name. It may hold a private key, so memory is preferred to disk."""
+    """Open a private, unnamed temporary file. It may hold a private key, so memory is preferred to disk."""
     if hasattr(os, "memfd_create"):  # missing if Python was built against glibc before 2.27
         return os.fdopen(os.memfd_create("certificate"), "wb")
     import tempfile
@@ -244,8 +249,7 @@ def _anonymous_file() -> IO[bytes]:
 
 
 def _read(path: str) -> bytes:
-    """A file's text without byte-order marks. Reading it here shows which file is missing, which OpenSSL does
-    not say."""
+    """Read a file and strip its BOMs. Unlike OpenSSL's errors, the error raised here names the file."""
     try:
         text = Path(path).read_bytes()
     except OSError as exc:
@@ -256,7 +260,7 @@ def _read(path: str) -> bytes:
 
 
 def _validity(server_context: ssl.SSLContext, client_context: ssl.SSLContext) -> Validity:
-    """The time in which both ends' certificates are valid, by a handshake; raises SSLError."""
+    """Run a handshake and return the period in which both peers' certificates are valid. Raises SSLError."""
     there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
     client = client_context.wrap_bio(back, there)
     server = server_context.wrap_bio(there, back, server_side=True)
@@ -276,7 +280,7 @@ def _validity(server_context: ssl.SSLContext, client_context: ssl.SSLContext) ->
 
 
 def _names(certificate: Mapping[str, Any]) -> frozenset[str]:
-    """The names in small letters, and the addresses as :mod:`ipaddress` writes them."""
+    """Return the subject alternative names: DNS names in lowercase, IP addresses in canonical form."""
     names = set()
     for kind, name in certificate.get("subjectAltName", ()):
         if kind == "DNS":

@@ -1,7 +1,7 @@
-"""The Unix sockets at which clients on this host reach a cluster, one beside each of its ports.
+"""Unix sockets for local clients, one for each TCP port of a cluster.
 
-They are in a folder of their own that other users can enter, as the cluster's directory is closed to them.
-Its name follows from the directory, so it stays the same, and is short enough for a socket's path.
+The cluster directory is private, so the sockets live in a separate directory that other users can access. Its
+name is a hash of the cluster directory, which is stable and fits the length limit of socket paths.
 """
 
 import errno
@@ -19,44 +19,45 @@ from pycluster.runtime.listeners import BACKLOG
 PARENT = Path("/tmp")
 NAME_DIGITS = 10
 GROUP_NONE = (1 << 32) - 1
-"""The numbers of groups are below this one."""
+"""Valid group IDs are below this value."""
 FOLDER_MODE = 0o755
 SOCKET_MODE = 0o777
-"""Whoever is on this host may connect, as at a port; ``unixsocketperm`` says otherwise."""
+"""By default any local user may connect, as with a TCP port. ``unixsocketperm`` overrides this."""
 
 _CREDENTIALS = struct.Struct("3i")
 
 
 def socket_folder(directory: Path) -> Path:
-    """The folder for the sockets of the cluster in this directory."""
+    """Return the socket directory of the cluster in `directory`."""
     digest = hashlib.sha256(os.fsencode(os.path.realpath(directory))).hexdigest()
     return PARENT / f"pycluster-{digest[:NAME_DIGITS]}"
 
 
 def socket_path(directory: Path, port: int) -> Path:
-    """The socket beside a port of the cluster in this directory."""
+    """Return the Unix socket path for a port of the cluster in `directory`."""
     return socket_folder(directory) / f"{port}.sock"
 
 
 def port_of(listener: socket.socket) -> int:
-    """The port that a listening socket serves; that of a Unix socket is in its name."""
+    """Return the port that a listening socket serves. For a Unix socket, it is taken from the file name."""
     address = listener.getsockname()
     return int(Path(address).stem if listener.family == socket.AF_UNIX else address[1])
 
 
 def listening_pid(link: socket.socket) -> int:
-    """The process that began to listen at the Unix socket to which this one is connected."""
+    """Return the pid of the process that called `listen` on the Unix socket that `link` is connected to."""
     found = link.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
     pid, _user, _group = _CREDENTIALS.unpack(found)
     return int(pid)
 
 
 def are_own_sockets(directory: Path, pids: Mapping[int, int | None]) -> bool:
-    """Whether some of these processes listen beside their ports, and no other one beside any of the ports.
+    """Return whether at least one socket is listening and every listener is the expected process.
 
     Args:
-        directory: The cluster's. One that was there before, and still runs, has the same folder.
-        pids: The process of each node by its port; None: it has none.
+        directory: The cluster directory. An earlier cluster at the same path that is still running shares the
+            socket directory.
+        pids: Each node's pid by port, or None if the node has no process.
     """
     are_own: list[bool] = []
     for port, pid in pids.items():
@@ -68,28 +69,28 @@ def are_own_sockets(directory: Path, pids: Mapping[int, int | None]) -> bool:
 
 
 def make_folder(folder: Path) -> None:
-    """Make the folder if it is not there.
+    """Create the socket directory if it does not exist.
 
-    Raises OSError: that is not possible, or another user has taken its name, and could replace what is in it.
+    Raises OSError if that fails, or if another user owns the path and could therefore replace the sockets.
     """
     with suppress(FileExistsError):
         folder.mkdir()
     found = folder.lstat()
     if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.geteuid():
         raise PermissionError(errno.EPERM, "another user has taken the folder's name")
-    # Whatever the umask and others have made of it.
+    # Set the mode explicitly: the umask or another program may have changed it.
     if stat.S_IMODE(found.st_mode) != FOLDER_MODE:
         folder.chmod(FOLDER_MODE)
 
 
 def listen_beside(directory: Path, port: int, *, mode: int, group: str) -> socket.socket:
-    """Listen on the socket beside a port, and replace one at which nobody listens any more.
+    """Listen on the Unix socket for a port, replacing a stale socket file.
 
     Args:
-        directory: The cluster's.
-        port: The port.
-        mode: Who may connect; 0: everybody on this host.
-        group: To whom it is to belong, by name or number; empty: as the process has it.
+        directory: The cluster directory.
+        port: The TCP port that the socket corresponds to.
+        mode: The socket's permissions. 0 allows all local users.
+        group: The socket's group, by name or ID. Empty uses the process's group.
 
     Raises OSError.
     """
@@ -101,7 +102,7 @@ def listen_beside(directory: Path, port: int, *, mode: int, group: str) -> socke
     try:
         listener.setblocking(False)
         listener.bind(os.fspath(path))
-        # Nobody can connect before somebody listens.
+        # No race: clients cannot connect until `listen` is called.
         if group:
             os.chown(path, -1, group_number(group))
         path.chmod(mode or SOCKET_MODE)
@@ -113,17 +114,17 @@ def listen_beside(directory: Path, port: int, *, mode: int, group: str) -> socke
 
 
 def change_access(path: Path, *, mode: int, group: str) -> None:
-    """Give a socket that listens the mode and group of :func:`listen_beside`; raises OSError."""
+    """Change the mode and group of a listening socket (see :func:`listen_beside`). Raises OSError."""
     make_folder(path.parent)
     try:
         os.chown(path, -1, group_number(group) if group else os.getegid())
     finally:
-        # Others are shut out even if the group cannot be let in.
+        # Apply the mode even if changing the group failed, so that other users are still denied access.
         path.chmod(mode or SOCKET_MODE)
 
 
 def check_group(name: str) -> None:
-    """Raises OSError if this process cannot give its sockets to this group."""
+    """Raise OSError if this process cannot assign its sockets to the group `name`."""
     number = group_number(name)
     if number >= GROUP_NONE:
         raise OSError(errno.EINVAL, f"there is no group {name}")
@@ -132,7 +133,7 @@ def check_group(name: str) -> None:
 
 
 def group_number(name: str) -> int:
-    """The number of a group; raises OSError if there is none of this name."""
+    """Resolve a group name or number to its ID. Raises OSError if the name is unknown."""
     if name.isdecimal():
         return int(name)
 
@@ -145,9 +146,9 @@ def group_number(name: str) -> int:
 
 
 def remove_dead(directory: Path, ports: Iterable[int] | None = None) -> None:
-    """Remove what processes that were killed have left: the sockets of some ports, or all with their folder.
+    """Remove stale sockets left by killed processes: those of `ports`, or all of them and their directory.
 
-    A socket at which somebody listens stays. So does what cannot be removed: it is in nobody's way.
+    Sockets that have a listener are kept. Errors are ignored, because leftover files are harmless.
     """
     folder = socket_folder(directory)
     paths = folder.glob("*.sock") if ports is None else (socket_path(directory, port) for port in ports)

@@ -1,6 +1,6 @@
-"""The only module in Python that reads the time, or the system's randomness.
+"""Clocks and system randomness.
 
-Everything else takes ``now_ms`` or a ``random.Random`` as an argument, so that tests can choose both.
+Logic elsewhere takes ``now_ms`` or a ``random.Random`` as an argument, so that tests can control both.
 """
 
 import os
@@ -12,55 +12,56 @@ if TYPE_CHECKING:
 
 
 def monotonic_ms() -> int:
-    """Milliseconds on CLOCK_MONOTONIC, which all processes of a host share and nobody can set."""
+    """Return milliseconds on CLOCK_MONOTONIC, which all processes of a host share and which cannot be set."""
     return time.monotonic_ns() // 1_000_000
 
 
 monotonic_ns: Final = time.monotonic_ns
-"""Nanoseconds on the same clock, for frequent events, where the cost of a function call matters."""
+"""Nanoseconds on CLOCK_MONOTONIC. A direct alias, to avoid call overhead on hot paths."""
 
 
 def monotonic_us() -> int:
-    """Microseconds on CLOCK_MONOTONIC, for measuring durations."""
+    """Return microseconds on CLOCK_MONOTONIC, for measuring durations."""
     return time.monotonic_ns() // 1_000
 
 
 def boottime_ms() -> int:
-    """Milliseconds including the time in which the machine was suspended, for promises to other hosts."""
+    """Return milliseconds on CLOCK_BOOTTIME, which includes system suspend, for deadlines that other hosts
+    rely on.
+    """
     return time.clock_gettime_ns(time.CLOCK_BOOTTIME) // 1_000_000
 
 
 def unix_ms() -> int:
-    """Milliseconds since 1970-01-01 UTC, for people and files; never for measuring a duration."""
+    """Return Unix time in milliseconds, for display and files. Never use it to measure a duration."""
     return time.time_ns() // 1_000_000
 
 
 def new_rng() -> "random.Random":
-    """A generator seeded from the operating system, for jitter and sampling; not for secrets."""
-    # Imported late: a user who starts a server waits for each import.
+    """Return a generator seeded by the OS, for jitter and sampling. Not cryptographically secure."""
+    # Imported lazily to keep server startup fast.
     import random
 
     return random.Random(os.urandom(16))
 
 
 def random_share() -> float:
-    """A random number from 0 up to, but not including, 1, for decisions on every request. Differs after a
-    fork."""
+    """Return a random float in [0, 1), cheap enough for per-request decisions. Reseeded after a fork."""
     import random
 
     return random.random()
 
 
 def new_token() -> str:
-    """Sixteen random hexadecimal digits, which also differ on both sides of a fork."""
+    """Return 16 random hex digits. Fork-safe."""
     return os.urandom(8).hex()
 
 
 def new_node_id() -> str:
-    """Forty random hexadecimal digits: a node, run, shard or cluster id as Redis Cluster writes them."""
+    """Return 40 random hex digits, Redis Cluster's ID format, for a node, incarnation, shard or cluster."""
     return os.urandom(20).hex()
 
 
 def new_secret() -> str:
-    """A cluster secret: 64 random hexadecimal digits."""
+    """Generate a cluster secret: 64 random hex digits."""
     return os.urandom(32).hex()

@@ -1,4 +1,4 @@
-"""Continues a command in the background as a daemon."""
+"""Daemonizes the current process."""
 
 import os
 import signal
@@ -8,20 +8,22 @@ from typing import NoReturn, Protocol
 
 
 class LetGo(Protocol):
-    """Has the parent end, with status 0 if all ``is_well``; output goes to the log from then on."""
+    """A callback that makes the parent exit, with status 0 if ``is_well``, and redirects output to the
+    log.
+    """
 
     def __call__(self, is_well: bool = True) -> None: ...
 
 
 def daemonize(directory: Path, output: Path) -> LetGo:
-    """Continue as a daemon. Returns only in the child, with a function to be called once everything serves.
+    """Fork into the background. Returns only in the child, with a callback to call once startup is complete.
 
-    The parent waits for that call and exits with status 0, or 1 if the child says that not all is well. If
-    the child ends before, it exits with the status of a failure.
+    The parent waits for that call, then exits with status 0, or 1 if the child reports a problem. If the
+    child exits first, the parent exits with a nonzero status.
 
     Args:
         directory: The child's working directory.
-        output: The file for its standard output and standard error from then on.
+        output: The file that receives the child's stdout and stderr after the callback.
     """
     told, tell = os.pipe()
     sys.stdout.flush()
@@ -30,7 +32,7 @@ def daemonize(directory: Path, output: Path) -> LetGo:
         os.close(tell)
         _wait_for_daemon(child, told)
     os.close(told)
-    # In a session of its own, neither Ctrl-C in the terminal nor the terminal's end affects the server.
+    # Start a new session so that Ctrl-C and closing the terminal do not affect the server.
     os.setsid()
     os.chdir(directory)
 
@@ -52,7 +54,7 @@ def _wait_for_daemon(child: int, told: int) -> NoReturn:
     def interrupt(_signum: int, _frame: object) -> NoReturn:
         raise KeyboardInterrupt
 
-    # os._exit: the lock's record and all else that is cleaned up at an exit belongs to the child now.
+    # Use os._exit to skip exit handlers: the child now owns the lock record and all other cleanup.
     try:
         signal.signal(signal.SIGTERM, interrupt)
         if said := os.read(told, 16):
@@ -60,7 +62,7 @@ def _wait_for_daemon(child: int, told: int) -> NoReturn:
         _pid, status = os.waitpid(child, 0)
         code = os.waitstatus_to_exitcode(status)
         if code <= 0:
-            # The child was told to end, and has not reported a failure.
+            # The child was stopped and has not reported an error itself.
             os.write(2, b"it was stopped before it served\n")
         os._exit(code if code > 0 else 1)
     except KeyboardInterrupt:

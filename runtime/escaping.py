@@ -34,7 +34,7 @@ def escape_standard_streams() -> None:
 
 
 def unescaped(stream: TextIO) -> TextIO:
-    """The underlying stream, for code that writes terminal control sequences of its own."""
+    """Return the underlying stream, for code that writes its own terminal control sequences."""
     return stream.target if isinstance(stream, _EscapingStream) else stream
 
 

@@ -1,4 +1,4 @@
-"""Replaces files atomically, and keeps them from other users."""
+"""Atomic file replacement and owner-only permissions."""
 
 import contextlib
 import errno
@@ -7,16 +7,18 @@ import stat
 from pathlib import Path
 
 OTHERS = 0o077
-"""The mode bits for users who are not the owner."""
+"""The permission bits for group and others."""
 
 
 def keep_from_others() -> None:
-    """Make files of this process, and of those that it starts, accessible for its user alone."""
+    """Set the umask so that files created by this process and its children are accessible only to the
+    owner.
+    """
     os.umask(OTHERS)
 
 
 def take_from_others(path: Path) -> None:
-    """Make a file or folder, if it exists, accessible for its owner alone; raises OSError."""
+    """Remove group and other permissions from a file or directory, if it exists. Raises OSError."""
     with contextlib.suppress(FileNotFoundError):
         mode = stat.S_IMODE(path.stat().st_mode)
         if mode & OTHERS:
@@ -24,15 +26,15 @@ def take_from_others(path: Path) -> None:
 
 
 def replace_file(path: Path, data: bytes, *, mode: int | None = None) -> None:
-    """Replace a file's contents by ``data``; after a crash at any moment, the file has the old or the new
-    ones.
+    """Atomically replace a file's contents with ``data``. After a crash, it has either the old or the new
+    contents.
 
-    One process at a time may replace a file: the temporary one beside it has a fixed name, so that whatever a
-    crash leaves is overwritten. ``mode`` is the new file's; None: as the umask has it. Raises OSError, and
-    then the old file is unchanged.
+    Only one process at a time may replace a given file: the temporary file has a fixed name, so that
+    leftovers from a crash are overwritten. ``mode`` sets the new file's permissions; None uses the umask.
+    Raises OSError, in which case the old file is unchanged.
     """
     temporary = path.with_name(f"{path.name}.tmp")
-    # A file that was left there may have another mode.
+    # A leftover temporary file may have different permissions.
     temporary.unlink(missing_ok=True)
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
     descriptor = os.open(temporary, flags, 0o666 if mode is None else 0o600)
@@ -47,17 +49,17 @@ def replace_file(path: Path, data: bytes, *, mode: int | None = None) -> None:
     except OSError:
         temporary.unlink(missing_ok=True)
         raise
-    # The rename itself is on disk only when the directory is.
+    # The rename is durable only once the directory has been fsynced.
     sync_directory(path.parent)
 
 
 def sync_directory(path: Path) -> None:
-    """Sync the names in a directory to disk, as far as its file system can; raises OSError."""
+    """Fsync a directory, if its file system supports that. Raises OSError."""
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(descriptor)
     except OSError as exc:
-        # Some file systems can sync only files, and take care of names themselves.
+        # Some file systems do not support fsync on directories and persist the entries themselves.
         if exc.errno not in (errno.EINVAL, errno.EBADF):
             raise
     finally:

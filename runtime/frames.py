@@ -1,8 +1,8 @@
-"""Length-prefixed CBOR frames, in which supervisor, bus, nodes and the command line talk to each other.
+"""Length-prefixed CBOR frames: the wire format between supervisor, bus, nodes and the CLI.
 
-A frame is four bytes of length (big endian) and then one CBOR map of that many bytes. Only plain CBOR is
-allowed: 64-bit integers, floats, text, bytes, booleans, null, arrays and maps with text or byte keys. Tags,
-indefinite lengths and repeated keys are refused, so a peer costs memory in proportion to the bytes it sends.
+A frame is a 4-byte big-endian length followed by one CBOR map of that size. Only basic CBOR is allowed:
+64-bit integers, floats, text, bytes, booleans, null, arrays and maps with text or byte keys. Tags, indefinite
+lengths and duplicate keys are rejected, so memory use is proportional to the bytes that a peer sends.
 """
 
 import io
@@ -19,13 +19,13 @@ RECEIVE_BYTES = 64 * 1024
 
 
 class FrameError(Exception):
-    """The peer's bytes are no frame, or one of our messages is too long; the stream is of no further use."""
+    """The peer sent an invalid frame, or an outgoing message is too long. The stream is no longer usable."""
 
 
 class FrameDecoder:
-    """Cuts a stream of bytes into frames, however the bytes arrive. No I/O.
+    """An incremental, sans-I/O decoder that splits a byte stream into frames.
 
-    ``bytes_max`` is the longest body that is accepted, and may be changed between two frames.
+    ``bytes_max`` is the maximum body size and may be changed between frames.
     """
 
     def __init__(self, *, bytes_max: int = FRAME_BYTES_MAX) -> None:
@@ -34,24 +34,24 @@ class FrameDecoder:
 
     @property
     def buffered_bytes(self) -> int:
-        """The number of bytes received of frames that are incomplete, or not yet taken."""
+        """The number of buffered bytes that belong to incomplete or unconsumed frames."""
         return len(self._buffer)
 
     def feed(self, data: bytes | bytearray | memoryview) -> None:
-        """Take bytes from the peer, in pieces of any size."""
+        """Buffer received bytes. Chunks may have any size."""
         self._buffer += data
 
     def next_frame(self) -> dict[str, Any] | None:
-        """The map in the next complete frame, or None when more bytes are needed.
+        """Decode the next complete frame, or return None if more bytes are needed.
 
         Raises:
-            FrameError: the declared length is over ``bytes_max``, or the body is no plain CBOR map.
+            FrameError: the declared length exceeds ``bytes_max``, or the body is not a basic CBOR map.
         """
         body = self.next_body()
         return None if body is None else decode_body(body)
 
     def next_body(self) -> bytes | None:
-        """The body of the next complete frame, unread, or None when more bytes are needed."""
+        """Return the undecoded body of the next complete frame, or None if more bytes are needed."""
         if len(self._buffer) < HEADER_BYTES:
             return None
         length = int.from_bytes(self._buffer[:HEADER_BYTES], "big")
@@ -66,9 +66,9 @@ class FrameDecoder:
 
 
 class FrameStream:
-    """Sends and receives frames over a trio stream; one task may send while another receives.
+    """Sends and receives frames over a trio stream. One task may send while another receives.
 
-    Raises ``trio.BrokenResourceError`` and ``trio.ClosedResourceError`` as the stream below does.
+    ``trio.BrokenResourceError`` and ``trio.ClosedResourceError`` propagate from the underlying stream.
     """
 
     def __init__(self, stream: trio.abc.Stream) -> None:
@@ -77,18 +77,19 @@ class FrameStream:
         self._send_lock = trio.Lock()
 
     async def send(self, message: Mapping[str, Any]) -> None:
-        """Send one frame whole; tasks that send at the same time wait for each other.
+        """Send one complete frame. Concurrent sends are serialized.
 
-        A send that is cancelled half-way leaves half a frame behind: the stream must then be closed.
+        A cancelled send may leave a partial frame on the stream, which must then be closed.
 
         Raises:
-            FrameError: the message is longer than ``FRAME_BYTES_MAX`` or has a value that CBOR does not know.
+            FrameError: the message exceeds ``FRAME_BYTES_MAX`` or has a value that CBOR cannot encode.
         """
         await self.send_encoded(encode_frame(message))
 
     async def send_encoded(self, data: bytes) -> None:
-        """Send a frame that :func:`encode_frame` has made, for one stream or for many."""
-        # If no other task sends, this one sends at once, and not after all tasks that are ready.
+        """Send a frame built by :func:`encode_frame`, so that one encoding can serve many streams."""
+        # If the lock is free, take it without a checkpoint, so that the send does not wait for other runnable
+        # tasks.
         if self._send_lock.locked():
             await self._send_lock.acquire()
         else:
@@ -99,13 +100,13 @@ class FrameStream:
             self._send_lock.release()
 
     async def receive(self) -> dict[str, Any] | None:
-        """The next frame, or None when the peer has closed the stream between two frames.
+        """Return the next frame, or None if the peer closed the stream at a frame boundary.
 
         Raises:
-            FrameError: the peer sent something that is no frame, or closed in the middle of one.
+            FrameError: the peer sent an invalid frame or closed the stream mid-frame.
         """
         if self._decoder.buffered_bytes:
-            # Many frames may have come at once: let other tasks run between them.
+            # Many frames may be buffered: yield to other tasks between them.
             await trio.lowlevel.checkpoint()
         while (message := self._decoder.next_frame()) is None:
             data = await self._stream.receive_some(RECEIVE_BYTES)
@@ -117,7 +118,7 @@ class FrameStream:
         return message
 
     async def aclose(self) -> None:
-        """Close the stream below; safe to call twice."""
+        """Close the underlying stream. Idempotent."""
         await self._stream.aclose()
 
     async def __aenter__(self) -> "FrameStream":
@@ -128,7 +129,9 @@ class FrameStream:
 
 
 def encode_frame(message: Mapping[str, Any]) -> bytes:
-    """Header and body of one frame; raises FrameError if it is too long or has values CBOR does not know."""
+    """Encode a message as header and body. Raises FrameError if it is too long or cannot be encoded as
+    CBOR.
+    """
     try:
         body = cbor2.dumps(message)
     except cbor2.CBOREncodeError as exc:
@@ -139,7 +142,7 @@ def encode_frame(message: Mapping[str, Any]) -> bytes:
 
 
 def decode_body(body: bytes) -> dict[str, Any]:
-    """The map in a frame's body or in a state file; raises FrameError if it is not one plain CBOR map."""
+    """Decode a frame body or a state file. Raises FrameError unless it is exactly one basic CBOR map."""
     source = io.BytesIO(body)
     try:
         message = cbor2.CBORDecoder(
@@ -164,8 +167,7 @@ def _refuse_tag(*_args: object) -> NoReturn:
 
 
 class _EveryTagRefused(Mapping[int, Any]):
-    """A mapping of decoders for all tags, so that none of the library's own (dates, regexes, ...) ever
-    runs."""
+    """Maps every tag to a decoder that rejects it, so that cbor2's own (dates, regexes, ...) never run."""
 
     def __getitem__(self, tag: int) -> Any:
         return _refuse_tag

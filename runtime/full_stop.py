@@ -1,4 +1,4 @@
-"""A sign for nodes that are told to end: all processes of the cluster are being stopped."""
+"""A marker file that lets a stopping node detect that the entire cluster is shutting down."""
 
 import logging
 import os
@@ -13,29 +13,29 @@ SIGN_NAME = "stopping"
 
 
 def show_full_stop(directory: Path) -> None:
-    """Set the sign in a cluster's directory, for as long as this process lives.
+    """Create the marker in the cluster directory. It is valid for as long as this process is alive.
 
-    If that fails, nodes write more than they need to.
+    Failure is only logged: without the marker, nodes write more data than necessary.
     """
     identity = ProcessIdentity.of(os.getpid())
     assert identity is not None, "a process that runs has a start time"
     path = directory / SIGN_NAME
     try:
         path.unlink(missing_ok=True)
-        # A link needs no space, so it can be made on a full disk. Its target does not exist.
+        # A dangling symlink needs no data blocks, so it can be created on a full disk.
         path.symlink_to(f"{identity.pid}-{identity.start_ticks}")
     except OSError as exc:
         log.warning("nodes cannot be told that all of them end: %s", exc)
 
 
 def end_full_stop(directory: Path) -> None:
-    """Remove the sign."""
+    """Remove the marker."""
     with suppress(OSError):
         (directory / SIGN_NAME).unlink(missing_ok=True)
 
 
 def is_full_stop(directory: Path) -> bool:
-    """Whether a living process has set the sign."""
+    """Return whether the marker exists and the process that created it is alive."""
     try:
         pid, start_ticks = map(int, str((directory / SIGN_NAME).readlink()).split("-"))
     except (OSError, ValueError):

@@ -1,11 +1,11 @@
-"""Parses the reply to INFO; no I/O."""
+"""Parses INFO replies. No I/O."""
 
 import re
 
 from pycluster.runtime.text import lines_of
 
 UNREADABLE = (ArithmeticError, LookupError, TypeError, ValueError)
-"""The exceptions that reading a malformed field or reply can raise."""
+"""The exceptions that parsing a malformed field or reply can raise."""
 
 _REPLICA_END = r",port=\d{1,5},state=[\w-]+,offset=-?\d{1,20},lag=-?\d{1,20},type=[\w-]+"
 _ENDS_REPLICA = re.compile(rf"{_REPLICA_END}\Z", re.ASCII)
@@ -14,7 +14,7 @@ _BEHIND = re.compile(r"(slave\d+)_behind:seconds=\d{1,20},bytes=\d{1,20}", re.AS
 
 
 def info_fields(info: str) -> dict[str, str]:
-    """The fields of INFO by name, without fields that a replica has injected through its address."""
+    """Parse INFO into a dict, dropping any fields that a replica injected through its announced address."""
     return dict(line.partition(":")[::2] for line in _without_injected(lines_of(info)))
 
 

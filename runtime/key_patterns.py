@@ -1,11 +1,11 @@
-"""Patterns of keys, which mean what they do in KEYS and SCAN; does no I/O."""
+"""Glob-style key patterns with the semantics of KEYS and SCAN. No I/O."""
 
 import re
 from collections.abc import Callable, Iterator
 
 
 def matcher(pattern: bytes, *others: bytes) -> Callable[[bytes], object]:
-    """A function that is true for the keys that any of these patterns of KEYS matches."""
+    """Return a predicate that is true for keys that match any of the patterns."""
     return re.compile(b"|".join(map(_translated, (pattern, *others))), re.DOTALL).fullmatch
 
 
@@ -43,7 +43,7 @@ def _segments(pattern: bytes) -> Iterator[bytes]:
 
 
 def _translated_class(pattern: bytes, at: int) -> tuple[bytes, int]:
-    """The same for what stands between brackets, and where the pattern goes on; its end closes them too."""
+    """Translate a character class. Return its regex and the next index. An unclosed class runs to the end."""
     is_negated = pattern[at : at + 1] == b"^"
     at += is_negated
     ranges: list[bytes] = []

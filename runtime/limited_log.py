@@ -1,4 +1,4 @@
-"""A log for warnings that others could cause as often as they like."""
+"""Rate-limited logging for warnings that remote peers can trigger at will."""
 
 import logging
 
@@ -6,7 +6,7 @@ from pycluster.runtime import clock
 
 
 class LimitedLog:
-    """Logs at most one warning within ``interval_ms``, with the number of those that were left out before."""
+    """Logs at most one warning per ``interval_ms``, with the number of warnings suppressed since the last."""
 
     def __init__(self, log: logging.Logger, *, interval_ms: int = 5_000) -> None:
         self._log = log
@@ -15,7 +15,7 @@ class LimitedLog:
         self._left_out = 0
 
     def warning(self, text: str, *arguments: object) -> None:
-        """Log this as ``logging`` does, unless something was logged lately."""
+        """Log a warning like ``Logger.warning``, unless the rate limit suppresses it."""
         now_ms = clock.monotonic_ms()
         if now_ms < self._next_ms:
             self._left_out += 1

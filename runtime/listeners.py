@@ -1,20 +1,21 @@
-"""Opens listening sockets whose clients speak first."""
+"""Opens listening sockets for protocols in which the client sends first."""
 
 import socket
 
 from pycluster.runtime.bind import MISSING, resolve_bind
 
 BACKLOG = 65_535
-"""The system reduces it to net.core.somaxconn."""
+"""The kernel caps this at net.core.somaxconn."""
 SILENCE_MAX_S = 1
-"""A connection is kept back until its client has sent something, or for this long: so the end of a node
-resets no connection whose client has yet to send its first command."""
+"""The TCP_DEFER_ACCEPT timeout. The kernel holds a connection until the client sends data or this time
+passes, so a node's exit does not reset connections that have not yet sent a command.
+"""
 
 
 def open_listeners(bind: str, port: int) -> list[socket.socket]:
-    """Listen at all addresses of ``--bind`` that this host has.
+    """Listen on all ``--bind`` addresses, skipping optional addresses that are unavailable.
 
-    Raises OSError if one of the others cannot be listened at, or all are missing.
+    Raises OSError if any other bind fails, or if no address is available.
     """
     opened: list[socket.socket] = []
     problem: OSError | None = None

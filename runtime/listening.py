@@ -1,4 +1,4 @@
-"""Listening at the addresses of ``--bind``, in trio."""
+"""Opens trio listeners on the ``--bind`` addresses."""
 
 import trio
 
@@ -6,7 +6,7 @@ from pycluster.runtime.bind import MISSING, resolve_bind
 
 
 async def listen_at(bind: str, port: int) -> list[trio.SocketListener]:
-    """Listen at all of them, but for those that may be missing on this host; raises OSError."""
+    """Listen on all addresses in `bind`, skipping optional addresses that are unavailable. Raises OSError."""
     listeners: list[trio.SocketListener] = []
     missing: OSError | None = None
     for address, may_be_missing in resolve_bind(bind).items():

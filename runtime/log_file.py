@@ -1,4 +1,4 @@
-"""A log file that is reopened when it was renamed, so that logrotate need not send a signal."""
+"""A log file that is reopened after being renamed, so that logrotate does not need to send a signal."""
 
 import contextlib
 import logging
@@ -9,14 +9,13 @@ from typing import TextIO
 
 
 class LogFileHandler(logging.StreamHandler[TextIO]):
-    """Writes to the file that has the name at that moment: to a new one after the old one was renamed or
-    removed.
+    """A log handler that reopens its path when the file has been renamed or removed.
 
     Args:
-        path: The file's, which is made if it does not exist.
-        descriptors: Of this process, such as standard error, that should lead to the same file.
+        path: The log file, which is created if it does not exist.
+        descriptors: File descriptors, such as stderr, to redirect to the same file.
 
-    Raises OSError if the file cannot be written.
+    Raises OSError if the file is not writable.
     """
 
     def __init__(self, path: Path, descriptors: Sequence[int] = ()) -> None:
@@ -25,7 +24,7 @@ class LogFileHandler(logging.StreamHandler[TextIO]):
         super().__init__(self._open())
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Write a line; to the old file if no new one can be made."""
+        """Write a record. If the path cannot be reopened, write to the old file."""
         with contextlib.suppress(OSError):
             if not self._is_current():
                 old = self.stream
@@ -34,7 +33,7 @@ class LogFileHandler(logging.StreamHandler[TextIO]):
         super().emit(record)
 
     def close(self) -> None:
-        """Close the file; the descriptors stay."""
+        """Close the file. The redirected descriptors stay open."""
         super().close()
         self.stream.close()
 

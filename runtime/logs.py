@@ -1,4 +1,4 @@
-"""The logs of every process: one line for each event, as text for people or as JSON for machines.
+"""Logging setup for all processes: one line per event, as text or JSON.
 
 Each process calls :func:`setup` once, with its kind (``bus``, ``supervisor``, ``node``) and, for a node, its
 port.
@@ -17,14 +17,14 @@ from pycluster.runtime.escaping import escape_line
 from pycluster.runtime.log_file import LogFileHandler
 from pycluster.runtime.text import lines_of
 
-# Standard output and standard error.
+# The file descriptors of stdout and stderr.
 OUTPUT = (1, 2)
 
 LogFormat = Literal["text", "json", "redis"]
-# The formats to choose from; the third is for a server that replaces redis-server.
+# The user-selectable formats. "redis" is only used by the drop-in replacement for redis-server.
 LOG_FORMATS: tuple[LogFormat, ...] = ("text", "json")
 
-# Redis's names for ``loglevel``, which `pycluster node` takes as well, and Python's.
+# Maps Redis's ``loglevel`` names, which `pycluster node` also accepts, to Python's levels.
 LEVELS = {
     "debug": logging.DEBUG,
     "verbose": logging.DEBUG,
@@ -34,8 +34,7 @@ LEVELS = {
     "nothing": logging.CRITICAL + 1,
 }
 
-# The fields that `logging` puts into every record; all others came in by ``extra=`` and belong into the JSON
-# line.
+# The standard attributes of a log record. All others come from ``extra=`` and are added to the log line.
 _RECORD_FIELDS = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
 
 
@@ -49,17 +48,17 @@ def setup(
     file: Path | None = None,
     output: Sequence[int] = (),
 ) -> None:
-    """Send all log records of this process to ``stream`` (standard error), replacing an earlier set-up.
+    """Send this process's log records to ``stream`` (default: stderr), replacing any earlier configuration.
 
     Args:
-        process: what the process is: ``node``, ``bus``, ``supervisor``.
-        port: client port, for a node.
-        log_format: ``text``, ``json`` (one object a line: time, level, process, node, port, logger,
-            message, and the fields that were given as ``extra=``), or ``redis``, as redis-server writes it.
-        level: a key of ``LEVELS``; raises KeyError otherwise.
-        file: gets the records in place of ``stream``, and goes on under its name when it is renamed; raises
-            OSError if it cannot be written.
-        output: descriptors that are to lead to the same file, for what does not come from here.
+        process: the process kind: ``node``, ``bus`` or ``supervisor``.
+        port: the client port, for a node.
+        log_format: ``text``, ``json`` (one object per line with time, level, process, port, logger, message
+            and the ``extra=`` fields), or ``redis`` (redis-server's format).
+        level: a key of ``LEVELS``. Any other value raises KeyError.
+        file: a log file to use instead of ``stream``, reopened after rotation. Raises OSError if it is not
+            writable.
+        output: descriptors to redirect to ``file``, to capture output that bypasses `logging`.
     """
     handler: logging.Handler
     if file is not None:
@@ -72,12 +71,12 @@ def setup(
 
 
 def set_level(level: str) -> None:
-    """Log messages of this level and above; a key of ``LEVELS``, raises KeyError otherwise."""
+    """Set the minimum log level. Raises KeyError unless `level` is a key of ``LEVELS``."""
     logging.getLogger().setLevel(LEVELS[level])
 
 
 def set_role(*, is_replica: bool) -> None:
-    """Set whether this process serves as a replica or as a primary, which Redis's format shows."""
+    """Set the role (replica or primary) that Redis's log format shows."""
     _RedisFormatter.role = "S" if is_replica else "M"
 
 
@@ -121,9 +120,9 @@ class _JsonFormatter(logging.Formatter):
 
 
 class _RedisFormatter(logging.Formatter):
-    """``PID:M 21 Dec 2026 03:56:53.298 * text``, in local time.
+    """Formats records as ``PID:M 21 Dec 2026 03:56:53.298 * text``, in local time.
 
-    M is a primary, S a replica, and C a process that is no server, or not yet.
+    The role is M for a primary, S for a replica, and C for a process that is not (yet) a server.
     """
 
     role = "C"

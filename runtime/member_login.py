@@ -1,18 +1,17 @@
-"""The login of the cluster's own processes at a node, which proves that they know its secret without sending
-it.
+"""Challenge-response authentication between the cluster's own processes and a node.
 
-The client sends the node a number, and the node answers with another one; neither was used before. The proof
-of the secret covers both numbers, and so does the node's proof in return, so a recorded login is useless.
-``server/challenge.rs`` in the engine is the other end.
+The client sends a fresh nonce and the node replies with its own. Each side then proves that it knows the
+cluster secret with an HMAC over both nonces, so the secret is never sent and a recorded login cannot be
+replayed. The server side is ``server/challenge.rs`` in the engine.
 
-A server that does not prove anything is not a node of the cluster, whatever port it answers at: nothing is
-sent to it, and its answers are not trusted.
+A server without a valid proof is not a node of this cluster, whichever port it listens on: it is sent no
+further commands, and its replies are not trusted.
 """
 
 from pycluster.runtime import clock
 
 INTERNAL_USER = "internal connection"
-"""The user name of a cluster's own processes; no user can have it."""
+"""The username of the cluster's own processes. No ACL user can have this name."""
 IMPOSTOR = "it does not know the cluster's secret"
 
 NUMBER_DIGITS = 64
@@ -21,25 +20,27 @@ Words = tuple[str, ...]
 
 
 def secrets_of(secret: str) -> list[str]:
-    """The secrets that are valid, the present one first.
+    """Return the valid secrets, the current secret first.
 
-    A cluster has one. While it is being changed, a second line has the previous one, which others may still
-    use.
+    A cluster normally has one. During secret rotation, a second line holds the previous secret, which peers
+    may still be using.
     """
     return secret.split("\n")
 
 
 def new_login(secret: str) -> "MemberLogin":
-    """The login for a new connection."""
+    """Start a login with a fresh nonce, for a new connection."""
     return MemberLogin(secret, clock.new_secret())
 
 
 class MemberLogin:
-    """One login, without I/O: send :attr:`question`, and then what :meth:`feed` returns, until that is None.
+    """The sans-I/O state machine of one login.
+
+    Send :attr:`question`, then each command that :meth:`feed` returns, until it returns None.
 
     Args:
-        secret: The cluster's, as :func:`secrets_of` reads it.
-        number: 64 hexadecimal digits that were never used before.
+        secret: The cluster secret, in the format of :func:`secrets_of`.
+        number: A nonce of 64 hex digits.
     """
 
     def __init__(self, secret: str, number: str) -> None:
@@ -47,7 +48,7 @@ class MemberLogin:
         self._number = number
         self._expected = ""
         self.is_let_in = False
-        """Whether the node has accepted the login, and proved that it belongs to the cluster as well."""
+        """Whether the node accepted the login and proved that it also knows the secret."""
 
     @property
     def question(self) -> Words:
@@ -55,8 +56,9 @@ class MemberLogin:
         return ("AUTH", INTERNAL_USER, "CHALLENGE", self._number)
 
     def feed(self, reply: str) -> Words | None:
-        """Take the reply to the last command, empty for an error; returns the next command, None at the
-        end."""
+        """Process the reply to the last command ("" for an error). Return the next command, or None when
+        done.
+        """
         if self._expected:
             self.is_let_in = reply == self._expected
             self._expected = ""
@@ -69,7 +71,7 @@ class MemberLogin:
         return ("AUTH", INTERNAL_USER, "PROOF", self._digits("login of who calls", numbers))
 
     def _digits(self, purpose: str, numbers: str) -> str:
-        # Imported late: most clients and commands do not need it, and each start waits for its imports.
+        # Imported lazily to keep startup fast: most clients and commands do not need it.
         import hmac
 
         about = f"pycluster {purpose} {numbers}"

@@ -1,4 +1,4 @@
-"""Output that never blocks, for commands whose work matters more than their readers."""
+"""Lossy, non-blocking output for commands that must keep running even if their output is not read."""
 
 import io
 import select
@@ -8,20 +8,20 @@ from typing import Any, TextIO
 
 from pycluster.runtime.escaping import escape_standard_streams
 
-# A pipe that is ready takes this much without blocking (PIPE_BUF).
+# A pipe that polls as writable accepts this many bytes without blocking (PIPE_BUF).
 PIECE_BYTES = 4_096
-# How long to wait for a full pipe, or a stopped terminal (Ctrl-S), before lines are dropped.
+# How long to wait for a full pipe or a stopped terminal (Ctrl-S) before dropping output.
 PATIENCE_MS = 200
 
 
 def outlive_the_terminal() -> None:
-    """Continue when the terminal is closed, or the reader of our output (head, less) leaves or sleeps."""
+    """Keep running if the terminal closes, or if the reader of the output (head, less) exits or stalls."""
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     drop_unread_output()
 
 
 def drop_unread_output() -> None:
-    """Make standard output and standard error accept everything, whether it is read or not."""
+    """Make stdout and stderr drop output that is not being read, instead of blocking or failing."""
     sys.stdout, sys.stderr = _dropping(1, sys.stdout), _dropping(2, sys.stderr)
     escape_standard_streams()
 
@@ -32,12 +32,12 @@ def _dropping(descriptor: int, before: TextIO) -> TextIO:
 
 
 class DroppingFile(io.FileIO):
-    """A descriptor that accepts everything and never blocks for long: the rest is lost."""
+    """A file that drops data instead of failing or blocking for more than `PATIENCE_MS`."""
 
     _is_read = True
 
     def write(self, data: Any, /) -> int:
-        """Write what can be written; always returns the length of ``data``."""
+        """Write as much as possible and drop the rest. Always returns the length of ``data``."""
         view, written = memoryview(data).cast("B"), 0
         while written < len(view) and self._is_ready():
             try:

@@ -1,7 +1,7 @@
-"""The certificate that a host makes itself, and renews for as long as it runs.
+"""The TLS certificate that a host issues to itself and renews while it is running.
 
-A host's own key and the authority's stay the same; only the certificate is replaced, so whoever reads the
-files has a pair that fits at any moment.
+Renewal replaces only the certificate, not the host key or the CA key, so readers of the files always see a
+matching pair.
 """
 
 import contextlib
@@ -28,28 +28,30 @@ if TYPE_CHECKING:
     from pycluster.runtime.authority import Authority
 
 BEFORE_S, AFTER_S = 360 * 86_400, 460 * 86_400
-"""A certificate is valid from so long before to so long after it was made. So hosts and clients whose clocks
-are wrong by months accept it; some systems refuse one that is valid for more than 825 days."""
+"""The validity period before and after the time of issue. It tolerates clocks that are off by months, and
+stays below 825 days, the maximum that some systems accept.
+"""
 RENEWED_S = 30 * 86_400
-"""The clock may differ by so much from the time when the certificate was made."""
+"""Renew the certificate once the clock differs from the time of issue by more than this."""
 EVERYWHERE = ("0.0.0.0", "::", "*")
 
 _HOST_NAME = re.compile(r"(\*\.)?[A-Za-z0-9_]([A-Za-z0-9._-]{0,250}[A-Za-z0-9_])?")
 
 
 def is_certifiable(name: str) -> bool:
-    """Whether a certificate can be for this name or address."""
+    """Return whether `name` is a hostname or IP address that a certificate can contain."""
     return _address(name) is not None or _HOST_NAME.fullmatch(name) is not None
 
 
 @attrs.define(kw_only=True)
 class OwnCertificate:
-    """The files of one host.
+    """Manages the automatically generated TLS files of one host.
 
     Args:
-        folder: Where they are; made if it does not exist.
-        secret: What all hosts of the cluster have, and nobody else.
-        names: By which clients call this host. Instead of a wildcard address, there are all of the machine.
+        folder: The directory for the files. Created if it does not exist.
+        secret: The cluster secret.
+        names: The hostnames and addresses that clients use for this host. A wildcard address expands to all
+            local addresses.
     """
 
     folder: Path
@@ -58,16 +60,16 @@ class OwnCertificate:
     _seen: tuple[object, Validity] | None = attrs.field(default=None, init=False, repr=False)
 
     def refresh(self, now_ms: int) -> bool:
-        """Make what is missing or should be newer at this Unix time; returns whether anything was. Blocks.
+        """Create or renew the files as of Unix time `now_ms`, and return whether any changed. Blocking.
 
         Raises:
-            OSError: the files cannot be written; those that are there still count.
+            OSError: the files cannot be written. The existing files remain usable.
         """
         if self._is_right(now_ms):
             return False
         self.folder.mkdir(mode=0o700, exist_ok=True)
         with _locked(self.folder):
-            # Another process may have been first.
+            # Another process may have renewed the files in the meantime.
             if self._is_right(now_ms):
                 return False
             self._make(now_ms)
@@ -88,14 +90,14 @@ class OwnCertificate:
         return abs(now_ms / 1_000 - made_s) <= RENEWED_S and self._wanted() <= validity.names
 
     def _wanted(self) -> frozenset[str]:
-        """All names and addresses that the certificate has to be for."""
+        """Return all hostnames and addresses that the certificate must cover."""
         names = {"localhost", "127.0.0.1", "::1", socket.gethostname(), *self.names}
         if names.intersection(EVERYWHERE):
             names = (names - {*EVERYWHERE}) | addresses_here()
         return frozenset(_normal(name) for name in names if is_certifiable(name))
 
     def _make(self, now_ms: int) -> None:
-        # Imported late: it takes long to load, and is needed once a month.
+        # Imported lazily: it is slow to load and only needed once a month.
         from pycluster.runtime.authority import new_key, pem_of, read_key
 
         authority = self._authority()
@@ -111,7 +113,7 @@ class OwnCertificate:
         replace_file(files["tls-cert-file"], certificate, mode=0o600)
 
     def _authority(self) -> "Authority":
-        """That of the cluster; its files are made if they are not there, or not whole."""
+        """Load the cluster's CA, recreating its files if they are missing or corrupt."""
         from pycluster.runtime.authority import Authority
 
         certificate, key = self.folder / AUTHORITY_CERTIFICATE, self.folder / AUTHORITY_KEY
@@ -127,14 +129,14 @@ class OwnCertificate:
 
 @contextlib.contextmanager
 def passing_certificate(secret: str) -> Iterator[Mapping[str, str]]:
-    """A certificate of the hosts that have this secret, for a host that has yet to join them."""
+    """Yield the TLS settings of a temporary certificate, for a host that has not joined the cluster yet."""
     with tempfile.TemporaryDirectory(prefix="pycluster-") as folder:
         OwnCertificate(folder=Path(folder), secret=secret, names=()).refresh(clock.unix_ms())
         yield files_in(Path(folder))
 
 
 def addresses_here() -> frozenset[str]:
-    """The addresses at which others can reach this machine."""
+    """Return this machine's IP addresses, except loopback and link-local addresses."""
     import psutil
 
     found: Iterable[str] = (
@@ -143,7 +145,7 @@ def addresses_here() -> frozenset[str]:
         for each in addresses
         if each.family in (socket.AF_INET, socket.AF_INET6)
     )
-    # An address with a % is known on one link alone.
+    # An address with a % is link-local.
     return frozenset(address for address in found if "%" not in address and not is_loopback(address))
 
 
@@ -165,5 +167,5 @@ def _address(name: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
 
 
 def _normal(name: str) -> str:
-    """A name as :attr:`Validity.names` has it."""
+    """Normalize a name to the form used in :attr:`Validity.names`."""
     return str(_address(name) or name.lower())

@@ -1,17 +1,17 @@
-"""Where a host has the files for TLS that it makes itself.
+"""The paths of a host's automatically generated TLS files.
 
-Each command needs to know, so nothing is imported here that takes long.
+Every CLI command imports this module, so it must not have slow imports.
 """
 
 from pathlib import Path
 
 FOLDER_NAME = "tls"
-"""In the cluster's directory."""
+"""Relative to the cluster directory."""
 AUTHORITY_CERTIFICATE, AUTHORITY_KEY = "ca.crt", "ca.key"
 
 
 def files_in(folder: Path) -> dict[str, str]:
-    """The files in such a folder, as Redis's settings name them."""
+    """Return the paths of the TLS files in `folder`, keyed by Redis setting name."""
     return {
         "tls-cert-file": str(folder / "host.crt"),
         "tls-key-file": str(folder / "host.key"),

@@ -1,4 +1,4 @@
-"""A file with this process's pid in it, for service managers and scripts."""
+"""Writes a pid file for service managers and scripts."""
 
 import contextlib
 import logging
@@ -11,16 +11,16 @@ log = logging.getLogger(__name__)
 
 @contextlib.contextmanager
 def pid_file(path: str) -> Iterator[None]:
-    """Have this process's pid in a file during a block; an empty path means no file.
+    """Write this process's pid to `path`, and remove the file on exit. An empty path disables this.
 
-    If the file cannot be written, that is logged, and the process continues. If another process has replaced
-    the file meanwhile, it is left alone.
+    A write failure is logged and otherwise ignored. The file is not removed if another process has replaced
+    it.
     """
     line = f"{os.getpid()}\n"
     try:
         if path:
             Path(path).write_text(line)
-            # Readable for everybody's scripts, even if this process keeps its other files to itself.
+            # Make the file world-readable for scripts, regardless of the umask.
             Path(path).chmod(0o644)
     except OSError as exc:
         log.warning("cannot write the pid file %s: %s", path, exc.strerror)

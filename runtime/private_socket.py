@@ -1,4 +1,4 @@
-"""Unix sockets that only processes of the same user can reach."""
+"""Unix sockets that only processes of the same user can connect to."""
 
 import os
 import socket
@@ -9,16 +9,16 @@ OWNER_ALONE = 0o600
 
 
 def bind_privately(server: socket.socket, path: Path) -> None:
-    """Bind a socket to its path, and replace an earlier process's; raises OSError."""
+    """Bind a socket to `path` with owner-only permissions, replacing any existing file. Raises OSError."""
     path.unlink(missing_ok=True)
-    # The file has the socket's mode from the moment it exists, less the umask.
+    # `bind` creates the file with the socket's mode minus the umask, so it is never accessible to others.
     os.fchmod(server.fileno(), OWNER_ALONE)
     server.bind(os.fspath(path))
     path.chmod(OWNER_ALONE)
 
 
 def listen_privately(path: Path) -> socket.socket:
-    """Listen at a path, as :func:`bind_privately` does; raises OSError."""
+    """Bind a new socket with :func:`bind_privately` and listen on it. Raises OSError."""
     server = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         bind_privately(server, path)

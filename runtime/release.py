@@ -1,4 +1,4 @@
-"""The version of pycluster that this process runs, whatever has been installed since it started."""
+"""The pycluster version that this process is running, even if another was installed after it started."""
 
 import sys
 from contextlib import suppress
@@ -6,8 +6,8 @@ from pathlib import Path
 
 
 def _installed() -> str:
-    # importlib.metadata brings email and zipfile along, a megabyte that every node would carry for this one
-    # line. So it is asked only about what no wheel has installed.
+    # importlib.metadata imports email and zipfile, which would add a megabyte to every node. It is therefore
+    # only the fallback for installations that are not from a wheel.
     if (found := _of_a_wheel()) is not None:
         return found
     from importlib.metadata import PackageNotFoundError, version
@@ -19,7 +19,7 @@ def _installed() -> str:
 
 
 def _of_a_wheel() -> str | None:
-    """The version in the first ``pycluster-VERSION.dist-info`` on Python's path."""
+    """Return the version from the first ``pycluster-VERSION.dist-info`` on ``sys.path``, or None."""
     for folder in sys.path:
         with suppress(OSError):
             for entry in Path(folder).iterdir():
@@ -31,4 +31,4 @@ def _of_a_wheel() -> str | None:
 
 
 VERSION = _installed()
-"""Read when this module is loaded: a process that forks others loads it first."""
+"""Read at import time, so a process must import this module before it forks others."""

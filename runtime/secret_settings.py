@@ -1,7 +1,7 @@
-"""Keeps passwords in settings off the command line, or hides them there.
+"""Keeps passwords off the command line, or redacts them there.
 
-Every user of the machine can read a process's command line as long as it lives, but only its own user can
-read its environment.
+Any local user can read a running process's command line, but only the process's own user can read its
+environment.
 """
 
 import contextlib
@@ -20,33 +20,35 @@ SECRET_SETTINGS = (
     "tls-key-file-pass",
     "tls-client-key-file-pass",
 )
-"""These settings can also be given by a file: ``--NAME-file FILE``."""
+"""These settings can also be read from a file: ``--NAME-file FILE``."""
 VARIABLES = {f"PYCLUSTER_{name.upper().replace('-', '_')}": name for name in (*SECRET_SETTINGS, USERS)}
-"""Environment variables that are settings, with the settings' names."""
+"""Maps environment variable names to the settings that they provide."""
 HIDDEN = b"***"
 CLIENT_VARIABLE = "REDISCLI_AUTH"
-"""The environment variable with redis-cli's password."""
+"""The environment variable from which redis-cli reads its password."""
 FILE_BYTES_MAX = 1 << 20
 
 _UNDECODED_BYTE = re.compile("[\udc80-\udcff]")
 _OPTION = re.compile(rb"--([a-z-]+)(?:[= ](.*))?", re.IGNORECASE | re.DOTALL)
 # USER:PASSWORD@HOST, alone or in a URL.
 _LOGIN = re.compile(rb"((?:^|=|://)[^:/@\s]*:(?!//)).*(@)", re.DOTALL)
-# >PASSWORD among a user's rules, perhaps in quotes; blanks may be part of it.
+# >PASSWORD in a user's ACL rules. If quoted, it may contain spaces.
 _OF_USER = re.compile(rb"""(?<!\S)(["']?[><#!])(?:(?<=["'].)(?:[^"'\\]|\\.)*|\S+)""", re.DOTALL)
 
 
 class SecretFileError(Exception):
-    """A file that should contain a password does not; the text says why."""
+    """A password file is unreadable or invalid. The message gives the reason."""
 
 
 def take_from_environment() -> dict[str, str]:
-    """Take the settings out of the environment, so that child processes do not find them there."""
+    """Return the secret settings and remove them from the environment, so that children do not inherit
+    them.
+    """
     return {name: os.environ.pop(variable) for variable, name in VARIABLES.items() if variable in os.environ}
 
 
 def environment_of(settings: Mapping[str, str]) -> tuple[dict[str, str], dict[str, str]]:
-    """The environment for a program with these settings, and those of them that are not secret."""
+    """Return a child process's environment, containing the secret settings, and the non-secret settings."""
     environment = {name: value for name, value in os.environ.items() if name not in VARIABLES}
     secret = {variable: settings[name] for variable, name in VARIABLES.items() if name in settings}
     return environment | secret, {
@@ -55,15 +57,15 @@ def environment_of(settings: Mapping[str, str]) -> tuple[dict[str, str], dict[st
 
 
 def names_file(name: str) -> bool:
-    """Whether an option names a file with the value of a setting."""
+    """Return whether `name` is the ``NAME-file`` variant of a secret setting."""
     return name.endswith("-file") and name.removesuffix("-file") in SECRET_SETTINGS
 
 
 def from_file(name: str, path: str) -> tuple[str, str] | None:
-    """Read the setting that ``--NAME-file`` gives, as name and value; None if this is no such option.
+    """Read a ``--NAME-file`` option and return the setting's name and value, or None for any other option.
 
     Raises:
-        SecretFileError: the file cannot be read, or is empty.
+        SecretFileError: the file is unreadable or empty.
     """
     return (name.removesuffix("-file"), read_password(path)) if names_file(name) else None
 
@@ -74,7 +76,7 @@ def read_password(path: str | Path) -> str:
     first = text.replace("\r", "\n").partition("\n")[0]
     if not first:
         raise SecretFileError(f"there is no password in the first line of {path}")
-    # In UTF-16 that has neither a mark nor ASCII characters, only the line ending has a zero byte.
+    # In BOM-less UTF-16 without ASCII characters, only the line ending contains a zero byte.
     if "\0" in text[: len(first) + 2]:
         raise SecretFileError(f"the password in {path} contains a NUL byte; save the file as UTF-8 text")
     # These are valid passwords, but more often an accident of the editor or shell.
@@ -107,17 +109,17 @@ def _warn(message: str) -> None:
 
 
 def client_password(path: str | Path | None) -> str | None:
-    """The password for a server whose address has none: the one in the file, or else redis-cli's.
+    """Return the password for a URL that has none: from `path` if given, otherwise from REDISCLI_AUTH.
 
     Raises:
-        SecretFileError: there is none in the file.
+        SecretFileError: the file contains no valid password.
     """
     return os.environ.get(CLIENT_VARIABLE) or None if path is None else read_password(path)
 
 
 def hide_from_others() -> None:
     """Remove passwords from the command line that ``ps`` shows for this process."""
-    # A sandbox may forbid this; files and the environment always work.
+    # A sandbox may block this. Password files and environment variables are always safe.
     with contextlib.suppress(OSError):
         _replace_words()
 
@@ -137,13 +139,13 @@ def _replace_words() -> None:
 
 
 def hidden(words: Sequence[bytes]) -> Iterator[bytes]:
-    """The words of a command line without its passwords."""
+    """Yield the command-line arguments with passwords redacted."""
     name, is_first = "", False
     for word in words:
         option = None if is_first else _OPTION.fullmatch(word)
         if option is None:
             yield _without(name, word) if name else _without_login(word)
-            # Only the setting for users has several words.
+            # Only the ``user`` setting takes multiple arguments.
             name, is_first = (name, False) if name == USERS else ("", False)
             continue
         name = option[1].decode().lower()

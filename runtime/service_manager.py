@@ -1,4 +1,4 @@
-"""Tells systemd that a service of ``Type=notify`` is ready."""
+"""Sends systemd's readiness notification for services of ``Type=notify``."""
 
 import logging
 import os
@@ -8,13 +8,13 @@ log = logging.getLogger(__name__)
 
 
 def say_ready() -> None:
-    """Tell the service manager that this process serves; does nothing if there is none."""
+    """Send ``READY=1`` to the service manager. Does nothing if NOTIFY_SOCKET is not set."""
     address = os.environ.get("NOTIFY_SOCKET", "")
     if not address:
         return
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         try:
-            # An "@" stands for the zero byte of a name without a file.
+            # A leading "@" denotes an abstract socket, whose address starts with a NUL byte.
             manager.sendto(b"READY=1", address.replace("@", "\0", 1) if address[0] == "@" else address)
         except OSError as exc:
             log.warning("cannot notify the service manager: %s", exc.strerror)

@@ -1,7 +1,7 @@
-"""Passes listening sockets from one process to another, so that they outlive each of them.
+"""Passes listening sockets between processes (SCM_RIGHTS), so that they outlive any one process.
 
-A process that has them offers them at a Unix socket, where processes that start later fetch them. A socket
-itself tells which port it listens on.
+A process that holds the sockets offers them on a Unix socket, from which newer processes fetch them. No
+metadata is sent: the receiver can query each socket for its port.
 """
 
 import contextlib
@@ -21,27 +21,27 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 HELD_SOCKETS = "held-*.sock"
-"""The names of these Unix sockets, in a cluster's directory."""
+"""The glob pattern for these Unix sockets in the cluster directory."""
 DESCRIPTORS_MAX = 253
-"""The system passes no more of them at once."""
+"""The kernel's limit on descriptors per message."""
 FETCH_TIMEOUT_S = 1.0
 
 
 def offer_path(directory: Path, holder: str) -> Path:
-    """The path at which a process offers its sockets."""
+    """Return the path at which the process `holder` offers its sockets."""
     return directory / HELD_SOCKETS.replace("*", holder)
 
 
 async def offer(path: Path, descriptors: Sequence[int]) -> None:
     """Send duplicates of the descriptors to every process that connects, until cancelled.
 
-    Raises OSError if it cannot listen at the path.
+    Raises OSError if it cannot listen on `path`.
     """
-    # Imported late: the command line imports this module, and does not need trio.
+    # Imported lazily: the CLI imports this module and does not need trio.
     import trio
 
     async def send(stream: "trio.SocketStream") -> None:
-        # A process that has gone meanwhile needs none.
+        # The peer may have exited in the meantime.
         with contextlib.suppress(OSError):
             passed = (socket.SOL_SOCKET, socket.SCM_RIGHTS, array("i", descriptors))
             await stream.socket.sendmsg([b"\n"], [passed])
@@ -59,7 +59,7 @@ def _remove(path: Path) -> None:
 
 
 def fetch(path: Path) -> list[socket.socket]:
-    """Fetch the sockets that are offered at a path; none if no process offers any."""
+    """Fetch the sockets offered at `path`, or return [] if no process is offering any."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
         connection.settimeout(FETCH_TIMEOUT_S)
         try:

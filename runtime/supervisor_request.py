@@ -1,4 +1,4 @@
-"""Sends requests of nodes and the bus to the supervisor, over its socket in the cluster's directory."""
+"""Sends requests from nodes and the bus to the supervisor, over its socket in the cluster directory."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -11,13 +11,13 @@ from pycluster.runtime.frames import FrameError, FrameStream
 SUPERVISOR_SOCKET = "supervisor.sock"
 CONTROL_VERSION = 2
 SILENCE_MAX_S = 10
-"""How long to wait for a sign of life, which a working supervisor sends every second."""
+"""The heartbeat timeout. A busy supervisor sends a heartbeat every second."""
 
 
 class RefusedError(Exception):
-    """The supervisor refuses, or there is none; the text says why.
+    """The supervisor rejected the request or is unreachable. The message gives the reason.
 
-    ``is_input``: what was asked for is wrong.
+    ``is_input`` is true if the request itself was invalid.
     """
 
     def __init__(self, text: str, *, is_input: bool = False) -> None:
@@ -26,12 +26,12 @@ class RefusedError(Exception):
 
 
 async def ask(directory: Path, request: Mapping[str, object]) -> Mapping[str, Any]:
-    """Send a request to the supervisor of a cluster, and return its reply; raises RefusedError."""
+    """Send a request to the cluster's supervisor and return its reply. Raises RefusedError."""
     try:
         async with FrameStream(await trio.open_unix_socket(directory / SUPERVISOR_SOCKET)) as frames:
             await frames.send({"v": CONTROL_VERSION, **request})
             answer: dict[str, Any] | None = {"t": "Working"}
-            # Signs of life come first.
+            # Skip the heartbeats that precede the reply.
             while answer is not None and answer.get("t") == "Working":
                 with trio.fail_after(SILENCE_MAX_S):
                     answer = await frames.receive()

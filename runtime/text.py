@@ -1,15 +1,15 @@
-"""Text of servers and logs, cut as they mean it.
+"""Splits server replies and log text on LF, CRLF and spaces only.
 
-``str.splitlines`` and ``str.split`` also cut at form feeds, U+0085, U+2028 and more, which users can put into
-names and errors.
+``str.splitlines`` and ``str.split`` also split on form feeds, U+0085, U+2028 and other characters, which
+users can put into names and error messages.
 """
 
 
 def lines_of(text: str) -> list[str]:
-    """The lines of a text, which end with LF or CR LF; the last one may lack that."""
+    """Split text on LF or CRLF. The final line ending is optional."""
     return text.replace("\r\n", "\n").removesuffix("\n").split("\n") if text else []
 
 
 def words_of(line: str) -> list[str]:
-    """What stands between the spaces of a line."""
+    """Split a line on spaces, dropping empty fields."""
     return [word for word in line.split(" ") if word]

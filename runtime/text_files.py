@@ -2,7 +2,7 @@
 
 import codecs
 
-# The UTF-32 marks come first, because the little-endian one begins with that of UTF-16.
+# The UTF-32 BOMs come first, because the UTF-32 LE BOM starts with the UTF-16 LE BOM.
 _MARKS = (
     (codecs.BOM_UTF32_LE, "utf-32"),
     (codecs.BOM_UTF32_BE, "utf-32"),
@@ -34,17 +34,17 @@ def decode_text(data: bytes) -> str:
         raise TextEncodingError(
             f"the file begins as {encoding.upper()} but is truncated or mixes encodings; save it as UTF-8"
         )
-    # Concatenated files have a mark at the start of each part.
+    # Concatenated files have a BOM at the start of each part.
     text = text.lstrip("\ufeff").replace("\n\ufeff", "\n")
     return text.replace("\r\n", "\n") if "\n" in text else text.replace("\r", "\n")
 
 
 def wide_encoding(data: bytes) -> str:
-    """Return the codec for UTF-16 or UTF-32 text; an empty string for any other data."""
+    """Return the codec name for UTF-16 or UTF-32 text, or "" for any other data."""
     for mark, encoding in _MARKS:
         if data.startswith(mark):
             return encoding
-    # Without a mark, UTF-16 is recognisable by its ASCII characters: every second byte is zero.
+    # Without a BOM, UTF-16 is recognisable by its ASCII characters: every second byte is zero.
     sample = data[:_SAMPLE_BYTES]
     even, odd = sample[::2].count(0), sample[1::2].count(0)
     if 4 * max(even, odd) > len(sample) and 4 * min(even, odd) < max(even, odd):

@@ -24,11 +24,11 @@ MICROSECONDS = {
     "d": 86_400 * SECOND_US,
     "w": 604_800 * SECOND_US,
 }
-"""The length of each unit of time."""
+"""Microseconds per time unit."""
 
 
 def parse_size(text: str) -> int | None:
-    """Return the bytes in a size such as `2GiB` or `1.5gb`; None if `text` has no size unit."""
+    """Parse a size such as `2GiB` or `1.5gb` into bytes. Return None if `text` has no size unit."""
     found = QUANTITY.fullmatch(text)
     if found is None or found[3].lower() not in _BYTES:
         return None

@@ -1,1 +1,1 @@
-"""`pycluster-server`: one node alone, with the command line and configuration file of redis-server."""
+"""`pycluster-server`: a standalone node that accepts redis-server's command line and configuration file."""

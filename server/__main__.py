@@ -1,4 +1,4 @@
-"""``python -m pycluster.server``: the same as ``pycluster-server``."""
+"""``python -m pycluster.server``, equivalent to ``pycluster-server``."""
 
 from pycluster.server.main import main
 

@@ -1,5 +1,4 @@
-"""Reads redis-server's command line: a configuration file, and options that are read as further lines of
-it."""
+"""Parses redis-server's command line: a configuration file, and options that are appended to it as lines."""
 
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -7,17 +6,17 @@ from typing import NamedTuple
 from pycluster.runtime.redis_conf import quote, split_words
 
 STDIN = "-"
-# Options whose value may be left out; it is empty then.
+# Options whose value may be omitted and then defaults to "".
 EMPTY_BY_DEFAULT = frozenset({"--save"})
 
 
 class Arguments(NamedTuple):
-    """The command line.
+    """The parsed command line.
 
     Attributes:
-        file: The configuration file; None if there is none.
-        has_stdin: Whether more lines come from standard input.
-        options: The options as lines of a configuration file.
+        file: The configuration file, or None.
+        has_stdin: Whether to read more configuration from stdin.
+        options: The options, converted to configuration file lines.
     """
 
     file: str | None
@@ -26,13 +25,14 @@ class Arguments(NamedTuple):
 
 
 def read_arguments(words: Sequence[str]) -> Arguments:
-    """Read ``[FILE|-] [--name value ...] [-]`` as redis-server does.
+    """Parse ``[FILE|-] [--name value ...] [-]`` as redis-server does.
 
-    A word is an option's name if it begins with two dashes and the option before has a value already: a
-    password may begin with dashes. An option and its values may be one word (``"--save 900 1"``).
+    An argument that starts with ``--`` begins a new option only if the previous option already has a value,
+    because a password may start with dashes. An option and its values may be a single argument
+    (``"--save 900 1"``).
     """
     rest = list(words)
-    # An empty word, as from a script's unset variable, does not name a file.
+    # An empty argument, for example from an unset shell variable, is not a file name.
     file = (rest.pop(0) or None) if rest and not rest[0].startswith("-") else None
     has_stdin = False
     if rest and rest[0] == STDIN:
@@ -61,5 +61,5 @@ def _has_values(word: str) -> bool:
     try:
         return len(split_words(word)) > 1
     except ValueError:
-        # If the line is wrong, the reader of the configuration reports it.
+        # The configuration parser reports the syntax error later.
         return True

@@ -1,8 +1,7 @@
-"""``python -m pycluster.server.companion FD ...``: a `pycluster-server` that ends with the process that
-started it.
+"""``python -m pycluster.server.companion FD ...``: a `pycluster-server` that exits with its parent.
 
-``FD`` is a connected socket: when its other end closes, at the latest when the other process dies, the server
-ends gracefully.
+``FD`` is a connected socket. The server shuts down gracefully when the other end closes, which happens at the
+latest when the parent dies.
 """
 
 import os
@@ -15,7 +14,7 @@ from pycluster.server.main import main
 
 
 def _end_with(lifeline: int) -> None:
-    # The signal goes to the main thread, which may not be able to handle it yet.
+    # Block the signals here so that they go to the main thread, which may not be ready to handle them yet.
     signal.pthread_sigmask(signal.SIG_BLOCK, DEFERRED_SIGNALS)
     os.read(lifeline, 1)
     os.kill(os.getpid(), signal.SIGTERM)

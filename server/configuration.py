@@ -1,4 +1,4 @@
-"""Reads redis-server's configuration: settings, and lines that are no settings."""
+"""Loads a redis-server configuration: engine settings, and directives such as ``include`` and ``dir``."""
 
 import errno
 import logging
@@ -20,27 +20,27 @@ log = logging.getLogger(__name__)
 
 INCLUDES_DEPTH_MAX = 16
 
-# Characters that Python makes from bytes that are not UTF-8.
+# The surrogates that ``surrogateescape`` produces for bytes that are not valid UTF-8.
 _NO_TEXT = re.compile("[\udc80-\udcff]")
 
 
 class UnreadableFileError(Exception):
-    """A configuration file cannot be read; the text is redis-server's message."""
+    """A configuration file cannot be read. The message is the same as redis-server's."""
 
     def __init__(self, path: Path, cause: OSError) -> None:
         super().__init__(f"Fatal error, can't open config file '{path}': {cause.strerror}")
 
 
 class Configuration:
-    """All lines together.
+    """The combined result of all configuration lines.
 
     Attributes:
-        directory: Where the server runs; paths in the lines after ``dir`` are relative to it.
-        settings: Values by the settings' current names, as CONFIG SET takes them.
+        directory: The server's working directory. Paths in lines after ``dir`` are relative to it.
+        settings: Values in CONFIG SET format, keyed by canonical setting name.
         included: The settings that come from included files.
-        primary: Host and port of the primary to follow; None if there is none.
-        memcached_port: Where memcached's clients come; 0: there is no such port.
-        renamed: New names of commands, by their old ones in lower case; an empty one disables the command.
+        primary: The host and port to replicate from, or None.
+        memcached_port: The port for memcached clients, or 0 if disabled.
+        renamed: Maps original lowercase command names to new names. An empty name disables the command.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -52,14 +52,15 @@ class Configuration:
         self.renamed: dict[str, str] = {}
 
     def read(self, text: str, *, file: str = "", depth: int = 0) -> None:
-        """Follow the lines of a file.
+        """Apply the lines of a configuration file.
 
         Args:
             text: The file's contents.
-            file: Its name in errors; empty if it needs none.
-            depth: How many files include this one.
+            file: The file name to show in errors, or "" to omit it.
+            depth: The ``include`` nesting depth.
+
         Raises:
-            ConfigFileError: a line is wrong.
+            ConfigFileError: a line is invalid.
             UnreadableFileError: an included file cannot be read.
         """
         for each in parse(text, file=file):
@@ -69,7 +70,7 @@ class Configuration:
                 self.follow(each)
 
     def follow(self, line: Directive) -> None:
-        """Follow one line that includes nothing; raises ConfigFileError."""
+        """Apply one directive other than ``include``. Raises ConfigFileError."""
         if _NO_TEXT.search(line.line):
             log.warning("configuration line %d is not in UTF-8: its bytes count as they are", line.number)
         if follow := _OTHERS.get(line.name):
@@ -78,7 +79,7 @@ class Configuration:
             self._set(line)
 
     def shown(self) -> dict[str, str]:
-        """The settings as CONFIG GET shows them."""
+        """Return the settings as CONFIG GET reports them."""
         primary = {"replicaof": f"{self.primary[0]} {self.primary[1]}"} if self.primary else {}
         return self.settings | primary
 
@@ -95,7 +96,8 @@ class Configuration:
     def _set(self, line: Directive) -> None:
         facts = facts_by_name().get(line.name)
         if facts is None and len(line.values) == 1 and (found := self._from_file(line)):
-            # Treated like an included file: CONFIG REWRITE leaves the setting there.
+            # Treat it like an included file, so that CONFIG REWRITE does not copy the value into the main
+            # file.
             line = Directive(line.number, line.line, found[0], (found[1],), file=line.values[0])
             facts = facts_by_name()[line.name]
         if facts is None:
@@ -113,7 +115,8 @@ class Configuration:
             raise line.error("wrong number of arguments")
         before = self.settings.get(name) if name in ADDING_UP else ""
         try:
-            # In the engine's form, so that nobody else has to know all ways to write `loglevel WARNING`.
+            # Normalize to the engine's form, so that other code need not handle variants such as
+            # `loglevel WARNING`.
             value = read_setting(name, to_engine_units(name, value))
             if before and value:
                 value = read_setting(name, f"{before} {value}")
@@ -210,7 +213,7 @@ _ONLY_IN_REDIS = (
     "slowlog-entry-max-string-len",
     "vset-force-single-threaded-execution",
 )
-"""Settings that only Redis 8.8 has in its configuration files, and Valkey has not."""
+"""Settings in Redis 8.8's configuration files that Valkey does not have."""
 
 _OTHERS: dict[str, Callable[[Configuration, Directive], None]] = {
     "dir": Configuration._change_directory,
@@ -225,8 +228,9 @@ _OTHERS: dict[str, Callable[[Configuration, Directive], None]] = {
     "slaveof": Configuration._follow,
     "user": Configuration._add_user,
 } | dict.fromkeys(_ONLY_IN_REDIS, Configuration._pass_over)
-"""Lines that are not settings of the engine; Redis ignores the same ones, though earlier versions followed
-them."""
+"""Handlers for directives that are not engine settings. Those passed to `_ignore` are obsolete, and Redis
+ignores them too.
+"""
 
 
 def _only_value(line: Directive) -> str:
@@ -236,7 +240,7 @@ def _only_value(line: Directive) -> str:
 
 
 def _files(directory: Path, pattern: str) -> list[Path]:
-    """The files that ``include`` means: all that match the pattern, or else the one of that name."""
+    """Return the files for an ``include``: the sorted matches of a glob pattern, or the single named file."""
     if not any(character in pattern for character in "*?["):
         return [directory / pattern]
     base = Path("/") if pattern.startswith("/") else directory

@@ -1,5 +1,4 @@
-"""``pycluster-server``: answers questions such as ``--version`` here, and loads the rest only for a
-server."""
+"""The ``pycluster-server`` entry point. Handles ``--version`` and ``--help`` without importing the server."""
 
 import sys
 from collections.abc import Sequence
@@ -8,7 +7,7 @@ from typing import NoReturn
 from pycluster.node._engine import REDIS_VERSION
 from pycluster.runtime.secret_settings import hide_from_others
 
-# Test suites look for the numbers, and for the first word.
+# Third-party test suites parse the version number and the first word.
 VERSION = f"Redis server v={REDIS_VERSION} sha=00000000:0 malloc=libc bits=64 build=pycluster"
 
 USAGE = """\
@@ -26,7 +25,7 @@ One node without a cluster, started as redis-server is. Options are lines of red
 
 
 def main(words: Sequence[str] | None = None) -> NoReturn:
-    """Run the server with these words, by default ``sys.argv``'s."""
+    """Run the server with the given arguments, by default those in ``sys.argv``."""
     hide_from_others()
     words = sys.argv[1:] if words is None else words
     if words and words[0] in ("-v", "--version"):

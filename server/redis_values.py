@@ -1,24 +1,23 @@
-"""Replaces values that only Redis 8 has, of settings that exist here too."""
+"""Maps Redis 8-only values of supported settings to their closest supported equivalents."""
 
 _NEAREST = {
     ("repl-diskless-load", "flushdb"): "flush-before-load",
 }
-"""The value that is used instead."""
+"""Replacement values by (setting, value)."""
 
 _MEASURED = frozenset({"cpu", "net", "mem"})
-"""What ``cluster-slot-stats-enabled`` may name one by one."""
+"""The individual statistics that Redis 8 accepts in ``cluster-slot-stats-enabled``."""
 
 _EVENTS = str.maketrans("", "", "acoISTV")
-"""Letters of ``notify-keyspace-events`` for events that do not exist here, such as those of arrays and
-overwritten keys."""
+"""Strips unsupported ``notify-keyspace-events`` flags, such as those for array and overwrite events."""
 
 
 def nearest(name: str, value: str) -> str:
-    """The closest value that exists here, which is the value itself unless only Redis 8 has it.
+    """Return the closest supported value, which is `value` itself unless it is specific to Redis 8.
 
     Args:
-        name: The setting's current name.
-        value: As the configuration file has it; if it is wrong, it stays so.
+        name: The canonical setting name.
+        value: The value from the configuration file. An invalid value stays invalid.
     """
     match name:
         case "cluster-slot-stats-enabled" if value and _MEASURED.issuperset(value.lower().split()):

@@ -1,4 +1,4 @@
-"""CONFIG REWRITE: changes the configuration file where the server's settings differ from it."""
+"""CONFIG REWRITE: updates the configuration file where it differs from the running settings."""
 
 import contextlib
 from collections.abc import Collection, Mapping
@@ -15,15 +15,15 @@ UNITS = {"gb": 1 << 30, "mb": 1 << 20, "kb": 1 << 10}
 
 
 class ConfigFile:
-    """The file that a server was started with.
+    """The configuration file that the server was started with.
 
-    Lines that still match the server's settings stay as they are, and so do comments. Settings from options
-    or clients are added.
+    A rewrite preserves comments and lines that are still accurate, and adds settings that came from
+    command-line options or CONFIG SET.
 
     Args:
-        path: The file's.
-        defaults: The settings of a server without any options.
-        start: The settings that it was started with.
+        path: The path of the file.
+        defaults: The settings of a server started without options.
+        start: The configuration at startup.
     """
 
     def __init__(self, path: Path, defaults: Mapping[str, str], start: Configuration) -> None:
@@ -35,14 +35,16 @@ class ConfigFile:
         self._baseline = Baseline(given, given | {"dir": str(start.directory)} | start.shown())
 
     def started(self, actual: Mapping[str, str]) -> None:
-        """The server listens, and has changed settings itself."""
+        """Record the actual settings once the server is listening, since it adjusts some of them at
+        startup.
+        """
         self._baseline.started(actual)
 
     def keep(self, present: Mapping[str, str]) -> Collection[str]:
-        """Write the present settings to the file; returns the names of those that were changed.
+        """Write the current settings to the file and return the names of those that changed.
 
         Raises:
-            ConfigFileError: a line has become invalid meanwhile.
+            ConfigFileError: the file now contains an invalid line.
             OSError: the file cannot be read or replaced.
         """
         old = self._path.read_bytes()
@@ -50,14 +52,14 @@ class ConfigFile:
         said = Configuration(self._path.parent)
         for each in parse(decode(old)):
             if each.name == "dir":
-                # Clients cannot change it, and its value may be relative to another directory.
+                # Leave the ``dir`` line alone: clients cannot change it, and it may be a relative path.
                 present = {**present, "dir": self._default_directory}
             elif each.name in names:
                 said.follow(each)
         in_file = said.shown()
         wanted = self._baseline.differences(present)
         changed = {name: value for name, value in wanted.items() if self._included.get(name) != value}
-        # A setting that is at its default again still has its line.
+        # A setting that was reset to its default keeps its line, with the new value.
         changed |= {name: present[name] for name in map(names.__getitem__, in_file) if name in present}
         changed = {name: value for name, value in changed.items() if in_file.get(name) != value}
         leads_again = changed.get("replicaof") == ""
@@ -71,11 +73,11 @@ class ConfigFile:
 
 
 def _in_units(name: str, value: str) -> str:
-    """A number of bytes as people write it, such as ``300mb``; any other value as it is."""
+    """Format a byte count with a unit, such as ``300mb``. Return any other value unchanged."""
     for unit, size in UNITS.items():
         if value.isdecimal() and int(value) and int(value) % size == 0:
             shorter = f"{int(value) // size}{unit}"
-            # Only settings in bytes accept a unit, and only these show the same value then.
+            # Only size settings accept a unit, so only they parse back to the same value.
             with contextlib.suppress(ValueError):
                 return shorter if read_setting(name, shorter) == value else value
     return value

@@ -1,4 +1,4 @@
-"""Starts one node from redis-server's command line and configuration."""
+"""Starts a standalone node from redis-server's command line and configuration."""
 
 import io
 import logging
@@ -25,7 +25,7 @@ log = logging.getLogger(__name__)
 
 STATUS_FAILED = 1
 
-# redis-server's own defaults, for settings without a line.
+# redis-server's defaults for settings that are not configured.
 DEFAULTS = {
     "bind": "* -::*",
     "port": "6379",
@@ -36,14 +36,14 @@ PID_FILE_OF_DAEMONS = "/var/run/redis.pid"
 
 
 def start(words: Sequence[str]) -> NoReturn:
-    """Run the server for the words of a command line, and end the process with it."""
-    # The parent of the server may not read its output.
+    """Run the server with these command-line arguments, then exit the process."""
+    # The parent process might never read the server's output.
     outlive_the_terminal()
     if isinstance(sys.stdout, io.TextIOWrapper):
-        # Names of files may not be valid text.
+        # File names may contain undecodable bytes.
         sys.stdout.reconfigure(errors="backslashreplace")
     logs.setup("redis", log_format="redis", stream=sys.stdout)
-    # Until the server can handle an interrupt, it ends the process at once.
+    # Until the server installs its own handler, SIGINT terminates the process immediately.
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     try:
         sys.exit(_run(read_arguments(words)))
@@ -58,7 +58,7 @@ def start(words: Sequence[str]) -> NoReturn:
 
 
 def _run(arguments: Arguments) -> int:
-    """Run until the end; returns the exit status."""
+    """Run the server until it stops, and return the exit status."""
     configuration = read_configuration(arguments)
     file = None if arguments.file is None else Path(arguments.file).absolute()
     settings = {**DEFAULTS, **configuration.settings}
@@ -109,10 +109,11 @@ def _run(arguments: Arguments) -> int:
 
 
 def read_configuration(arguments: Arguments) -> Configuration:
-    """Read the environment, the file, standard input and the options; later values override earlier ones.
+    """Read the environment, the file, stdin and the options, in that order. Later values override earlier
+    ones.
 
     Raises:
-        ConfigFileError: a line is wrong.
+        ConfigFileError: a line is invalid.
         UnreadableFileError: a file cannot be read.
     """
     parts = [""]
@@ -128,13 +129,13 @@ def read_configuration(arguments: Arguments) -> Configuration:
     configuration = Configuration(Path.cwd())
     secret = [format_line(name, value) for name, value in take_from_environment().items()]
     configuration.read("\n".join(secret), file="the environment")
-    # Lines are counted as if they were all in one file.
+    # Lines are numbered as if all parts were one file.
     configuration.read("\n".join(parts))
     return configuration
 
 
 def _start_logging(settings: dict[str, str], *, is_daemon: bool) -> Callable[[], None]:
-    """Log where the settings say; returns a function to be called when the server listens."""
+    """Set up logging and daemonize if requested. Return a callback to call once the server is listening."""
     log_file = settings.get("logfile", "")
     try:
         logs.setup(

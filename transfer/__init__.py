@@ -1,21 +1,23 @@
-"""``pycluster import``: copies a running Redis or Valkey into a cluster, while both serve.
+"""``pycluster import``: live migration from a running Redis or Valkey into a cluster, while both serve
+clients.
 
-``backup`` and ``restore`` have a folder of their own. ``stream``, ``translate`` and ``vocabulary`` are in
-``translation``.
+``backup`` and ``restore`` are in their own subpackage. The modules ``stream``, ``translate`` and
+``vocabulary`` are in ``translation``.
 
-``stream`` reads what a source sends after the handshake. The engine's ``RdbSplitter`` cuts the snapshot
-into keys with their DUMP payloads, without decoding them, and the offset in the live stream is counted
-command by command. ``translate`` turns both into commands that a cluster can execute. What a command means
-is asked of the source itself (``vocabulary``), which may be newer than the cluster or have renamed it.
-``sink`` sends the commands through the client's pipelines, one batch at a time for each source, so that
-only a few megabytes ever wait.
+``stream`` parses the replication stream that a source sends after the handshake. The engine's ``RdbSplitter``
+splits the snapshot into keys and DUMP payloads without decoding them, and the replication offset is then
+tracked command by command. ``translate`` converts both into commands that a cluster can execute. Command
+metadata is queried from the source (``vocabulary``), which may be newer than the cluster or have renamed
+commands. ``sink`` pipelines the commands to the target, one batch at a time per source, so only a few
+megabytes are ever buffered.
 
-``changes`` remembers which keys the stream has touched. Those that no command can keep in step are *dirty*,
-and copied again whenever they have changed; the others are compared. ``comparison`` compares round after
-round while the source is written to: it reads keys at the source, waits until the cluster has caught up
-with that moment, and reads them there. A key that differs then, and that the stream has not touched since,
-is wrong. So only the keys of the last moments are left for the pause, in which ``run`` has them compared.
+``changes`` tracks which keys the stream has modified. Keys that cannot be kept in sync by replaying commands
+are *dirty* and are copied again after each change. The other keys are compared. ``comparison`` works in
+rounds while the source receives writes: it reads keys from the source, waits for the cluster to catch up to
+that point, and reads them from the cluster. A key that differs, and that the stream has not modified since,
+is a mismatch. Only the most recently modified keys are left for the final write pause, during which ``run``
+compares them.
 
-A whole server that moves behind a plain port needs none of that (``plain``): the port's owner follows it as
-any replica does, and leads again when both have the same offset and as many keys.
+Migrating an entire server to a plain port is simpler (``plain``): the port's primary replicates from the
+source like any replica, and is promoted again once both have the same offset and key count.
 """

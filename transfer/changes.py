@@ -1,5 +1,6 @@
-"""Tracks the keys that have to be copied or compared again, as the sources' streams have changed them. No
-I/O."""
+"""Tracks keys that the replication streams have modified and that must be copied or compared again. No
+I/O.
+"""
 
 from collections.abc import Iterable
 
@@ -8,22 +9,21 @@ import attrs
 from pycluster.transfer.errors import SourceError
 
 KEYS_MAX = 1_000_000
-"""How many keys of each kind are remembered; each costs its name in memory."""
+"""The maximum number of keys in each set, which bounds the memory used for key names."""
 EARLY_KEYS_MAX = 100_000
-"""Of the keys that change before all are compared, this many are a good sample."""
+"""Before the full comparison starts, this many modified keys are a sufficient sample."""
 
 
 @attrs.define
 class Changes:
-    """What has changed; shared by all sources of an import.
+    """The modified keys, shared by all sources of an import.
 
     Attributes:
-        dirty: Keys that the stream's commands cannot keep in step, and that are copied from the source
-            instead.
-        stale: Dirty keys that have changed since they were copied.
-        touched: Other keys that have changed since they were compared.
-        slots_emptied: How often the source has emptied slots, which removes keys without naming them.
-        all_compared: Every key was compared once, so ``touched`` has to be complete from then on.
+        dirty: Keys that cannot be kept in sync by replaying commands, and are copied from the source instead.
+        stale: Dirty keys that have changed since they were last copied.
+        touched: Other keys that have changed since they were last compared.
+        slots_emptied: How many times the source flushed slots, which deletes keys without naming them.
+        all_compared: The full comparison has started, so ``touched`` must now be complete.
     """
 
     dirty: set[bytes] = attrs.field(factory=set)
@@ -36,7 +36,7 @@ class Changes:
         return len(self.stale) + len(self.touched)
 
     def touch(self, keys: Iterable[bytes]) -> None:
-        """Note changed keys, which are compared again; raises SourceError if they become too many."""
+        """Record modified keys for another comparison. Raises SourceError if there are too many."""
         if self.all_compared or len(self.touched) < EARLY_KEYS_MAX:
             self.touched.update(keys)
             if len(self.touched) > KEYS_MAX:
@@ -46,7 +46,7 @@ class Changes:
                 )
 
     def mark_dirty(self, keys: Iterable[bytes]) -> None:
-        """Copy these keys from the source from now on; raises SourceError if they become too many."""
+        """Copy these keys from the source from now on. Raises SourceError if there are too many."""
         keys = tuple(keys)
         self.dirty.update(keys)
         self.stale.update(keys)
@@ -58,20 +58,20 @@ class Changes:
             )
 
     def mark_all_stale(self) -> None:
-        """A part of the stream was missed, so all dirty keys have to be copied again."""
+        """Schedule all dirty keys to be copied again, after part of the stream was missed."""
         self.stale.update(self.dirty)
 
     def take_stale(self) -> list[bytes]:
-        """Take the keys that have to be copied now; if one changes later, it is copied again."""
+        """Return and clear the keys that are due to be copied. A later change schedules a key again."""
         keys, self.stale = sorted(self.stale), set()
         return keys
 
     def take_touched(self) -> list[bytes]:
-        """Take the keys that have to be compared now; if one changes later, it is compared again."""
+        """Return and clear the keys that are due to be compared. A later change schedules a key again."""
         keys, self.touched = sorted(self.touched), set()
         return keys
 
     def clear(self) -> None:
-        """The source was emptied, and so is the cluster."""
+        """Forget all keys, after the source and therefore the target were flushed."""
         for keys in (self.dirty, self.stale, self.touched):
             keys.clear()

@@ -1,4 +1,4 @@
-"""``pycluster import``: the command line, and the connections to both sides."""
+"""``pycluster import``: parses the command line and connects to the source and the target."""
 
 import signal
 from collections.abc import AsyncIterator, Mapping
@@ -70,12 +70,12 @@ def import_command(
 ) -> None:
     """Copy a running Redis or Valkey into a cluster.
 
-    The source can be one server or a cluster. The import follows it as a replica would: it copies all data,
-    then every change. In the end it pauses writes at the source for a moment and compares both sides.
+    The source can be a standalone server or a cluster. The import acts as a replica: it copies all data, then
+    streams every change. Finally, it briefly pauses writes on the source and verifies that both sides match.
 
-    Exit status: 0 if both sides were equal, 1 if not, 2 for wrong input.
+    Exit status: 0 if both sides match, 1 if not, 2 for invalid input.
     """
-    # The copy continues even if nobody reads its progress any more.
+    # Keep importing even if the progress output is no longer being read.
     drop_unread_output()
     import trio
 
@@ -120,7 +120,7 @@ def _import_plain(
     cut_over: bool,
     pause_ms: int,
 ) -> None:
-    """Move a whole server behind a plain port."""
+    """Import an entire standalone server into a plain port."""
     from pycluster.client.errors import UsageError
     from pycluster.supervisor.links.probe import Target
     from pycluster.transfer.errors import TransferError
@@ -154,7 +154,7 @@ def _import_plain(
 
 
 def _wait_for_interrupt() -> None:
-    """Return at the first interrupt."""
+    """Block until SIGINT or SIGTERM."""
     signal.sigwait({signal.SIGINT, signal.SIGTERM})
 
 
@@ -166,7 +166,7 @@ _REDIS_NAMES = {
 
 
 def _tls_of(settings: Mapping[str, Any]) -> dict[str, str]:
-    """A replica's TLS settings from those of a URL; raises ValueError if something is missing."""
+    """Convert a URL's TLS settings to a replica's ``tls-*`` settings. Raises ValueError if one is missing."""
     if not settings.get("ssl"):
         return {}
     if missing := [name for name in _REDIS_NAMES if name not in settings]:
@@ -206,7 +206,7 @@ async def _run(ends: tuple[End, End], plan: Any) -> None:
 
 @asynccontextmanager
 async def _connected(side: str, seeds: list[tuple[str, int]], settings: dict[str, Any]) -> AsyncIterator[Any]:
-    """Connect to one side; raises TransferError, which names the side, if it does not answer."""
+    """Connect to the source or target. Raises a TransferError that names `side` if it is unreachable."""
     from pycluster.client import AsyncCluster
     from pycluster.client.errors import NoNodeReachableError
     from pycluster.transfer.errors import TransferError
@@ -222,7 +222,7 @@ async def _connected(side: str, seeds: list[tuple[str, int]], settings: dict[str
 
 
 async def _watch_interrupts(end_wanted: Any, *, task_status: Any) -> None:
-    """End the import's following at the first interrupt, and everything at the second."""
+    """Stop following on the first SIGINT or SIGTERM, and abort the import on the second."""
     import trio
 
     with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
@@ -234,8 +234,9 @@ async def _watch_interrupts(end_wanted: Any, *, task_status: Any) -> None:
 
 
 def _raise_first(group: BaseExceptionGroup[BaseException], kinds: tuple[type[Exception], ...]) -> NoReturn:
-    """Raise the first of these errors in the group, for the command line, which shows one line instead of a
-    traceback."""
+    """Re-raise the group's first error of `kinds` as SupervisorError, which the CLI prints without a
+    traceback.
+    """
     known, other = group.split(kinds)
     if other is not None:
         if other.subgroup(KeyboardInterrupt) is not None:

@@ -1,8 +1,8 @@
-"""Checks that the cluster has what the source has, mostly while the source is still written to.
+"""Verifies that the target matches the source, mostly while the source is still receiving writes.
 
-A key without writes has to be the same on both sides, once the cluster has reached the moment at which the
-key was read at the source. Keys with writes are in ``changes``, and checked again. So when writes stop, only
-those of the last moments remain to be compared.
+An unmodified key must be equal on both sides once the target has caught up to the point at which the key was
+read from the source. Modified keys are tracked in ``changes`` and checked again. When writes stop, only the
+most recently modified keys remain to be compared.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -20,25 +20,29 @@ from pycluster.transfer.values import Look, ask, look, look_again
 KEYS_AT_ONCE = 500
 VALUES_AT_ONCE = 200
 LOOKS_AT_ONCE = 4
-"""How many portions of keys are compared at the same time: one is read while others wait for the cluster."""
+"""The number of batches compared concurrently, so that one can be read while others wait for the target."""
 ALL_VALUES_KEYS_MAX = 100_000
-"""With more keys than this, only some values are compared, and those that have changed."""
+"""Above this key count, only a sample of the values and the modified values are compared."""
 SAMPLE_KEYS = 1_000
 CHANGES_SMALL = 200
-"""This many changed keys may be left for the pause: they take some tens of milliseconds."""
+"""This many modified keys can be left for the write pause. Comparing them takes tens of milliseconds."""
 CHANGES_LARGE = 300_000
-"""No more changed keys than this are left for later, as their names take memory."""
+"""The maximum number of modified keys awaiting comparison, which bounds the memory used for key names."""
 PAUSE_VALUES_MAX = 500
-"""How many of the changed keys that are left for the pause are compared. There are more only if the source is
-written to about as fast as keys can be compared, and no client should wait for all of them."""
+"""The maximum number of modified keys to compare during the write pause. More remain only if writes arrive
+about as fast as keys can be compared, and clients should not wait for all of them.
+"""
 SHRINKING = 0.5
-"""If a round leaves more than this share of the changes, it is the last: they come as fast as they are
-compared."""
+"""Stop once a round leaves more than this fraction of the changes: writes are keeping pace with the
+comparison.
+"""
 
 
 @attrs.frozen(kw_only=True)
 class Proof:
-    """The result: how many values were compared and equal, and how many keys were copied again."""
+    """The result of a successful verification: the source's key count, the values compared and the keys
+    copied again.
+    """
 
     keys: int
     compared_values: int
@@ -46,13 +50,13 @@ class Proof:
 
 
 class Comparison:
-    """Compares the two sides of an import.
+    """Compares the source and the target of an import.
 
     Args:
-        source, target: Clients of both sides.
-        changes: What the streams change meanwhile.
-        catch_up: Returns when the cluster has all that the sources had when it was called.
-        target_was_empty: Whether the cluster has no keys but those of the source.
+        source, target: Clients for both sides.
+        changes: The keys that the replication streams modify in the meantime.
+        catch_up: Waits until the target has everything that the sources had at the time of the call.
+        target_was_empty: Whether all of the target's keys came from the source.
     """
 
     def __init__(
@@ -73,26 +77,28 @@ class Comparison:
         self._compared = 0
         self._recopied = 0
         self.keys_done = 0
-        """How many keys of the source were looked for in the cluster."""
+        """The number of source keys that have been checked against the target."""
         self._gaps = 0
         self._all_compared = False
 
     def is_due(self, gaps: int) -> bool:
-        """Whether all keys have to be compared; ``gaps`` counts the times when changes may have been
-        missed."""
+        """Return whether a full comparison is needed. ``gaps`` counts the times that changes may have been
+        missed.
+        """
         return not self._all_compared or gaps != self._gaps
 
     def forget(self) -> None:
-        """Compare all keys again."""
+        """Require another full comparison."""
         self._all_compared = False
 
     async def compare_all(self, gaps: int) -> None:
-        """Look for every key of the source in the cluster, and the reverse.
+        """Check that every source key exists in the target, and vice versa.
 
         Args:
-            gaps: As in :meth:`is_due`.
+            gaps: See :meth:`is_due`.
+
         Raises:
-            ClusterError, TransferError: as the other methods.
+            ClusterError, TransferError: see :meth:`finish`.
         """
         if gaps != self._gaps:
             self._changes.mark_all_stale()
@@ -115,26 +121,27 @@ class Comparison:
                 await self._not_too_many()
 
     async def settle(self) -> None:
-        """Compare and copy what has changed, until only little is left, or the rest does not shrink."""
+        """Compare and copy modified keys until few remain or their number stops shrinking."""
         before = float("inf")
         while CHANGES_SMALL < len(self._changes) <= before * SHRINKING:
             before = len(self._changes)
             await self._look_at_changes()
 
     async def finish(self) -> Proof:
-        """Finish while writes are paused, and the cluster has everything; returns what is proven.
+        """Run the final comparison and return the result. Writes must be paused and the target caught up.
 
         Raises:
-            ProofError: the sides differ; the text says where.
-            TargetError: the cluster refuses a key.
-            ClusterError: one of them does not answer.
+            ProofError: a key differs.
+            TargetError: the target rejected a key.
+            ClusterError: the source or the target is not responding.
         """
         await self._copy_stale()
         touched = self._changes.take_touched()
         keys = sorted({*touched[:: len(touched) // PAUSE_VALUES_MAX + 1], *self._different})
         different = await self._different_of(keys)
         if different:
-            # It was written in the last moments, and did not get the right value.
+            # These keys were written just before the pause and did not replicate correctly. Copy them and
+            # compare again.
             self._changes.mark_dirty(different)
             await self._copy_stale()
             different = await self._different_of(list(different))
@@ -154,19 +161,19 @@ class Comparison:
 
     async def _look_at_changes(self) -> None:
         different = await self._different_of(self._changes.take_touched(), wait=True)
-        # Keys that have changed since then are checked again, or copied anyway.
+        # Keys modified since they were read will be compared or copied again anyway.
         lost = different.keys() - self._changes.touched - self._changes.stale
         self._changes.mark_dirty(lost)
         self._different |= lost
         if self._changes.stale:
-            # Commands for these keys that are on their way must not arrive after the copy.
+            # In-flight commands for these keys must not arrive after the copy.
             await self._catch_up()
             await self._copy_stale()
 
     async def _different_of(
         self, keys: Sequence[bytes], *, wait: bool = False
     ) -> dict[bytes, tuple[Look, Look]]:
-        """The keys that differ, with what they are on both sides."""
+        """Return the keys that differ, each with its source and target values."""
         different: dict[bytes, tuple[Look, Look]] = {}
         portions = (keys[at : at + VALUES_AT_ONCE] for at in range(0, len(keys), VALUES_AT_ONCE))
 

@@ -1,4 +1,4 @@
-"""The servers that a command of this folder is about: a URL's, or those of the cluster in a directory."""
+"""Resolves the source or target of an import, backup or restore from a URL or a cluster directory."""
 
 import time
 from collections.abc import Iterator
@@ -16,14 +16,14 @@ if TYPE_CHECKING:
 URL_WITH_AUTHORITY = "rediss://HOST:PORT?ssl_ca_certs=FILE"
 
 End = tuple[list[tuple[str, int]], dict[str, Any]]
-"""Where to ask first, and the settings of a client."""
+"""Seed addresses and client settings."""
 
 
 def end_of_url(text: str, password: str | None) -> End:
-    """Read a URL or HOST:PORT as addresses and settings, with this password if it has none.
+    """Parse a URL or HOST:PORT into an endpoint. `password` is used if the URL contains none.
 
     Raises:
-        UsageError: it names no server, or a database.
+        UsageError: the URL has no host, or selects a database.
     """
     from pycluster.client.errors import UsageError
     from pycluster.client.url import parse_url
@@ -42,7 +42,7 @@ def end_of_url(text: str, password: str | None) -> End:
 
 
 def name_of_end(end: End) -> str:
-    """Return a URL for messages and manifests: scheme and addresses, without the login or any setting."""
+    """Return a URL for messages and manifests: the scheme and addresses, without credentials or settings."""
     from pycluster.client import Address
 
     seeds, settings = end
@@ -51,7 +51,9 @@ def name_of_end(end: End) -> str:
 
 
 def end_of_cluster(path: Path) -> End:
-    """The nodes with slots of the cluster in a directory; raises InputError if there is none."""
+    """Return the endpoint of the sharded nodes in a cluster directory. Raises InputError if it has no
+    cluster.
+    """
     _directory, config = open_cluster(path)
     from pycluster.supervisor.links.probe import Target, client_settings_of
 
@@ -60,14 +62,16 @@ def end_of_cluster(path: Path) -> End:
 
 
 def ends_by_port(path: Path) -> dict[int, End]:
-    """All parts of the cluster in a directory by plain port; 0: the nodes with slots, if any are here."""
+    """Return the endpoints in a cluster directory by plain port. Port 0 is the sharded keyspace, if it has
+    local nodes.
+    """
     from pycluster.supervisor.links.probe import Target
 
     directory, config = open_cluster(path)
     seeds, settings = end_of_cluster(path)
     ends: dict[int, End] = {0: (seeds, settings)} if seeds else {}
     for port in config.plain_ports:
-        # Where only memcached's clients come, the owner of the data is asked at its own port.
+        # A memcached-only port does not speak RESP, so connect to the primary's own port.
         is_memcached = port in config.caches_of_memcached
         target = Target.of(*(_owner(directory, port) if is_memcached else (config.host, port)))
         ends[port] = ([(target.host, target.port)], settings)
@@ -108,7 +112,7 @@ def _wait_for_lease(directory: "ClusterDirectory") -> None:
 
 
 def _owner(directory: "ClusterDirectory", plain_port: int) -> tuple[str, int]:
-    """Where the owner of a shard listens itself."""
+    """Return the host and node port of the primary of the shard behind `plain_port`."""
     from pycluster.cluster.view import WILDCARD_HOSTS
     from pycluster.supervisor.directory.state import load_charter
 
@@ -120,7 +124,7 @@ def _owner(directory: "ClusterDirectory", plain_port: int) -> tuple[str, int]:
 
 
 def why_unreachable(side: str, error: Any, settings: dict[str, Any]) -> str:
-    """What to say when none of the seeds has let a client in; ``error`` is its NoNodeReachableError."""
+    """Build the message for a failure to connect to any seed. ``error`` is the NoNodeReachableError."""
     from pycluster.client.errors import AuthenticationError
 
     if any(isinstance(cause, AuthenticationError) for _address, cause in error.causes):
@@ -134,17 +138,17 @@ def why_unreachable(side: str, error: Any, settings: dict[str, Any]) -> str:
 
 @contextmanager
 def connected(side: str, end: End, **more: Any) -> Iterator["Cluster[bytes]"]:
-    """A blocking client of the servers at one end; ``more`` are further settings of a client.
+    """Connect a blocking client to an endpoint. ``more`` holds additional client settings.
 
     Raises:
-        TransferError: none lets us in; the text says which ``side`` it is.
+        TransferError: no seed accepted the connection. The message names ``side``.
     """
     from pycluster.client import Cluster
     from pycluster.client.errors import NoNodeReachableError
     from pycluster.transfer.errors import TransferError
 
     ((host, port), *others), settings = end
-    # Not the client's own `with`, which would connect before its error can be reworded.
+    # Use `closing`: the client's own context manager would connect before the error can be translated.
     with closing(Cluster(host, port, seeds=others, **{**settings, **more})) as client:
         try:
             client.connect()

@@ -1,12 +1,12 @@
-"""Why an import cannot be done, or was not completed."""
+"""The exceptions raised by import, backup and restore."""
 
 
 class TransferError(Exception):
-    """The import has failed; the text says why, and what the user can do."""
+    """The transfer failed. The message gives the cause and what the user can do."""
 
 
 class SourceError(TransferError):
-    """The source cannot be followed, or its data cannot be moved."""
+    """The source cannot be replicated, or its data cannot be transferred."""
 
 
 class StaleError(SourceError):
@@ -17,11 +17,11 @@ class StaleError(SourceError):
 
 
 class TargetError(TransferError):
-    """The cluster cannot take the data."""
+    """The target cannot accept the data."""
 
 
 class ProofError(TransferError):
-    """Everything was copied as far as known, but both sides are not equal."""
+    """The copy completed without errors, but verifying that both sides match failed."""
 
 
 class TargetFullError(TargetError):

@@ -32,7 +32,7 @@ TIMEOUT_MS = 10_000
 REPLICA_TIMEOUT_MS = 1_000
 """Shorter, because replicas often report addresses that only their primary can reach."""
 PATIENCE_MS = 3_000
-"""How long to wait for a lease to be renewed or a write to be confirmed."""
+"""How long to wait for a lease to be renewed or a write to be acknowledged."""
 POLL_S = 0.02
 RETRY_S = 0.2
 CHAIN_LENGTH_MAX = 8
@@ -59,7 +59,7 @@ class Verifier:
     """Checks primaries over short-lived connections. All methods block.
 
     The views of other nodes are cached, so each attempt needs a new verifier. Methods raise `StaleError` if
-    the evidence is missing, and `ClusterError` if the node under test does not answer.
+    the evidence is missing, and `ClusterError` if the node under test does not respond.
     """
 
     def __init__(self, options: ClientOptions) -> None:
@@ -142,7 +142,7 @@ class Verifier:
             raise StaleError(address, f"only {votes} of {voters} primaries confirm that it owns its slots")
 
     def _view_of(self, peer: Address) -> Holding | None:
-        """Return another primary's `CLUSTER NODES`, or None if that primary does not answer."""
+        """Return another primary's `CLUSTER NODES`, or None if that primary does not respond."""
         if peer not in self._views and peer not in self._unreachable:
             try:
                 with self._connect(peer) as node:
@@ -171,7 +171,7 @@ class Verifier:
 
 
 def verify(options: ClientOptions, check: Callable[[Verifier], T]) -> T:
-    """Run `check` until it passes, for up to `PATIENCE_MS`; raises its last `StaleError`."""
+    """Retry `check` for up to `PATIENCE_MS` until it passes. Otherwise, re-raise its last `StaleError`."""
     deadline_ms = clock.monotonic_ms() + PATIENCE_MS
     while True:
         try:
@@ -210,7 +210,9 @@ class _Node:
         return self._connection.address
 
     def call(self, *args: str) -> Any:
-        """Return the reply to a command, or None if the node is a member without that command."""
+        """Return the reply to a command, or None if the node does not support SENTINEL. Other errors raise
+        `StaleError`.
+        """
         [reply] = self._connection.converse([args], self._timeout_ms)
         if not isinstance(reply, ResponseError):
             return reply
@@ -252,8 +254,9 @@ def _plain_port_replicas(node: _Node) -> list[Address]:
 
 
 def _wait_confirmed(node: _Node, position: Position, wanted: int) -> None:
-    """Wait until a position is confirmed, which takes `wanted` replicas."""
-    # The engine defers this reply until all earlier writes are confirmed, and asks its replicas for that.
+    """Wait until `wanted` replicas have acknowledged `position`."""
+    # The engine defers this reply until all earlier writes are acknowledged, and requests ACKs from its
+    # replicas.
     node.call("DBSIZE")
     deadline_ms = clock.monotonic_ms() + PATIENCE_MS
     while True:

@@ -1,22 +1,22 @@
-"""Copies libraries of functions, which a server has beside its keys."""
+"""Copies function libraries from the source of an import to the target."""
 
 from pycluster.client import AsyncCluster, ClusterError, ResponseError
 from pycluster.transfer.errors import SourceError, TargetError
 
 EMPTY_DUMP_BYTES = 10
-"""The size of a payload without libraries: its version and checksum."""
+"""The size of a FUNCTION DUMP payload without libraries: only the version and checksum."""
 
 
 async def copy_functions(source: AsyncCluster[bytes], target: AsyncCluster[bytes]) -> bool:
-    """Give all primaries of the target the source's libraries; returns whether there are any.
+    """Load the source's libraries on all primaries of the target. Return whether there were any.
 
     Raises:
-        SourceError: the source refuses to give them.
-        TargetError: the cluster does not take them.
-        ClusterError: the source does not answer.
+        SourceError: the source rejected FUNCTION DUMP.
+        TargetError: the target rejected the libraries.
+        ClusterError: the source is not responding.
     """
     try:
-        # Each primary of a cluster has the same ones.
+        # All primaries of a cluster have the same libraries.
         payload = await source.execute("FUNCTION", "DUMP", node=source.primaries[0])
     except ResponseError as exc:
         if "unknown command" in exc.message.lower():

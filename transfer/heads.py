@@ -1,4 +1,4 @@
-"""Finds out how far the sources are, and how far the cluster is behind them."""
+"""Tracks the sources' replication offsets and the target's lag behind them."""
 
 from collections.abc import Sequence
 
@@ -12,10 +12,10 @@ from pycluster.transfer.survey import info
 
 @attrs.define
 class Heads:
-    """The ends of the sources' streams, which only the sources know.
+    """The sources' current replication offsets, which have to be polled.
 
     Attributes:
-        client: Of the source, all of whose primaries are ``sources``.
+        client: A client for the source. ``sources`` has one entry for each of its primaries.
     """
 
     client: AsyncCluster[bytes]
@@ -25,27 +25,27 @@ class Heads:
 
     @property
     def resyncs(self) -> int:
-        """How often a source had to send everything again, because a part of its stream was missed."""
+        """The number of full resyncs caused by missing part of a stream."""
         return sum(source.resyncs for source in self.sources)
 
     @property
     def changes(self) -> int:
-        """How many commands were applied, without those that are only signs of life."""
+        """The number of commands applied, excluding heartbeats."""
         return sum(source.changes for source in self.sources)
 
     async def read(self) -> int | None:
-        """Ask for the ends; returns how many bytes the cluster is behind the farthest, None if a source is
-        silent.
+        """Poll the offsets. Return the largest lag in bytes, or None if a source did not respond.
 
         Raises:
-            ClusterError: one was silent for too long.
+            ClusterError: a source has not responded for too long.
         """
         try:
             for source in self.sources:
                 self._offsets[source.address] = await self._offset(source)
             self._read_ms = clock.monotonic_ms()
         except ClusterError:
-            # Whatever cuts a link also cuts this connection, and each source's link decides how long to try.
+            # A network failure also breaks this connection. Tolerate it for as long as the replication link
+            # retries.
             if clock.monotonic_ms() - self._read_ms > SILENCE_MAX_S * 1_000:
                 raise
             return None
@@ -53,13 +53,13 @@ class Heads:
 
     @property
     def lag_bytes(self) -> int:
-        """How many bytes the cluster was behind when the ends were read."""
+        """The largest lag in bytes, relative to the most recently polled offsets."""
         return max(
             max(self._offsets.get(source.address, 0) - source.applied_offset, 0) for source in self.sources
         )
 
     async def reach(self) -> None:
-        """Return when the cluster has everything that the sources have now; raises ClusterError."""
+        """Wait until the target has everything that the sources have now. Raises ClusterError."""
         for source in self.sources:
             await source.wait_applied(await self._offset(source))
 

@@ -1,4 +1,4 @@
-"""Which slots a node has, and which are open there as a tool moves their keys one by one; does no I/O."""
+"""Parses a node's owned, migrating and importing slots from CLUSTER NODES. No I/O."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -19,7 +19,7 @@ _OWNED = re.compile(r"(\d+)(?:-(\d+))?")
 
 @attrs.frozen
 class Peer:
-    """Another node; ``address`` is None if none is known."""
+    """Another node. ``address`` is None if it is unknown."""
 
     node_id: str
     address: Address | None
@@ -30,16 +30,16 @@ class Peer:
 
 @attrs.frozen(kw_only=True)
 class Holding:
-    """What a node says of itself in CLUSTER NODES; slots are bits.
+    """A node's own view from CLUSTER NODES. Slot sets are bitmaps.
 
     Attributes:
-        epoch: its config epoch, which grows when it gets slots.
-        slots: those that it owns.
-        leaving: of these, the MIGRATING ones, by the node that has a part of their keys.
-        arriving: those that are IMPORTING.
-        elsewhere: those that other nodes own, as far as it knows.
-        primaries: the other primaries that are not known to have failed, also those without slots.
-        replicas: its own replicas that are not known to have failed.
+        epoch: its config epoch, which increases when it gains slots.
+        slots: the slots that it owns.
+        leaving: its MIGRATING slots, keyed by importing node.
+        arriving: its IMPORTING slots.
+        elsewhere: the slots of other nodes, keyed by owner.
+        primaries: the other primaries that are not marked as failed, including those without slots.
+        replicas: its own replicas that are not marked as failed.
     """
 
     node_id: str = ""
@@ -53,7 +53,7 @@ class Holding:
 
     @classmethod
     def parse(cls, reply: bytes | str, asked: Address) -> Self:
-        """Read the reply of the node at ``asked``; raises SourceError."""
+        """Parse the CLUSTER NODES reply from the node at ``asked``. Raises SourceError."""
         text = reply.decode("utf-8", "replace") if isinstance(reply, bytes) else reply
         nodes = [fields for line in lines_of(text) if len(fields := line.split(" ")) >= 8]
         me = next((fields for fields in nodes if "myself" in fields[2].split(",")), None)
@@ -84,12 +84,12 @@ class Holding:
 
     @property
     def whole(self) -> int:
-        """The slots of which it has all keys."""
+        """The owned slots that are not migrating, and whose keys are therefore all on this node."""
         return self.slots & ~sum(self.leaving.values())
 
 
 def slots_text(slots: int) -> str:
-    """Slots that are bits as ranges, such as ``0-99 200``."""
+    """Format a slot bitmap as ranges, such as ``0-99 200``."""
     return " ".join(map(str, ranges_of(slots)))
 
 

@@ -1,4 +1,4 @@
-"""Values as servers before Redis 7.2 know them."""
+"""Re-encodes values in the formats that servers before Redis 7.2 accept."""
 
 import select
 import threading
@@ -17,10 +17,10 @@ TURN_BUDGET_US = 10_000
 
 
 class OlderForms:
-    """Rewrites payloads of DUMP; blocks. To be used as a context.
+    """A blocking context manager that re-encodes DUMP payloads.
 
-    An engine in a thread of this process does it, as it reads all forms and writes the oldest. Only this
-    process knows its password.
+    It runs an embedded engine in a thread, because the engine reads all encodings and writes the oldest. The
+    engine is protected by a password that only this process knows.
     """
 
     def __enter__(self) -> Self:
@@ -39,7 +39,9 @@ class OlderForms:
         self._thread.join()
 
     def rewritten(self, payloads: Sequence[bytes]) -> list[bytes]:
-        """The same values in their oldest form; one that is not understood stays. Raises ClusterError."""
+        """Return the payloads in their oldest encoding. Unrecognized payloads are unchanged. Raises
+        ClusterError.
+        """
         names = [b"%d" % index for index in range(len(payloads))]
         restoring, dumping = (self._client.pipeline(raise_on_error=False) for _ in range(2))
         for name, payload in zip(names, payloads, strict=True):

@@ -1,4 +1,4 @@
-"""What the command lines of import, backup and restore have in common."""
+"""Command-line validation shared by import, backup and restore."""
 
 import re
 
@@ -11,10 +11,10 @@ _PLACES = frozenset({"--from", "--to", "--dir", "--plain-port"})
 
 
 class OnePlaceCommand(click.Command):
-    """A command that refuses a second source or target, where click would drop the first in silence."""
+    """A command that rejects a repeated source or target option, where click would silently use the last."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Read the command line; raises UsageError."""
+        """Parse the command line. Raises UsageError."""
         if not ctx.resilient_parsing:
             _values, extra, given = self.make_parser(ctx).parse_args(args=list(args))
             if any("@" in arg or _URL.match(arg) for arg in extra):

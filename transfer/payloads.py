@@ -1,8 +1,8 @@
-"""Payloads of DUMP, as the oldest server takes them that knows what is in them; does no I/O.
+"""Lowers the RDB version in DUMP payloads to the oldest that supports the value's type. No I/O.
 
-A payload is a value's type, the value, the version of the format (two bytes), and a checksum (eight). Servers
-refuse a later version than their own, whatever the type. One cut out of a dump file has the version of that
-file, which a single value of a new type makes later for all.
+A payload consists of the type, the value, the RDB version (2 bytes) and a checksum (8 bytes). Servers reject
+any version newer than their own, regardless of the type. A payload extracted from an RDB file inherits the
+file's version, which one value of a newer type raises for all keys.
 
 Source: ``rdb.h`` and ``crc64.c`` of Redis.
 """
@@ -12,25 +12,29 @@ from functools import cache
 _VERSION = slice(-10, -8)
 _CHECKSUM = slice(-8, None)
 _LAST_TYPES = {15: 9, 19: 10, 21: 11}
-"""The last type that each version brought: streams, listpacks, sets as listpacks. Later ones depend on who
-made them."""
+"""Maps the highest type ID of each RDB version (streams, listpacks, listpack sets) to that version. Higher
+type IDs are vendor-specific.
+"""
 _POLYNOMIAL = 0x95AC9329AC4BC9B5
 
 
 def for_old_servers(payload: bytes) -> bytes:
-    """The same value with the version that brought its type, if that is an earlier one; takes one copy."""
+    """Return the payload with the oldest RDB version that supports its type. Copies the data once if it
+    changes.
+    """
     version = int.from_bytes(payload[_VERSION], "little")
     first = next((first for last, first in _LAST_TYPES.items() if payload[0] <= last), version)
     if first >= version:
         return payload
-    # The checksum begins at zero, so it changes by that of the difference, whatever stands before.
+    # CRC-64 with a zero initial value is linear, so XOR in the CRC of the version difference instead of
+    # rehashing.
     checksum = int.from_bytes(payload[_CHECKSUM], "little") ^ _checksum(version ^ first)
     return payload[: _VERSION.start] + first.to_bytes(2, "little") + checksum.to_bytes(8, "little")
 
 
 @cache
 def _checksum(version: int) -> int:
-    """CRC-64 of a version's two bytes."""
+    """Return the CRC-64 of a two-byte version."""
     checksum = version
     for _bit in range(16):
         checksum = checksum >> 1 ^ (_POLYNOMIAL if checksum & 1 else 0)

@@ -1,7 +1,7 @@
-"""``pycluster import --plain-port``: moves a whole server behind a plain port, with all its databases.
+"""``pycluster import --plain-port``: imports a standalone server, with all its databases, into a plain port.
 
-The owner there follows the server as a replica does, so nothing has to be translated; it leads again when it
-has everything.
+The port's primary becomes a replica of the source, so no commands need translating. It is promoted again once
+it has caught up.
 """
 
 import time
@@ -22,14 +22,14 @@ from pycluster.transfer.freshness import Position, Verifier, verify
 LOOK_S = 0.05
 TIMEOUT_S = 5.0
 LINK_LOST_S = 30.0
-"""After this long without a link, the source is given up."""
+"""The import fails if the replication link stays down for this long."""
 
 
 @attrs.frozen(kw_only=True)
 class Server:
-    """A server to be asked; ``login`` are the arguments of AUTH, if it needs one.
+    """A server's address and credentials. ``login`` holds the AUTH arguments, if any.
 
-    For a node of ours, knowing its cluster's ``secret`` is proved instead.
+    A pycluster node is authenticated with the cluster's ``secret`` instead.
     """
 
     host: str
@@ -38,7 +38,9 @@ class Server:
     secret: str = attrs.field(default="", repr=False)
 
     def ask(self, *commands: tuple[str, ...]) -> list[object]:
-        """Send commands; raises TransferError for an error, or if there is no answer."""
+        """Send commands and return their replies. Raises TransferError on an error reply or a connection
+        failure.
+        """
         login = [("AUTH", *self.login)] if self.login else []
         try:
             target = Target(self.host, self.port, secret=self.secret)
@@ -60,27 +62,27 @@ class Server:
             raise TransferError(f"{self.host}:{self.port} does not answer: {exc}") from exc
 
     def info(self) -> dict[str, str]:
-        """The fields of INFO."""
+        """Return the fields of INFO."""
         [text] = self.ask(("INFO",))
         return info_fields(str(text))
 
 
 @attrs.frozen(kw_only=True)
 class PlainPlan:
-    """The options; see :class:`pycluster.transfer.run.ImportPlan`."""
+    """The import options. See :class:`pycluster.transfer.run.ImportPlan`."""
 
     replace: bool
     cut_over: bool
     pause_ms: int
     follow: Callable[[], None] | None = None
-    """Returns when the user wants to stop following; None if following was not asked for."""
+    """Blocks until the user stops following. None without ``--follow``."""
 
 
 def take_over(source: Server, target: Server, plan: PlainPlan, say: Callable[[str], None]) -> dict[int, int]:
-    """Move everything; returns how many keys each database has.
+    """Import all data, and return the key count of each database.
 
     Raises:
-        TransferError: it cannot be done, or failed; the source is unchanged.
+        TransferError: the import is not possible or failed. The source is unchanged.
     """
     owner = _survey(source, target, replace=plan.replace)
     with _following(source, owner):
@@ -108,7 +110,7 @@ def take_over(source: Server, target: Server, plan: PlainPlan, say: Callable[[st
 
 
 def _survey(source: Server, target: Server, *, replace: bool) -> Server:
-    """Check whether the move is possible; returns the owner, at its own port."""
+    """Run the preflight checks. Return the plain port's primary, addressed by its own node port."""
     there, here = source.info(), target.info()
     if there.get("cluster_enabled") == "1":
         raise SourceError("the source is a cluster: it goes to the shards with slots, without --plain-port")
@@ -129,7 +131,7 @@ def _survey(source: Server, target: Server, *, replace: bool) -> Server:
 
 @contextmanager
 def _following(source: Server, owner: Server) -> Iterator[None]:
-    """Have the owner follow the source during this block; it leads again in any case."""
+    """Make `owner` replicate from the source inside this block, and always promote it again on exit."""
     names = ("primaryuser", "primaryauth")
     before = [_setting(owner, name) for name in names]
     login = ("", *source.login)[-2:] if source.login else ("", "")
@@ -151,7 +153,7 @@ def _setting(server: Server, name: str) -> str:
 
 
 def _wait_until_linked(owner: Server, say: Callable[[str], None]) -> None:
-    """Return when the owner has all data, and receives changes."""
+    """Wait until the full sync is complete and the replication link is up."""
     lost_s, said = time.monotonic(), False
     while (state := owner.info()).get("master_link_status") != "up":
         if state.get("role") != "slave":
@@ -167,7 +169,7 @@ def _wait_until_linked(owner: Server, say: Callable[[str], None]) -> None:
 
 
 def _prove(source: Server, owner: Server, pause_ms: int) -> dict[int, int]:
-    """Wait until the owner has caught up with the source, and compare the numbers of keys."""
+    """Wait until `owner` has caught up with the source, then compare the key counts."""
     end_s = time.monotonic() + pause_ms / 1_000
     while time.monotonic() < end_s:
         there, here = source.info(), owner.info()

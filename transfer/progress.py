@@ -1,4 +1,4 @@
-"""Shows an import: a bar on a terminal, and elsewhere a line every few seconds."""
+"""Displays import progress: a progress bar on a terminal, otherwise one line every few seconds."""
 
 import sys
 from abc import ABC, abstractmethod
@@ -14,16 +14,16 @@ LINE_INTERVAL_MS = 5_000
 
 @attrs.frozen(kw_only=True)
 class State:
-    """How far an import is.
+    """The progress of an import.
 
     Attributes:
-        copying: Whether the source's image is still being copied; afterwards the cluster follows.
-        keys, keys_total: Keys that the cluster has received, and how many the source had at the beginning.
-        bytes_copied: How much of the image was copied.
-        compared: Keys of the source that were looked for in the cluster.
-        commands: Changes at the source that were repeated.
-        lag_bytes: How far the cluster is behind.
-        dirty_keys: Keys that are copied again whenever they change.
+        copying: Whether the snapshot is still being copied. After that, the import streams changes.
+        keys, keys_total: The keys copied so far, and the source's key count at the start.
+        bytes_copied: The snapshot bytes copied so far.
+        compared: The source keys that have been checked against the target.
+        commands: The commands replayed from the source.
+        lag_bytes: The target's replication lag.
+        dirty_keys: The keys that are copied again after each change.
     """
 
     copying: bool
@@ -37,28 +37,28 @@ class State:
 
 
 class Progress(ABC):
-    """Shows one import; made by :func:`make_progress`."""
+    """The base class for progress displays. Create one with :func:`make_progress`."""
 
     def __init__(self) -> None:
         self._rate = Rate()
 
     def show(self, state: State) -> None:
-        """Show the present state; called a few times a second."""
+        """Update the display. Called a few times per second."""
         self._draw(state, self._rate.update(state.bytes_copied, now_ms=clock.monotonic_ms()))
 
     @abstractmethod
     def say(self, text: str) -> None:
-        """Show that something has happened."""
+        """Print a status message."""
 
     def close(self) -> None:  # noqa: B027 - only a bar has something to let go of
-        """Restore the terminal; may be called twice."""
+        """Restore the terminal. Idempotent."""
 
     @abstractmethod
     def _draw(self, state: State, bytes_per_s: float) -> None: ...
 
 
 class PlainProgress(Progress):
-    """One line every few seconds."""
+    """Prints one line every few seconds."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -75,7 +75,7 @@ class PlainProgress(Progress):
 
 
 class BarProgress(Progress):
-    """A bar that is redrawn in place."""
+    """Draws a progress bar that is updated in place."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -84,7 +84,8 @@ class BarProgress(Progress):
 
         from pycluster.supervisor.terminal import Terminal
 
-        # Redrawn when there is something new and not by a thread: nothing may run beside the event loop.
+        # Redraw on each update instead of from a refresh thread: nothing may run concurrently with the event
+        # loop.
         self._bar = RichProgress(
             TextColumn("{task.description}"),
             BarColumn(),
@@ -102,8 +103,7 @@ class BarProgress(Progress):
         self._bar.stop()
 
     def _draw(self, state: State, bytes_per_s: float) -> None:
-        # Keys come and go while they are copied, so the total may turn out to be larger than at the
-        # beginning.
+        # Keys are created and deleted during the copy, so the count may exceed the initial total.
         total = max(state.keys_total, state.keys) if state.copying else state.keys
         fields: dict[str, Any] = {
             "description": "copying" if state.copying else "following",
@@ -116,12 +116,12 @@ class BarProgress(Progress):
 
 
 def make_progress() -> Progress:
-    """The kind of progress that suits standard output."""
+    """Return a progress bar if stdout is a terminal, otherwise a line-based display."""
     return BarProgress() if sys.stdout.isatty() else PlainProgress()
 
 
 def describe(state: State, bytes_per_s: float) -> str:
-    """The state in one line."""
+    """Format the progress as one line."""
     dirty = f", {counted(state.dirty_keys, 'key')} copied again" if state.dirty_keys else ""
     if state.copying:
         return f"{state.keys} of {counted(state.keys_total, 'key')}, {_shown_rate(bytes_per_s)}{dirty}"
@@ -130,12 +130,12 @@ def describe(state: State, bytes_per_s: float) -> str:
 
 
 def _shown_rate(bytes_per_s: float) -> str:
-    """A rate in a unit in which it is not 0: small values are compressed on their way."""
+    """Format a rate in MB/s or kB/s. Compressed small values can make it too low to show in MB/s."""
     return f"{bytes_per_s / 1e6:.1f} MB/s" if bytes_per_s >= 1e6 else f"{bytes_per_s / 1e3:.0f} kB/s"
 
 
 class Rate:
-    """Bytes per second over the last moments."""
+    """Measures bytes per second over a sliding window."""
 
     WINDOW_MS = 3_000
 
@@ -143,8 +143,8 @@ class Rate:
         self._looks: list[tuple[int, int]] = []
 
     def update(self, count: int, *, now_ms: int) -> float:
-        """The present rate for this total; 0 at first."""
-        # The last value is kept however old it is: the next one may have had to wait.
+        """Record the running total and return the current rate, which is 0 for the first sample."""
+        # Always keep the latest sample, however old, because updates can be delayed beyond the window.
         recent = [look for look in self._looks if now_ms - look[0] <= self.WINDOW_MS]
         self._looks = [*(recent or self._looks[-1:]), (now_ms, count)]
         first_ms, first = self._looks[0]

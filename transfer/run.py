@@ -1,4 +1,4 @@
-"""One import from beginning to end: check, copy, follow and compare, cut over, prove."""
+"""Orchestrates an import: preflight checks, copy, replicate and compare, cut over, verify."""
 
 from collections.abc import Mapping
 from functools import partial
@@ -24,10 +24,10 @@ from pycluster.transfer.translation.translate import Translator
 from pycluster.transfer.translation.vocabulary import Vocabulary
 
 LAG_BYTES_SMALL = 256 * 1024
-"""Keys are compared when no source is further ahead than this, which is applied in a few milliseconds."""
+"""Comparison starts once no source is further ahead than this, which takes a few milliseconds to apply."""
 LOOK_INTERVAL_S = 0.25
 PAUSE_SHARE_TO_CATCH_UP = 0.5
-"""The share of the pause in which the cluster has to catch up; the rest is for the proof."""
+"""The fraction of the write pause in which the target must catch up. The rest is for verification."""
 
 
 @attrs.frozen(kw_only=True)
@@ -35,12 +35,12 @@ class ImportPlan:
     """The options of an import.
 
     Attributes:
-        tls: Certificates for following with TLS, by Redis's settings; empty if the source is followed
-            without.
-        replace: The cluster may have data already; keys of the same name are replaced.
-        follow: Stay in step with the source until told to end.
-        cut_over: Leave the source paused when all is proven, so that its clients can be sent to the cluster.
-        pause_ms: The longest time for which writes at the source are paused.
+        tls: The ``tls-*`` settings for the replication link, or empty for plaintext.
+        replace: Allow a target that has data. Keys with the same name are overwritten.
+        follow: Keep replicating until the user stops the import.
+        cut_over: Leave the source paused after verification, so that its clients can be switched to the
+            cluster.
+        pause_ms: The maximum duration of the write pause on the source.
     """
 
     user: str = ""
@@ -53,12 +53,12 @@ class ImportPlan:
 
 
 class Import:
-    """One import.
+    """A single import operation.
 
     Args:
-        source, target: Connected clients of both sides.
+        source, target: Connected clients for both sides.
         plan: The options.
-        progress: Shows the import.
+        progress: The progress display.
         end_wanted: Set when the user wants to stop following.
     """
 
@@ -80,11 +80,11 @@ class Import:
         self._changes = Changes()
 
     async def run(self) -> Proof:
-        """Do the whole import; returns what was proven.
+        """Run the import and return the verification result.
 
         Raises:
-            TransferError: it cannot be done, or failed; what was copied stays in the cluster.
-            ClusterError: the source does not answer.
+            TransferError: the import is not possible or failed. Keys already copied remain in the cluster.
+            ClusterError: the source is not responding.
         """
         found = await survey(self._source, self._target, replace=self._plan.replace)
         table = await self._sink.command_table()
@@ -122,7 +122,7 @@ class Import:
         await self._sink.carry_out(actions, translator)
 
     async def _prepare(self, heads: Heads, comparison: Comparison, found: Survey) -> None:
-        """Return when the cluster has nearly everything, and what it has is known to be right."""
+        """Wait until the target has nearly caught up and its data has been verified."""
         while True:
             for source in heads.sources:
                 await source.wait_image_applied()
@@ -142,33 +142,33 @@ class Import:
                 return
 
     def _gaps(self, heads: Heads) -> int:
-        """How often keys may have been removed at the source without being named."""
+        """Return how many times the source may have deleted keys without the stream naming them."""
         return heads.resyncs + self._changes.slots_emptied
 
     async def _wait_near(self, heads: Heads) -> None:
-        """Return when the cluster is not far behind."""
+        """Wait until the replication lag is at most `LAG_BYTES_SMALL`."""
         while True:
             lag_bytes = await heads.read()
             if lag_bytes is not None and lag_bytes <= LAG_BYTES_SMALL:
                 return
-            # Only the source knows how far it is, so this has to ask again and again.
+            # Only the source knows its current offset, so it has to be polled.
             await trio.sleep(LOOK_INTERVAL_S)
 
     async def _follow(self, heads: Heads, comparison: Comparison, found: Survey) -> None:
-        """Stay in step until told to end."""
+        """Keep replicating until the user requests the cutover."""
         while not self._end_wanted.is_set():
             with trio.move_on_after(LOOK_INTERVAL_S):
                 await self._end_wanted.wait()
             if len(self._changes) > CHANGES_LARGE or comparison.is_due(self._gaps(heads)):
                 await self._prepare(heads, comparison, found)
-        # Others may have written to the cluster since, or it may have lost something.
+        # Compare everything again: other clients may have written to the target, or it may have lost keys.
         comparison.forget()
         await self._prepare(heads, comparison, found)
 
     async def _cut_over(self, heads: Heads, comparison: Comparison, found: Survey) -> Proof | None:
-        """Pause writes at the source and prove that the cluster has everything; ends the pause if that fails.
+        """Pause writes on the source and verify that the target has everything. Unpause on failure.
 
-        Returns None if keys may have been removed unseen since all were compared.
+        Returns None if deletions may have been missed since the last full comparison.
         """
         pause_s = self._plan.pause_ms / 1_000
         started_ms = clock.monotonic_ms()
@@ -191,7 +191,7 @@ class Import:
                 if await copy_functions(self._source, self._target):
                     self._progress.say("libraries of functions were copied")
                 proof = await comparison.finish()
-                # Some servers may have executed a write all the same.
+                # Some servers may have executed a write despite the pause.
                 await heads.reach()
                 if comparison.is_due(self._gaps(heads)):
                     return None
@@ -212,7 +212,7 @@ class Import:
         return proof
 
     def _check_current(self, heads: Heads) -> None:
-        """Check that the comparison ran between the current primaries of both sides; blocks."""
+        """Check that the comparison ran between the current primaries of both sides. Blocking."""
 
         def check_sources(verifier: Verifier) -> None:
             for source in heads.sources:

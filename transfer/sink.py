@@ -1,4 +1,4 @@
-"""Writes to the cluster: carries out actions in batches, and finds the keys for which that has failed."""
+"""Applies translated actions to the target in batches, and marks the keys of failed commands as dirty."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -17,22 +17,21 @@ from pycluster.transfer.translation.vocabulary import Vocabulary, keys_in, unexp
 BATCH_COMMANDS_MAX = 1_000
 BATCH_BYTES_MAX = 4 * 1024 * 1024
 FAILED_BATCHES_MAX = 3
-"""After this many batches in a row without an answer, the cluster is gone, and copying again does not
-help."""
+"""After this many consecutive batches fail entirely, the target is considered down and the import aborts."""
 TIMEOUT_S = 60.0
-# Errors that a second attempt will not change.
+# Error codes that a retry cannot fix.
 _HOPELESS = frozenset({"NOPERM", "NOAUTH", "WRONGPASS"})
 
-# Errors about a single command: the cluster is there, and the command's keys are copied.
+# Error codes that concern only one command: the target is healthy, and the command's keys are copied instead.
 _ABOUT_COMMANDS = frozenset({"ERR", "WRONGTYPE", "NOGROUP", "BUSYGROUP", "CROSSSLOT"})
 
 
 class Sink:
-    """Writes to the cluster for all sources of an import; each waits for its own batches.
+    """Writes to the target for all sources of an import. Each source waits for its own batches.
 
     Args:
         cluster: The target.
-        vocabulary: Knows the sources' commands.
+        vocabulary: The sources' command metadata.
     """
 
     def __init__(self, cluster: AsyncCluster[bytes], vocabulary: Vocabulary) -> None:
@@ -40,25 +39,25 @@ class Sink:
         self._vocabulary = vocabulary
         self._failed_batches = 0
         self.commands = 0
-        """How many commands were carried out."""
+        """The number of commands that succeeded."""
         self.refused = 0
-        """How many were refused; their keys are copied again."""
+        """The number of commands that failed. Their keys are copied again."""
         self.first_refusal = ""
 
     async def command_table(self) -> CommandTable:
-        """The cluster's commands; raises TargetError."""
+        """Fetch the target's command table. Raises TargetError."""
         try:
             return CommandTable.of(await self._cluster.execute("COMMAND"))
         except (ClusterError, ValueError) as exc:
             raise TargetError(f"the cluster does not list its commands: {exc}") from exc
 
     async def carry_out(self, actions: Sequence[Action], translator: Translator) -> None:
-        """Carry out actions, in order for each key; keys of commands that the cluster refuses become dirty.
+        """Apply actions, preserving their order per key. The keys of rejected commands become dirty.
 
         Raises:
-            TargetError: the cluster cannot be reached, or is full.
-            SourceError: too many keys have to be copied again, or it is not known which.
-            ClusterError: the source does not answer.
+            TargetError: the target is unreachable or out of memory.
+            SourceError: too many keys are dirty, or a command's keys cannot be determined.
+            ClusterError: the source is not responding.
         """
         batch: list[Send | Whole] = []
         size = 0
@@ -75,7 +74,7 @@ class Sink:
             if isinstance(action, Flush):
                 await self._flush()
             else:
-                # Earlier actions may have made a key dirty that this one uses.
+                # The batch was sent first because it may have dirtied a key that this action uses.
                 batch += await self._place(action, translator)
         await self._send(batch, translator)
 
@@ -124,7 +123,9 @@ class Sink:
             self.first_refusal = f"{name} of key {_shown(send.keys[0])}: {error}"
 
     async def _ask_keys(self, args: Sequence[bytes]) -> list[bytes] | None:
-        """The keys of a command; None if the cluster does not know it."""
+        """Return a command's keys according to the target, or None if the target does not know the
+        command.
+        """
         try:
             return keys_in(await self._cluster.execute("COMMAND", "GETKEYS", *args))
         except ResponseError as exc:
@@ -148,7 +149,7 @@ def _size(action: Send | Whole) -> int:
 
 
 def _transaction(whole: Whole) -> Request[Any]:
-    """EXEC with all commands of the transaction; if one is refused, that is in the answer."""
+    """Build one MULTI/EXEC request for a transaction. Errors of individual commands appear in the reply."""
     before = (pack((b"MULTI",)), *(pack(tuple(send.args)) for send in whole.sends))
     return Request((b"EXEC",), whole.keys[0], Access.WRITE, before=before)
 

@@ -1,7 +1,7 @@
-"""One primary that is copied: the link on which it first sends all its data, and then all changes.
+"""The replication link to one source primary, which sends a snapshot and then streams its changes.
 
-If the link is lost, it is made again: the source sends what was missed, or everything if it has not kept
-that.
+A lost link is reconnected with a partial resync, or a full resync if the source's backlog no longer covers
+the gap.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -20,24 +20,27 @@ from pycluster.transfer.translation.stream import KeyRecord, SourceStream, Strea
 
 RECEIVE_BYTES = 256 * 1024
 BATCHES_AHEAD_MAX = 8
-"""How many batches may wait for the cluster: some megabytes at most, apart from large values."""
+"""Backpressure: the number of batches that may be queued for the target. A few megabytes, except for large
+values.
+"""
 SILENCE_MAX_S = 60
-"""After this much silence, a source is gone: while it saves it sends line breaks, and later PING."""
+"""The read timeout. A live source sends newlines while it creates the snapshot, and PING afterwards."""
 ITEMS_AT_ONCE = 1_000
-"""Batches are combined up to this many keys and commands."""
+"""Queued batches are merged until they hold this many keys and commands."""
 ACK_INTERVAL_S = 1.0
 FAILURES_MAX = 8
-"""After a lost link, how many attempts in a row may bring neither a whole image nor a command."""
+"""The limit on consecutive reconnect attempts that yield neither a complete snapshot nor a command."""
 RETRY_FIRST_S = 0.1
 RETRY_MAX_S = 5.0
 
 
 @attrs.frozen
 class Batch:
-    """Keys and commands in their order, and how far they bring the cluster.
+    """Keys and commands in stream order, with the replication state after applying them.
 
-    ``image_done``: the image ends with them or before; ``offset`` is the source's after them, negative before
-    the end of the image. ``resyncs`` is how many images the source had to send again before this one.
+    ``image_done`` is true if the snapshot ends in or before this batch. ``offset`` is the source's offset
+    after the batch, or negative during the snapshot. ``resyncs`` is the number of full resyncs before this
+    batch.
     """
 
     items: Sequence[KeyRecord | StreamCommand]
@@ -46,25 +49,26 @@ class Batch:
     resyncs: int = 0
 
     def followed_by(self, other: "Batch") -> "Batch":
-        """Combine two successive batches."""
+        """Merge this batch with the next one."""
         return attrs.evolve(other, items=[*self.items, *other.items])
 
 
 @attrs.define
 class Source:
-    """A primary, and how far it is copied.
+    """A source primary and the progress of replicating it.
 
     Attributes:
-        address: Its address.
-        engine: Has the certificates for TLS; None if the link is not encrypted.
-        stream: Reads what the primary sends; set once it has begun.
-        applied_offset: How much of its live stream the cluster has; negative if nothing.
-        image_applied: Whether the cluster has everything that the source had when the stream began.
-        keys, image_bytes, commands: What the cluster has received of the image, and of the stream.
-        changes: Commands of the stream, without signs of life.
-        resyncs: How often it has sent everything again: keys that were removed meanwhile may still be copied.
-        say: Reports a lost link, and module data that was skipped.
-        progressed: Set, and replaced, whenever one of these changes.
+        address: The primary's address.
+        engine: Holds the TLS certificates. None for a plaintext link.
+        stream: The parser of the replication stream. Set once the sync has started.
+        applied_offset: The replication offset applied to the target, or negative if there is none yet.
+        image_applied: Whether the entire snapshot has been applied to the target.
+        keys, image_bytes, commands: The snapshot keys, snapshot bytes and stream commands applied so far.
+        changes: The stream commands applied, excluding heartbeats.
+        resyncs: The number of full resyncs. After one, the target may still have keys that the source
+            deleted.
+        say: Reports a lost link or skipped module data.
+        progressed: An event that is set and replaced whenever the progress changes.
     """
 
     address: Address
@@ -84,11 +88,10 @@ class Source:
     progressed: trio.Event = attrs.field(factory=trio.Event)
 
     async def run(self, take: Callable[[Batch], Awaitable[None]]) -> NoReturn:
-        """Have the source send, and pass everything to ``take``, which puts it into the cluster, until
-        cancelled.
+        """Replicate until cancelled, passing each batch to ``take``, which applies it to the target.
 
         Raises:
-            SourceError: the source does not let us follow it, or not again after the link broke.
+            SourceError: the source refused replication, or the link could not be re-established.
         """
         connection, start = await self._connect()
         sender, receiver = trio.open_memory_channel[Batch](BATCHES_AHEAD_MAX)
@@ -106,19 +109,18 @@ class Source:
         return Position(self._replication_id, self.applied_offset)
 
     async def wait_image_applied(self) -> None:
-        """Return when the cluster has what the source had when the stream began."""
+        """Wait until the entire snapshot has been applied to the target."""
         while not self.image_applied:
             await self.progressed.wait()
 
     async def wait_applied(self, offset: int) -> None:
-        """Return when the cluster has the source's stream up to this offset, or if the stream begins
-        again."""
+        """Wait until the target has applied the stream up to `offset`, or a full resync starts."""
         resyncs = self.resyncs
         while self.applied_offset < offset and self.resyncs == resyncs:
             await self.progressed.wait()
 
     def _note_applied(self, batch: Batch) -> None:
-        """The cluster has all of this batch."""
+        """Record that `batch` has been applied to the target."""
         if batch.resyncs == self.resyncs:
             self.applied_offset, self.image_applied = batch.offset, batch.image_done
         records = [item for item in batch.items if isinstance(item, KeyRecord)]
@@ -137,7 +139,7 @@ class Source:
         return str(PrimaryAddress(*self.address))
 
     async def _connect(self) -> tuple[LinkStream, SyncStart]:
-        """Have the source send everything, or what follows the part that was read."""
+        """Connect and request a partial resync if the snapshot was complete, otherwise a full sync."""
         follows = self.stream is not None and self.stream.image_done
         introduction = Introduction(
             user=self.user,
@@ -158,7 +160,7 @@ class Source:
     async def _read(
         self, connection: LinkStream, start: SyncStart, sender: trio.MemorySendChannel[Batch]
     ) -> None:
-        """Read from one link after the other."""
+        """Read batches into `sender`, reconnecting whenever the link is lost."""
         failures = 0
         async with sender:
             while True:
@@ -178,7 +180,8 @@ class Source:
             self.stream.go_on()
             return self.stream
         if self.stream is not None:
-            # What was read before is still on its way to the cluster, and not a part of the new image.
+            # Batches from the old link may still be queued. The resync count distinguishes them from the new
+            # snapshot.
             self.resyncs += 1
             self.applied_offset, self.image_applied, self.keys = -1, False, 0
             self._note_progress()
@@ -207,7 +210,7 @@ class Source:
         data: bytes,
         sender: trio.MemorySendChannel[Batch],
     ) -> str:
-        """Read until the link is lost; returns the reason."""
+        """Read until the link is lost, and return the reason."""
         while True:
             if data:
                 was_done = stream.image_done
@@ -215,7 +218,7 @@ class Source:
                 if stream.image_done and not was_done:
                     for warning in stream.warnings:
                         self.say(f"warning: {self._name}: {warning}")
-                # Even without items: PING moves the offset, and the end is recognised by that.
+                # Send even an empty batch: it carries the offset and marks the end of the snapshot.
                 if stream.image_done or items:
                     done = stream.image_done
                     await sender.send(Batch(items, done, stream.offset if done else -1, self.resyncs))
@@ -228,13 +231,13 @@ class Source:
                 return "it has closed the link"
 
     async def _acknowledge(self, connection: LinkStream) -> None:
-        """Tell the source regularly that we live, and how far we are."""
+        """Periodically send a keepalive or, after the snapshot, REPLCONF ACK with the applied offset."""
         try:
             while True:
                 await connection.send_all(self._sign_of_life())
                 await trio.sleep(ACK_INTERVAL_S)
         except trio.BrokenResourceError:
-            # The reader notices it as well, and reports it.
+            # The reading task detects and reports the broken link.
             return
 
     def _sign_of_life(self) -> bytes:
@@ -246,7 +249,7 @@ class Source:
 
 
 def _with_those_behind(batch: Batch, receiver: trio.MemoryReceiveChannel[Batch]) -> Batch:
-    """Add what has been read meanwhile: small batches would each take a round trip to the cluster."""
+    """Merge the batches that are already queued, to avoid one round trip per small batch."""
     while len(batch.items) < ITEMS_AT_ONCE and receiver.statistics().current_buffer_used:
         batch = batch.followed_by(receiver.receive_nowait())
     return batch

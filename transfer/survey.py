@@ -1,4 +1,4 @@
-"""Examines both sides before an import, and finds out whether it can begin at all."""
+"""Preflight checks of the source and the target before an import."""
 
 from collections.abc import Mapping, Sequence
 
@@ -15,7 +15,9 @@ from pycluster.transfer.translation.translate import not_database_0
 
 @attrs.frozen(kw_only=True)
 class Survey:
-    """The source's primaries, the number of keys on either side, and how many keys the target has evicted."""
+    """The preflight result: the source's primaries, both sides' key counts, and the target's eviction
+    count.
+    """
 
     primaries: tuple[Address, ...]
     has_slots: bool
@@ -25,15 +27,16 @@ class Survey:
 
 
 async def survey(source: AsyncCluster[bytes], target: AsyncCluster[bytes], *, replace: bool) -> Survey:
-    """Examine both sides.
+    """Check that the import is possible, and record the initial state of both sides.
 
     Args:
-        source: Has the data.
-        target: Will get the data.
-        replace: Whether the target may have data already.
+        source: A client for the source.
+        target: A client for the target.
+        replace: Whether the target may already have data.
+
     Raises:
-        SourceError: its data cannot be moved into a cluster, or it is not a current primary.
-        TargetError: it has data already, or is the source itself.
+        SourceError: the source's data cannot be stored in a cluster, or the source is not a current primary.
+        TargetError: the target already has data, or is the source itself.
     """
     primaries = source.primaries
     run_ids: set[str | None] = set()
@@ -74,7 +77,9 @@ async def survey(source: AsyncCluster[bytes], target: AsyncCluster[bytes], *, re
 
 
 async def check_followed(source: AsyncCluster[bytes], primaries: Sequence[Address]) -> None:
-    """Check that no other node of a cluster has keys than these; raises SourceError, ClusterError."""
+    """Check that no node other than `primaries` holds keys of the source. Raises SourceError or
+    ClusterError.
+    """
     holdings = [
         Holding.parse(await source.execute("CLUSTER", "NODES", node=each), each) for each in primaries
     ]
@@ -98,7 +103,7 @@ async def check_followed(source: AsyncCluster[bytes], primaries: Sequence[Addres
 
 
 async def check_evictions(target: AsyncCluster[bytes], found: Survey) -> None:
-    """Check that the cluster has not evicted any of the copied keys; raises TargetError."""
+    """Raise TargetError if the target has evicted keys since the preflight check."""
     try:
         evicted = await _count_evicted(target) - found.target_evicted
     except ClusterError as exc:
@@ -114,7 +119,7 @@ async def _count_evicted(target: AsyncCluster[bytes]) -> int:
 
 
 async def info(cluster: AsyncCluster[bytes], node: Address, section: str = "default") -> Mapping[str, str]:
-    """The fields of a section of a node's INFO; raises ClusterError."""
+    """Return the fields of one section of a node's INFO. Raises ClusterError."""
     reply: bytes | str = await cluster.execute("INFO", section, node=node)
     text = reply.decode("utf-8", "replace") if isinstance(reply, bytes) else reply
     lines = (line.partition(":") for line in lines_of(text))
@@ -122,7 +127,7 @@ async def info(cluster: AsyncCluster[bytes], node: Address, section: str = "defa
 
 
 async def count_keys(cluster: AsyncCluster[bytes]) -> int:
-    """The number of keys of all primaries; raises ClusterError."""
+    """Return the total key count of all primaries. Raises ClusterError."""
     replies = await cluster.execute_all("DBSIZE")
     for reply in replies.values():
         if isinstance(reply, Exception):

@@ -1,4 +1,4 @@
-"""Reads parts of values from both sides for a comparison; no large value is read whole."""
+"""Reads bounded samples of values from both sides for comparison. Large values are never read in full."""
 
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
@@ -8,25 +8,27 @@ import attrs
 from pycluster.client import AsyncCluster, ResponseError
 
 ELEMENTS_MAX = 100
-"""About how many elements of a collection are compared, so that a large one takes no longer."""
+"""The approximate number of elements compared per collection, which bounds the cost of large ones."""
 STRING_BYTES_MAX = 64 * 1024
 EXPIRY_SLACK_MS = 5_000
-"""A key that expires this soon may be gone on one side already, as clocks differ."""
+"""A key that expires within this time may already be gone on one side because of clock skew."""
 TIMEOUT_S = 60.0
-"""Whatever cuts a link also cuts these connections, and it is made again."""
+"""Generous, because a network failure that breaks the replication link also forces these connections to
+reconnect.
+"""
 
 Command = tuple[str | int | bytes, ...]
 
 
 @attrs.frozen
 class Look:
-    """What was read of a key.
+    """A sample of one key's value.
 
     Attributes:
-        kind: Its type in Redis's words; ``none`` if there is no such key.
-        ttl_ms: How long it has to live; negative if for ever.
-        size: The length of its value; None if ``part`` says everything.
-        part: The elements that were read; in hashes by their fields.
+        kind: The type as TYPE reports it, or ``none`` if the key does not exist.
+        ttl_ms: The remaining TTL, or negative if the key does not expire.
+        size: The length of the value, or None if ``part`` is the complete value.
+        part: The sampled elements. For a hash, a dict by field.
     """
 
     kind: str
@@ -35,7 +37,7 @@ class Look:
     part: Any = None
 
     def is_like(self, other: "Look") -> bool:
-        """Whether both sides may have the same value."""
+        """Return whether the two samples are consistent with equal values."""
         if self.kind == other.kind:
             expire = (self.ttl_ms < 0) == (other.ttl_ms < 0)
             return expire and (self.size, self.part) == (other.size, other.part)
@@ -48,14 +50,14 @@ def _as_it_is(reply: Any) -> Any:
 
 
 def _pairs(reply: Any) -> Any:
-    """Members and scores, which are pairs in RESP3 and one list in RESP2."""
+    """Normalize members and scores, which are pairs in RESP3 and a flat list in RESP2."""
     if reply and not isinstance(reply[0], (list, tuple)):
         reply = list(zip(reply[::2], reply[1::2], strict=True))
     return [(member, float(score)) for member, score in reply]
 
 
 def _fields(reply: Any) -> Any:
-    """Fields and values, which are a map in RESP3 and one list in RESP2."""
+    """Convert a RESP3 map, or its flat RESP2 form, to a dict."""
     return reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2], strict=True))
 
 
@@ -65,10 +67,11 @@ def _members(reply: Any) -> Any:
 
 @attrs.frozen
 class _Reading:
-    """How values of one type are read.
+    """The commands that sample values of one type.
 
-    Elements without an order are found by a scan on one side. If that finds all of them, all are read on the
-    other side, without the length, which would count expired fields. Otherwise they are asked for by name.
+    Unordered collections are scanned on the first side. If the scan returns all elements, the other side is
+    read in full and lengths are not compared, because they would include expired fields. Otherwise the
+    scanned elements are looked up by name.
     """
 
     size: str
@@ -78,7 +81,7 @@ class _Reading:
     by_name: str = ""
 
     def again(self, key: bytes, like: Look) -> Command:
-        """The command that reads the same parts on the other side."""
+        """Return the command that samples the same elements as `like` on the other side."""
         if not self.whole or not like.part:
             return self.first(key)
         return (self.whole, key) if like.size is None else (self.by_name, key, *like.part)
@@ -96,12 +99,12 @@ _READINGS = {
         "SCARD", lambda key: ("SSCAN", key, 0, "COUNT", ELEMENTS_MAX), _members, "SMEMBERS", "SMISMEMBER"
     ),
 }
-# Values that cannot be read here: only their type is compared.
+# For unsupported types, only the type is compared.
 _OTHER = _Reading("", lambda key: ("TYPE", key))
 
 
 async def look(cluster: AsyncCluster[bytes], keys: Sequence[bytes]) -> list[Look]:
-    """Read keys; raises ClusterError."""
+    """Sample the values of `keys`. Raises ClusterError."""
     kinds = [_text(kind) for kind in await ask(cluster, [("TYPE", key) for key in keys])]
     return await _read(cluster, [(key, Look(kind)) for key, kind in zip(keys, kinds, strict=True)])
 
@@ -109,7 +112,7 @@ async def look(cluster: AsyncCluster[bytes], keys: Sequence[bytes]) -> list[Look
 async def look_again(
     cluster: AsyncCluster[bytes], keys: Sequence[bytes], others: Sequence[Look]
 ) -> list[Look]:
-    """Read the same parts of the same keys as on the other side; raises ClusterError."""
+    """Sample the same elements that `others` sampled on the other side. Raises ClusterError."""
     return await _read(cluster, list(zip(keys, others, strict=True)))
 
 
@@ -151,7 +154,10 @@ def _text(word: bytes | str) -> str:
 async def ask(
     cluster: AsyncCluster[bytes], commands: Sequence[Command], *, raise_on_error: bool = True
 ) -> list[Any]:
-    """Send many commands; servers' errors are raised, or in place of the replies. Raises ClusterError."""
+    """Pipeline `commands` and return the replies. Raises ClusterError.
+
+    Error replies are raised, or returned in place if `raise_on_error` is false.
+    """
     pipeline = cluster.pipeline(raise_on_error=raise_on_error)
     for command in commands:
         pipeline.queue(*command)

@@ -1,4 +1,4 @@
-"""Finds the package `pycluster` in the folder of its client, where nothing else of it is installed."""
+"""Resolves the `pycluster` package to the client's directory when only the client is installed."""
 
 from pathlib import Path
 

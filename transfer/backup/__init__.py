@@ -1,14 +1,14 @@
-"""``pycluster backup`` and ``restore``: a cluster's data in files that Redis and Valkey read too.
+"""``pycluster backup`` and ``restore``: cluster backups as RDB files that Redis and Valkey can also read.
 
-A backup asks one node of each shard for an image (``image_link``): a replica that has everything, or else
-the primary (``origins``). The moment of an image is settled when the node begins it, and only those slots
-count in it that the shard owned before and after (``coverage``). So what has moved or failed meanwhile is
-copied from its new owner, and nothing is missing (``taking``). An open slot counts only together with a later
-image of the node that its keys go to, a *supplement*. Before and after an image begins,
-``transfer.freshness`` verifies that it belongs to the current primary's replication history. The files are
-written into a folder beside the final one, which is renamed at the end (``writing``).
+A backup requests a snapshot from one node of each shard (``image_link``): an up-to-date replica, or else the
+primary (``origins``). A snapshot's point in time is fixed when the node starts it, and it covers only the
+slots that the shard owned both before and after that point (``coverage``). Slots that migrated or failed over
+in the meantime are copied from their new owner, so none is missed (``taking``). A migrating (open) slot is
+covered only together with a later snapshot of the importing node, called a *supplement*. Before and after a
+snapshot starts, ``transfer.freshness`` verifies that it belongs to the current primary's replication history.
+The files are written to a temporary sibling directory, which is renamed at the end (``writing``).
 
-Before anything is restored, all files are compared with their digests (``reading``). ``restoring`` cuts
-them into keys with the engine's ``RdbSplitter`` and sends each to the node that has its slot now. Functions
-come before the keys, users and settings after them (``restore_run``).
+A restore first verifies the checksums of all files (``reading``). ``restoring`` splits them into keys with
+the engine's ``RdbSplitter`` and sends each key to the current owner of its slot. Functions are restored
+before the keys, users and settings after them (``restore_run``).
 """

@@ -8,13 +8,13 @@ from typing import IO, Self, cast
 from pycluster.transfer.backup.manifest import MANIFEST_NAME, BackupError
 
 ARCHIVE_ERRORS = (zipfile.BadZipFile, zlib.error, RuntimeError, ValueError)
-"""What `zipfile` raises for damaged, encrypted or unsupported archives."""
+"""The exceptions that `zipfile` raises for corrupt, encrypted or unsupported archives."""
 INDEX_BYTES_MAX = 8 << 20
-"""The limit for the central directory, which `zipfile` loads completely."""
+"""The size limit for the central directory, which `zipfile` loads into memory."""
 
 
 class Archive:
-    """The files of the one backup in a zip archive, at its top level or in a folder. A context manager.
+    """A context manager for a zip archive that contains one backup, at the top level or in a folder.
 
     Raises:
         BackupError: The archive is unsupported, or does not contain exactly one backup.
@@ -24,7 +24,7 @@ class Archive:
     def __init__(self, file: IO[bytes]) -> None:
         self._zip = zipfile.ZipFile(cast("IO[bytes]", _BoundedReads(file)))
         entries = self._zip.filelist
-        # With any other method, `zipfile` does not limit the memory that one read may take.
+        # With other compression methods, `zipfile` does not bound the memory used by one read.
         if any(each.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED) for each in entries):
             raise BackupError("its files use a compression other than deflate: unpack it first (`unzip`)")
         manifests = {each.filename for each in entries if each.filename.rpartition("/")[2] == MANIFEST_NAME}
@@ -48,7 +48,9 @@ class Archive:
 
 
 class _BoundedReads(io.RawIOBase):
-    """A seekable file that refuses one very large read. `zipfile` makes that only for the index."""
+    """A seekable file wrapper that rejects very large reads, which `zipfile` only makes for the central
+    directory.
+    """
 
     def __init__(self, file: IO[bytes]) -> None:
         self._file = file

@@ -1,4 +1,4 @@
-"""``pycluster backup``: all of a cluster, while clients work, into a folder or a stream."""
+"""``pycluster backup``: writes an online backup of a cluster to a folder or a stream."""
 
 import os
 import signal
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 STREAM = "-"
 TIMEOUT_S = 10.0
-"""A server that begins to copy itself may be slow to answer."""
+"""A server may be slow to reply while it starts a snapshot."""
 
 
 @click.command(cls=OnePlaceCommand)
@@ -53,10 +53,11 @@ TIMEOUT_S = 10.0
     help="File with the password for --from.  [default: what REDISCLI_AUTH says]",
 )
 def backup(*, place: str, path: Path, source: str | None, password_file: str | None) -> None:
-    """Back up a cluster while clients work.
+    """Back up a running cluster.
 
-    FOLDER is made, and has its name when all is in it; with - everything goes to standard output, for a pipe.
-    Keys are in dump files that Redis and Valkey read as well; users, functions and settings are kept too.
+    Clients are served throughout. FOLDER is created, and appears under that name only when the backup is
+    complete. Use - to write the backup to standard output instead. Keys are stored in RDB files that Redis
+    and Valkey can also read. Users, functions and settings are included.
     """
     from pycluster.client import ClusterError
     from pycluster.client.errors import UsageError
@@ -73,7 +74,7 @@ def backup(*, place: str, path: Path, source: str | None, password_file: str | N
             ends, facts, own = _cluster(path)
         else:
             ends, facts = {0: end_of_url(source, client_password(password_file))}, {}
-        # Whoever stops a service sends it; what is half done is removed then too.
+        # Treat SIGTERM from a service manager like Ctrl-C, so that the partial backup is removed.
         signal.signal(signal.SIGTERM, signal.default_int_handler)
         with StreamWriter(1) if place == STREAM else FolderWriter(Path(place)) as writer:
             manifest = _take(ends, facts, own, writer, name_of_end(ends[0]) if source else "")
@@ -88,7 +89,7 @@ def backup(*, place: str, path: Path, source: str | None, password_file: str | N
     except KeyboardInterrupt:
         click.echo("interrupted: no backup was made", err=True)
         if place == STREAM:
-            # A thread may wait for the reader of the stream, and Python would wait for the thread.
+            # A thread may be blocked writing to the stream, and a normal exit would wait for that thread.
             os._exit(130)
         raise
     keys = sum(data.keys for data in manifest.data)
@@ -99,8 +100,10 @@ def backup(*, place: str, path: Path, source: str | None, password_file: str | N
 
 
 def _cluster(path: Path) -> tuple[dict[int, End], dict[str, Any], Mapping[int, Mapping[str, Any]]]:
-    """Whom to ask, by plain port (0: the nodes with slots), what the cluster's directory tells, and what it
-    tells of each plain port."""
+    """Return the endpoints to back up, the cluster's manifest fields, and each plain port's manifest fields.
+
+    Endpoints are keyed by plain port. Port 0 stands for the sharded keyspace.
+    """
     from pycluster.transfer.backup.kept_settings import lasting_settings
 
     _directory, config = open_running_cluster(path)
@@ -126,7 +129,7 @@ def _take(
     writer: "BackupWriter",
     source: str,
 ) -> "Manifest":
-    """Write everything; returns what the backup says of itself."""
+    """Write the backup and return its manifest."""
     from pycluster.transfer.backup.manifest import Manifest
     from pycluster.transfer.backup.origins import settings_of, users_of
     from pycluster.transfer.backup.taking import Taking
@@ -141,7 +144,7 @@ def _take(
         known = {"source": source, "settings": facts.get("settings") or settings_of(first), **facts}
 
         def show(done_bytes: int, total_bytes: int) -> None:
-            # How long dump files will be, nobody knows before; in memory, the data takes about as much.
+            # The RDB size is not known in advance, so the data's memory usage serves as the estimate.
             progress.show(done_bytes >> 20, max(done_bytes, total_bytes) >> 20, "MiB, estimated")
 
         taking = Taking(writer, show)

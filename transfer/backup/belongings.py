@@ -1,4 +1,4 @@
-"""What a backup has beside keys, and its way into a cluster: functions and users."""
+"""Restores a backup's function libraries and ACL users into a cluster."""
 
 from collections.abc import Mapping, Sequence
 
@@ -9,12 +9,12 @@ from pycluster.transfer.backup.origins import functions_of
 from pycluster.transfer.errors import TargetError
 
 _UNTOUCHED = frozenset({"on", "nopass", "~*", "&*", "+@all", "sanitize-payload", "alldbs"})
-"""The rules of a default user that nobody has changed, in all servers' words."""
+"""The rules that an unmodified default user can have in any Redis or Valkey version."""
 _INVALID_RULE = "pycluster-dry-run"
 
 
 def wanted_functions(client: Cluster[bytes], functions: Mapping[str, str], *, replace: bool) -> list[str]:
-    """Names of the libraries that the target lacks, or has another version of that is to be replaced."""
+    """Return the names of libraries that the target lacks or, with `replace`, has in a different version."""
     there = functions_of(client) if functions else {}
     return [
         name for name, code in functions.items() if name not in there or (replace and there[name] != code)
@@ -22,7 +22,7 @@ def wanted_functions(client: Cluster[bytes], functions: Mapping[str, str], *, re
 
 
 def load_functions(client: Cluster[bytes], codes: Sequence[str]) -> None:
-    """Load libraries on all primaries, in place of those of the same name; raises TargetError."""
+    """Load libraries on all primaries, replacing any with the same name. Raises TargetError."""
     for code in codes:
         try:
             replies = client.execute_all(
@@ -36,10 +36,10 @@ def load_functions(client: Cluster[bytes], codes: Sequence[str]) -> None:
 
 
 def wanted_users(backup: Sequence[str], there: Sequence[str], *, replace: bool, is_new: bool) -> list[str]:
-    """The lines of users that the target lacks, or that are to be replaced, without ``user``.
+    """Return the ACL lines, without the ``user`` prefix, of the users to create or replace in the target.
 
-    A default user that nobody has changed counts as none: an open cluster that is restored into one with a
-    password does not open it. And unless the target ``is_new``, its default user stays: clients are using it.
+    An unmodified default user is ignored, so restoring a passwordless backup does not remove the target's
+    password. Unless the target ``is_new``, its default user is never changed, because clients are using it.
     """
     users = {user_name(line): line for line in _each(there)}
     kept = {name for name in users if not replace} | (set() if is_new else {DEFAULT_USER})
@@ -49,9 +49,10 @@ def wanted_users(backup: Sequence[str], there: Sequence[str], *, replace: bool, 
 
 
 def without_unknown_rules(client: Cluster[bytes], line: str) -> tuple[str, list[str]]:
-    """Remove the rules for commands that the target lacks from a user's line; also return those rules.
+    """Remove rules for commands unknown to the target from a user's line. Return the line and the removed
+    rules.
 
-    A rule that denies an unknown category stays: the target may have its commands in another category.
+    A rule that denies an unknown category is kept: the target may have those commands in another category.
     """
     name, *args = words_of(line)
     if not why_refused(client, name, args):
@@ -82,7 +83,7 @@ def why_refused(client: Cluster[bytes], name: str, rules: Sequence[str]) -> str:
 
 
 def set_users(client: Cluster[bytes], lines: Sequence[str]) -> bool:
-    """Have all servers know these users; returns whether they will after a restart. Raises TargetError."""
+    """Create or replace users on all nodes. Return whether they were persisted. Raises TargetError."""
     for line in lines:
         name, *rules = words_of(line)
         for reply in client.execute_all("ACL", "SETUSER", name, "reset", *rules, replicas=True).values():
@@ -96,7 +97,7 @@ def set_users(client: Cluster[bytes], lines: Sequence[str]) -> bool:
 
 
 def _each(lines: Sequence[str]) -> list[str]:
-    """Lines as settings have them, without an untouched default user."""
+    """Strip the ``user`` prefix from each line and drop an unmodified default user."""
     users = (line.removeprefix("user ") for line in lines)
     return [line for line in users if not _is_untouched(line)]
 

@@ -1,4 +1,4 @@
-"""Users and settings of a backup, given to the cluster of a directory as a later ``up`` would."""
+"""Applies a backup's users and settings to a local cluster, in the same way as rerunning ``up``."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -22,12 +22,14 @@ from pycluster.transfer.backup.kept_settings import Settings
 
 
 def check_change(path: Path, settings: Settings) -> None:
-    """See that the cluster can be changed, and take these; raises NotRunningError, InputError."""
+    """Check that the cluster is running and would accept these settings. Raises NotRunningError or
+    InputError.
+    """
     directory, config = open_cluster(path)
     options = settings.options()
     after = checked_change(directory, config, options)
     check_none_begins_to_evict(config, after, but=(*settings.restored_ports, *ports_to_keep(config, after)))
-    # `up` looks at these too, but only when the keys are restored, and never in a dry run.
+    # `up` runs these checks too, but only after the keys have been restored, and never in a dry run.
     options, _kept = keeping_jobs(directory, config, after, options)
     check_memory_shares(directory, config, options.applied_to(directory, config))
     if after.settings.get("maxclients") != config.settings.get("maxclients"):
@@ -39,11 +41,13 @@ def check_change(path: Path, settings: Settings) -> None:
 
 
 def before_and_after(path: Path, settings: Settings) -> tuple[ClusterConfig, ClusterConfig]:
-    """The cluster as it is, and as it will run with these settings; raises InputError."""
+    """Return the cluster's current configuration and the one with these settings applied. Raises
+    InputError.
+    """
     directory, config = open_cluster(path)
     options = settings.options()
     options, _kept = keeping_jobs(directory, config, options.applied_to(directory, config), options)
-    # What all hosts have in common hides what this one is given, and is changed too.
+    # Cluster-wide settings override this host's settings, so they are updated too.
     common = {
         name: attrs.evolve(each, value=options.settings.get(name, each.value))
         for name, each in config.common.items()
@@ -52,7 +56,7 @@ def before_and_after(path: Path, settings: Settings) -> tuple[ClusterConfig, Clu
 
 
 def has_user_file(path: Path) -> bool:
-    """Whether nodes have to be told of users one by one, as they have an ACL file."""
+    """Return whether the nodes use an ACL file, in which case users must be set on each node individually."""
     _directory, config = open_cluster(path)
     return bool(config.settings.get("aclfile"))
 
@@ -64,7 +68,8 @@ def stored_user(line: str) -> str:
 
 
 def give_users(path: Path, users: Sequence[str]) -> list[str]:
-    """Have all hosts know these users, as `acl set` does; returns lines on hosts that follow later.
+    """Set these users on all hosts, as `acl set` does. Return messages about hosts that will be updated
+    later.
 
     Raises SupervisorError.
     """
@@ -77,7 +82,7 @@ def change_cluster(path: Path, settings: Settings) -> None:
     """Apply these settings to the running cluster and print the changes.
 
     Raises:
-        InputError, SupervisorError: it cannot.
+        InputError, SupervisorError: the settings cannot be applied.
     """
     if settings.names:
         directory, _config = open_cluster(path)

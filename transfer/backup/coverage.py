@@ -1,7 +1,8 @@
-"""Of which slots an image has all keys, judged by looks at its shard before and after it began; no I/O.
+"""Determines which slots a snapshot fully covers, from the shard's state before and after it started. No I/O.
 
-The keys of an open slot are at two nodes, and go from its owner to the other one. So an image of the owner,
-and a *later* one of the other node, have all of them together, unless some went back in between.
+The keys of an open (migrating) slot are split between two nodes and move from the owner to the importing
+node. A snapshot of the owner plus a *later* snapshot of the importing node therefore contain all keys, unless
+some were migrated back in between.
 """
 
 from collections.abc import Mapping, Sequence
@@ -16,7 +17,7 @@ from pycluster.transfer.holding import Holding, Peer, slots_text
 
 @attrs.frozen(kw_only=True)
 class Traffic:
-    """How often one process of a node has sent keys by MIGRATE, and received one."""
+    """The MIGRATE (sent) and RESTORE-ASKING (received) call counts of one node incarnation."""
 
     run_id: str = ""
     sent: str = ""
@@ -24,7 +25,7 @@ class Traffic:
 
     @classmethod
     def of(cls, facts: Mapping[str, str]) -> Self:
-        """From the sections ``server`` and ``commandstats`` of INFO."""
+        """Build from the ``server`` and ``commandstats`` sections of INFO."""
         return cls(
             run_id=facts.get("run_id", ""),
             sent=facts.get("cmdstat_migrate", "").partition(",")[0],
@@ -32,13 +33,13 @@ class Traffic:
         )
 
     def has_kept_keys(self, before: "Traffic") -> bool:
-        """Whether no key has left the node since then."""
+        """Return whether the node has neither restarted nor migrated a key away since `before`."""
         return (self.run_id, self.sent) == (before.run_id, before.sent)
 
 
 @attrs.frozen
 class Look:
-    """A primary at one moment."""
+    """A primary's slots and migration counters at one point in time."""
 
     holding: Holding
     traffic: Traffic
@@ -46,7 +47,7 @@ class Look:
 
 @attrs.frozen
 class Opening:
-    """Open slots as bits, the node that has a part of their keys, and its traffic before any was copied."""
+    """A bitmap of migrating slots, the importing node, and its migration counters from before the copy."""
 
     slots: int
     peer: Peer
@@ -56,14 +57,14 @@ class Opening:
 
 @attrs.frozen(kw_only=True)
 class Image:
-    """A dump file that is written.
+    """A snapshot that has been written as an RDB file.
 
     Attributes:
-        part: what is said of it, if no slots count in it.
-        sizes: how many keys its shard had in the slots that it was taken for.
-        keys_total: how many in all.
-        slots: those that it has all keys of, or all that were asked for, as bits.
-        openings: slots that count in it once another node's keys are copied too.
+        part: its manifest entry, before any slots are attributed to it.
+        sizes: the shard's key count in each requested slot.
+        keys_total: the shard's total key count.
+        slots: a bitmap of the requested slots that it fully covers.
+        openings: migrating slots, which are covered once the importing node's keys are copied too.
     """
 
     part: Part
@@ -73,7 +74,7 @@ class Image:
     openings: Sequence[Opening] = ()
 
     def part_of(self, slots: int, open_slots: int = 0) -> Part:
-        """What is said of it if these slots count; of the open ones, another file has more keys."""
+        """Return the manifest entry for covering `slots`. Another file holds more keys for `open_slots`."""
         keys = self.part.keys + sum(count for slot, count in self.sizes.items() if slots >> slot & 1)
         return attrs.evolve(
             self.part,
@@ -85,12 +86,12 @@ class Image:
 
 
 def whole_slots(before: Look, after: Look) -> int:
-    """The slots that had all their keys at a primary for all the time between two looks, as bits."""
+    """Return a bitmap of the slots whose keys were all on the primary throughout the two observations."""
     return 0 if _may_have_come_back(before, after) else before.holding.whole & after.holding.whole
 
 
 def open_slots(before: Look, after: Look) -> dict[Peer, int]:
-    """The slots that were open for all that time, by the node that has their other keys."""
+    """Return the slots that were migrating at both observations, keyed by importing node."""
     return {
         peer: both
         for peer, slots in before.holding.leaving.items()
@@ -99,9 +100,9 @@ def open_slots(before: Look, after: Look) -> dict[Peer, int]:
 
 
 def _may_have_come_back(before: Look, after: Look) -> bool:
-    """Whether keys may have been away in between, though their slot looks as it did."""
+    """Return whether keys may have been migrated away and back, leaving the slot state unchanged."""
     old, new = before.traffic, after.traffic
     if old.run_id != new.run_id or (old.sent != new.sent and old.received != new.received):
         return True
-    # It has got slots, and has the same as before.
+    # A new epoch means that it gained slots. If its slots are the same as before, they left and came back.
     return before.holding.epoch != after.holding.epoch and before.holding.slots == after.holding.slots

@@ -6,7 +6,7 @@ from pycluster.node._engine import RdbSplitter
 from pycluster.transfer.backup.manifest import MANIFEST_BYTES_MAX, BackupError
 
 Record = tuple[int, bytes, int | None, bytes]
-"""Database, key, Unix time of its expiry in milliseconds, and its value as RESTORE takes it."""
+"""(database, key, expiry in Unix milliseconds or None, DUMP payload)."""
 
 
 class DumpFile:
@@ -33,7 +33,7 @@ class DumpFile:
 
     @property
     def warnings(self) -> list[str]:
-        """Messages about the module data that iteration has skipped."""
+        """Warnings about module data that was skipped during iteration."""
         return self._splitter.warnings
 
     def __iter__(self) -> Iterator[Record]:

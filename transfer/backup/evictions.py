@@ -1,4 +1,4 @@
-"""What the settings of a backup mean for keys that the target does not evict; does no I/O."""
+"""Checks whether a backup's settings would expose the target's keys to eviction. No I/O."""
 
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.node_settings import NOEVICTION, POLICY, policy_of, settings_of
@@ -7,13 +7,14 @@ _PROTECT = "eviction-protect"
 
 
 def why_exposed(before: ClusterConfig, after: ClusterConfig, port: int, running_policy: str = "") -> str:
-    """Why keys that are safe from eviction would not be any more, and what allows it; empty if they stay so.
+    """Return an error message if keys that are safe from eviction would become evictable, otherwise "".
 
     Args:
-        before: the cluster as it is.
-        after: with the settings of the backup.
-        port: a plain port; 0: the nodes with slots.
-        running_policy: what a primary has now, perhaps by CONFIG SET; empty: what the cluster says.
+        before: the current cluster configuration.
+        after: the configuration with the backup's settings applied.
+        port: a plain port, or 0 for the sharded keyspace.
+        running_policy: a primary's live policy, which CONFIG SET may have changed. Empty uses the configured
+            policy.
     """
     old, new = policy_of(before, port), policy_of(after, port)
     was_protected, protected = (_settings(each, port).get(_PROTECT, "").split() for each in (before, after))
@@ -34,7 +35,9 @@ def why_exposed(before: ClusterConfig, after: ClusterConfig, port: int, running_
 
 
 def changes_eviction(before: ClusterConfig, after: ClusterConfig, port: int) -> bool:
-    """Whether the nodes behind a port, or with 0 those with slots, get other rules about their memory."""
+    """Return whether the memory limit or eviction settings change for a plain port (0: the sharded
+    keyspace).
+    """
     old, new = _settings(before, port), _settings(after, port)
     return any(old.get(name) != new.get(name) for name in ("maxmemory", POLICY, _PROTECT))
 
@@ -44,7 +47,7 @@ def _settings(config: ClusterConfig, port: int) -> dict[str, str]:
 
 
 def _reach(policy: str) -> int:
-    """Which keys a policy evicts: 0 none, 1 those that expire, 2 all."""
+    """Rank the keys that a policy can evict: 0 for none, 1 for keys with a TTL, 2 for all."""
     if policy == NOEVICTION:
         return 0
     return 1 if policy.startswith("volatile") else 2

@@ -1,4 +1,4 @@
-"""A server's data as it was at one moment, received as a replica would receive it."""
+"""Receives a point-in-time snapshot from a server by acting as a replica."""
 
 import contextlib
 import os
@@ -14,7 +14,7 @@ from pycluster.transfer.errors import SourceError
 from pycluster.transfer.freshness import Position
 
 SILENCE_MAX_S = 60.0
-"""A server that says nothing for so long is gone: while it makes ready, it sends line breaks."""
+"""The read timeout. A live server sends newlines as keepalives while it prepares the snapshot."""
 RECEIVE_BYTES = 1024 * 1024
 LINE_BYTES_MAX = 4_096
 MARK_BYTES = 40
@@ -23,11 +23,11 @@ _LOGIN_WANTED = (b"-NOAUTH", b"-NOPERM", b"-WRONGPASS")
 
 
 class ImageLink:
-    """One image from one server; blocks, in a thread of its own. To be used as a context.
+    """A blocking connection that receives one snapshot, meant for a worker thread. A context manager.
 
     Args:
-        address: whose data it is.
-        options: how the server lets us in.
+        address: the server's address.
+        options: the credentials, TLS context and connect timeout.
 
     Attributes:
         position: The replication position of the snapshot, set by `begin`.
@@ -48,7 +48,7 @@ class ImageLink:
             raise self._error(exc.strerror or str(exc)) from exc
 
     def begin(self) -> None:
-        """Return when it is settled of which moment the image is; raises SourceError."""
+        """Request a full sync, and return once the snapshot's point in time is fixed. Raises SourceError."""
         try:
             self._introduce()
             self._socket.sendall(pack(("PSYNC", "?", "-1")))
@@ -59,10 +59,10 @@ class ImageLink:
         self.position = Position(reply[1].decode(), int(reply[2]))
 
     def copy_to(self, write: Callable[[memoryview], object]) -> None:
-        """Hand over the image, which is an RDB file, piece by piece; raises what ``write`` does.
+        """Pass the RDB snapshot to ``write`` in chunks. Exceptions from ``write`` propagate.
 
         Raises:
-            SourceError: the server has gone, or does not keep to the protocol.
+            SourceError: the connection was lost, or the server violated the protocol.
         """
         line = self._next_line()
         if line.startswith(b"$EOF:") and len(line) == 5 + MARK_BYTES:
@@ -73,14 +73,14 @@ class ImageLink:
             raise self._error(f"it announces its data with {_shown(line)}")
 
     def keep_alive(self) -> None:
-        """Show that we are there, though what we have received is written slowly."""
-        # Not by TLS: a connection that one thread reads, no other may write to.
+        """Send a keepalive so that the server does not time out the link while the output is slow."""
+        # Skipped with TLS: a TLS socket must not be written to while another thread is reading from it.
         if self._options.ssl_context is None:
             with contextlib.suppress(OSError):
                 self._socket.send(b"\n", socket.MSG_DONTWAIT)
 
     def abort(self) -> None:
-        """Have the thread that reads end with an error."""
+        """Shut down the socket so that the reading thread fails with an error."""
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
 
@@ -91,11 +91,11 @@ class ImageLink:
         self.close()
 
     def close(self) -> None:
-        """Let the server go."""
+        """Close the connection."""
         self._socket.close()
 
     def _introduce(self) -> None:
-        """Log in, and say that only the image is wanted; servers before Redis 7 do not know that word."""
+        """Authenticate and request only the snapshot. Servers before Redis 7 do not support ``rdb-only``."""
         words: list[tuple[str, ...]] = []
         if self._options.password is not None:
             user = (self._options.username,) if self._options.username else ()
@@ -110,7 +110,7 @@ class ImageLink:
                 raise self._error(f"it does not let us copy its data: {_shown(line)}")
 
     def _next_line(self) -> bytes:
-        """The next line with something in it."""
+        """Read the next non-empty line."""
         while True:
             line, found, rest = self._received.partition(b"\n")
             if found:
@@ -124,13 +124,15 @@ class ImageLink:
             self._received += view[: self._receive_into(view)]
 
     def _copy_to_mark(self, mark: bytes, write: Callable[[memoryview], object]) -> None:
-        """Hand over what comes before the mark. Nothing comes behind it until we say that we have it all."""
+        """Copy everything before the EOF marker. The server sends nothing after it until the replica
+        acknowledges.
+        """
         buffer = bytearray(RECEIVE_BYTES)
         view = memoryview(buffer)
         held = len(self._received)
         buffer[:held] = self._received
         while not buffer.endswith(mark, 0, held):
-            # What may be the beginning of the mark is kept back.
+            # Hold back the last bytes, which may be the start of the marker.
             ready = max(held - MARK_BYTES, 0)
             self._hand_over(view[:ready], write)
             buffer[: held - ready] = buffer[ready:held]
@@ -159,7 +161,8 @@ class ImageLink:
         if view:
             write(view)
             self.received_bytes += len(view)
-            # On a node's core, its clients would otherwise wait for the kernel's next tick, 4 ms or more.
+            # If this process shares a core with a node, the node's clients would otherwise wait for the next
+            # scheduler tick (4 ms or more).
             os.sched_yield()
 
     def _error(self, reason: str) -> SourceError:

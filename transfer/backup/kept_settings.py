@@ -1,4 +1,4 @@
-"""Which settings of a cluster a backup keeps, and which of them another one has to be given; does no I/O."""
+"""Selects the settings that a backup stores, and those that a restore must apply to the target. No I/O."""
 
 from collections.abc import Iterable, Mapping
 
@@ -19,10 +19,11 @@ _POLICY = "maxmemory-policy"
 
 @attrs.frozen(kw_only=True)
 class Settings:
-    """Settings as ``up`` takes them: of all nodes, the memory that these share, and those of plain ports.
+    """Settings to apply with ``up``: those for all nodes, the ``--cache`` size, and those of each plain port.
 
-    ``restored_ports`` get data of the backup, so its policy is theirs as well. ``staying`` are settings that
-    the cluster has already, and that `up` would change along with the others unless they are named.
+    ``restored_ports`` receive the backup's data, so the backup's eviction policy applies to them too.
+    ``staying`` are settings that already have the right value, but that `up` would change as a side effect
+    unless they are passed explicitly.
     """
 
     shared: Mapping[str, str] = attrs.field(factory=dict)
@@ -33,22 +34,24 @@ class Settings:
 
     @property
     def names(self) -> list[str]:
-        """What there is, for people."""
+        """The names of all settings to apply, for display."""
         own = [f"{name} of port {port}" for port, settings in self.by_port.items() for name in settings]
         return [*self.shared, *(["cache"] if self.cache else []), *own]
 
     def options(self) -> UpOptions:
-        """The options of an ``up`` that gives these."""
+        """Return the ``up`` options that apply these settings."""
         return UpOptions(
             settings={**self.staying, **self.shared}, cache=self.cache, port_settings=self.by_port
         )
 
 
 def lasting_settings(config: ClusterConfig) -> dict[str, str]:
-    """Settings that were given, by `up` or `config set`, and mean the same elsewhere."""
+    """Return the settings that were set explicitly, by `up` or `config set`, and are neither secret nor
+    host-specific.
+    """
     defaulted = {*config.defaulted} - config.common.keys()
     if "save" in config.common:
-        # Who asks for saves has asked for the rule for failed ones too.
+        # Configuring `save` implies the setting for failed saves, so it no longer counts as a default.
         defaulted.discard(STOP_WRITES)
     return {
         name: value
@@ -58,19 +61,21 @@ def lasting_settings(config: ClusterConfig) -> dict[str, str]:
 
 
 def _is_bound(name: str) -> bool:
-    """Whether a setting is about the files, addresses or certificates of one host."""
+    """Return whether a setting refers to one host's files, addresses or certificates."""
     return name.startswith(_BOUND_BEGINNINGS) or name.rpartition("-")[2] in _BOUND_LAST_WORDS
 
 
 def differing_settings(config: ClusterConfig, manifest: Manifest, data: Iterable[DataSet]) -> Settings:
-    """Those of a backup that the cluster lacks, or has with another value; ``data`` is what goes there."""
+    """Return the backup's settings that are missing or different in the cluster. ``data`` is what will be
+    restored.
+    """
     by_port = {
         each.plain_port: _differing(each.settings, config.port_settings.get(each.plain_port, {}))
         for each in data
         if each.plain_port
     }
     shared = _differing(manifest.settings, config.settings)
-    # A backup has both if `config set maxmemory` has overruled `--cache`.
+    # A backup has both if `config set maxmemory` overrode `--cache`.
     is_cache_wanted = manifest.cache not in ("", config.cache) and "maxmemory" not in manifest.settings
     followers = {STOP_WRITES: "save" in shared, _POLICY: is_cache_wanted}
     return Settings(
@@ -87,10 +92,10 @@ def differing_settings(config: ClusterConfig, manifest: Manifest, data: Iterable
 
 
 def describe_wanted(config: ClusterConfig, settings: Settings) -> list[str]:
-    """A line for each setting that would change, also along with another one."""
+    """Describe each setting that would change, including side effects, one line each."""
     options = settings.options()
     before, after = _named(config), _named(options.with_memory(config).with_settings(options.settings))
-    # What all hosts have in common hides what this one is given, and would be changed too.
+    # Cluster-wide settings override this host's settings, and would be changed too.
     after |= settings.shared
     return [
         f"{name} would be {after.get(name) or 'none'}"

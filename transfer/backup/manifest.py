@@ -1,4 +1,6 @@
-"""``backup.json``: what a backup is of, and what belongs to the data beside its keys; does no I/O."""
+"""``backup.json``: the manifest that describes a backup and holds its functions, users and settings. No
+I/O.
+"""
 
 import json
 import re
@@ -12,9 +14,9 @@ from pycluster.transfer.errors import TransferError
 
 MANIFEST_NAME = "backup.json"
 FORMAT = 1
-"""A version that can't be read by those before it has a higher number."""
+"""The manifest format version. Increment it when older releases can no longer read a backup."""
 MANIFEST_BYTES_MAX = 32 << 20
-"""Most of a manifest is the code of function libraries."""
+"""The size limit of a manifest, which consists mostly of function library code."""
 
 _FILE_NAME = re.compile(r"\w[\w.-]{0,254}", re.ASCII)
 _SLOT_RANGE = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?", re.ASCII)
@@ -22,24 +24,24 @@ _RELEASE = re.compile(r"[\w.+-]{1,40}", re.ASCII)
 
 
 class BackupError(TransferError):
-    """A backup cannot be written, or read."""
+    """A backup cannot be written or read."""
 
 
 @attrs.frozen(kw_only=True)
 class Part:
-    """One dump file, and what counts in it.
+    """The manifest entry for one RDB file.
 
     Attributes:
-        file: its name in the backup.
-        slots: those whose keys it has the data of, such as ``0-5460``; None: there are no slots.
-        open_slots: of these, those whose keys were being moved one by one: a supplement has the others.
-        is_supplement: it has keys that had left the owners of their slots; where both have one, the owner's
-            counts, as it did for clients.
-        keys: how many there were, about: clients went on.
-        databases: which had keys.
-        memory_bytes: what its data took in the server's memory; 0: not known.
-        size_bytes: the length of the file.
-        unix_ms: the moment that it is of.
+        file: the file name within the backup.
+        slots: the slots that it covers, such as ``0-5460``, or None for a server without slots.
+        open_slots: the subset of `slots` that was migrating. A supplement holds the rest of their keys.
+        is_supplement: whether it holds keys that had already migrated away from their slot's owner. If both
+            files contain a key, the owner's version wins, as it did for clients.
+        keys: the key count, approximate because clients kept writing.
+        databases: the non-empty databases.
+        memory_bytes: the data's memory usage on the server, or 0 if unknown.
+        size_bytes: the file size.
+        unix_ms: the time of the snapshot.
     """
 
     file: str
@@ -54,25 +56,25 @@ class Part:
 
     @property
     def slots_counting(self) -> frozenset[int] | None:
-        """Each of ``slots``."""
+        """``slots`` as a set of slot numbers."""
         return None if self.slots is None else _each_slot(self.slots)
 
     @property
     def slots_open(self) -> frozenset[int]:
-        """Each of ``open_slots``."""
+        """``open_slots`` as a set of slot numbers."""
         return _each_slot(self.open_slots)
 
 
 @attrs.frozen(kw_only=True)
 class DataSet:
-    """What clients see as one server or cluster.
+    """One keyspace, which clients see as a single server or cluster.
 
     Attributes:
-        plain_port: the one of a cluster that it was behind; 0: it was no such part of a cluster.
-        parts: its dump files.
-        functions: the code of libraries by their names, with undecodable bytes as surrogates.
-        settings: those that its plain port had of its own.
-        is_memcached: whether only memcached's clients used that port.
+        plain_port: the plain port that served it, or 0 if it was not behind a plain port.
+        parts: its RDB files.
+        functions: library code by library name, with undecodable bytes as surrogates.
+        settings: the plain port's own settings.
+        is_memcached: whether the port served only memcached clients.
     """
 
     plain_port: int = 0
@@ -83,31 +85,31 @@ class DataSet:
 
     @property
     def name(self) -> str:
-        """How people name it: ``slots``, or its plain port."""
+        """The name shown to users: ``slots``, or the plain port."""
         return str(self.plain_port) if self.plain_port else "slots"
 
     @property
     def keys(self) -> int:
-        """How many keys there were, about."""
+        """The approximate key count."""
         return sum(part.keys for part in self.parts)
 
     @property
     def is_empty(self) -> bool:
-        """Whether there was nothing that could be restored."""
+        """Whether it has neither keys nor functions."""
         return not (self.keys or self.functions)
 
 
 @attrs.frozen(kw_only=True)
 class Manifest:
-    """All that a backup says of itself.
+    """The contents of ``backup.json``.
 
     Attributes:
-        release: the version of pycluster that has made it.
-        unix_ms: when it was begun.
-        source: what it was made of, for people.
-        users: a line for each, as ACL LIST has them.
-        settings: of the cluster, by their names; without passwords and paths.
-        cache: the memory that its nodes shared on a host, as ``up --cache`` takes it; empty: none.
+        release: the pycluster version that created the backup.
+        unix_ms: the start time of the backup.
+        source: a human-readable name of the source.
+        users: one line per user, in ACL LIST format.
+        settings: the cluster's settings by name, without passwords and paths.
+        cache: the value of ``up --cache`` (the memory shared by a host's nodes), or "" if unset.
     """
 
     release: str
@@ -119,7 +121,7 @@ class Manifest:
     cache: str = ""
 
     def to_bytes(self) -> bytes:
-        """The text of the file; raises `BackupError` if it is too large to be read back."""
+        """Serialize to JSON. Raises `BackupError` if the result is too large to be read back."""
         fields = {"format": FORMAT, **attrs.asdict(self)}
         text = (json.dumps(fields, indent=2) + "\n").encode()
         if len(text) > MANIFEST_BYTES_MAX:
@@ -128,7 +130,7 @@ class Manifest:
 
     @classmethod
     def from_bytes(cls, text: bytes) -> Self:
-        """The reverse; raises BackupError, also for a backup that a later version has made."""
+        """Parse a manifest. Raises BackupError if it is invalid or has a newer format."""
         try:
             fields = _parse(json.loads(text), dict, "the top level")
             if _parse(fields.get("format"), int, "format") > FORMAT:
@@ -150,7 +152,7 @@ def _parse(value: Any, kind: Any, name: str) -> Any:
     """Convert a JSON value to the annotated type `kind`; raises `ValueError`, which names the field."""
     if attrs.has(kind):
         given = _parse(value, dict, name)
-        # Unknown fields are skipped: a later release may add some in the same format.
+        # Unknown fields are ignored: a later release may add fields without changing the format version.
         known = [each for each in attrs.fields(kind) if each.name in given or each.default is attrs.NOTHING]
         return kind(**{each.name: _parse(given.get(each.name), each.type, each.name) for each in known})
     if get_origin(kind) is tuple:

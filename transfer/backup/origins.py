@@ -1,4 +1,4 @@
-"""Who has the data that is backed up: owners of slots, replicas that count, functions, users, settings."""
+"""Queries the source of a backup for slot owners, up-to-date replicas, functions, users and settings."""
 
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -19,12 +19,14 @@ from pycluster.transfer.freshness import Position, Verifier, online_replicas
 from pycluster.transfer.holding import Holding, Peer
 
 REPLICA_WAIT_MS = 1_000
-"""How long a replica may take to have what its primary had when it was asked."""
+"""How long to wait for a replica to catch up to its primary's position."""
 LOOK_S = 0.01
 KEYS_COMPARED_MAX = 1_000
-"""If a node imports more keys of a slot than these, they are not taken for copies of its owner's."""
+"""If a node has imported more keys of a slot than this, they are not compared with the owner's and count as
+stray.
+"""
 ALL_SLOTS = (1 << SLOT_COUNT) - 1
-"""As bits; what a server without slots has, too."""
+"""The bitmap of all slots. Also used for a server without slots."""
 SETTINGS = (
     "maxmemory",
     "maxmemory-policy",
@@ -33,14 +35,14 @@ SETTINGS = (
     "save",
     "notify-keyspace-events",
 )
-"""What is kept of the settings of servers that no directory tells of."""
+"""The settings to back up from a server given by URL, which has no cluster directory."""
 
 
 @attrs.frozen
 class Origin:
-    """A cluster, or a server without slots, and the plain port that it is behind, if it is.
+    """The cluster or standalone server being backed up, and its plain port if it has one.
 
-    A server without slots counts as the owner of all. Who asks raises ClusterError or SourceError.
+    A standalone server is treated as the owner of all slots. Methods raise ClusterError or SourceError.
     """
 
     client: Cluster[bytes]
@@ -49,29 +51,32 @@ class Origin:
     has_slots: bool = False
 
     def owners(self) -> dict[Address, int]:
-        """Primaries and their slots as bits, according to a node that is not cut off from the majority."""
+        """Return each primary's slot bitmap, as reported by a node that is in contact with a quorum."""
         self.verifier.check_quorum(self.client.primaries[0])
         return slot_owners(self.client) if self.has_slots else {self.client.primaries[0]: ALL_SLOTS}
 
     def look_before(self, primary: Address) -> Look:
-        """A primary at the beginning of a time: whatever moves after its slots were seen is counted later."""
+        """Observe a primary before a snapshot. Counters are read first, so no later migration is missed."""
         traffic = self.traffic(primary)
         return Look(self._holding(primary), traffic)
 
     def look_after(self, primary: Address) -> Look:
-        """The same at the end: whatever has moved before its slots were seen is counted."""
+        """Observe a primary after a snapshot has started. Counters are read last, so no earlier migration is
+        missed.
+        """
         return Look(self._holding(primary), self.traffic(primary))
 
     def traffic(self, primary: Address) -> Traffic:
-        """How often keys have left a primary one by one, and come."""
+        """Return a primary's counts of keys migrated out and in."""
         if not self.has_slots:
             return Traffic()
         return Traffic.of(info(self.client, primary, "commandstats", "server"))
 
     def strays(self, owner: Address, holding: Holding, slots: int) -> dict[Peer, int]:
-        """Of slots that are not open at their owner, those with keys that only an importing node has.
+        """Find slots that `owner` is not migrating, but for which an importing node has keys that the owner
+        lacks.
 
-        The owner does not know of such a node, so all primaries are asked.
+        The owner does not know about such a node, so all primaries are queried. Returns slot bitmaps by node.
         """
         found: dict[Peer, int] = {}
         for peer in holding.primaries if slots else ():
@@ -80,7 +85,8 @@ class Origin:
             try:
                 arriving = slots & self._holding(peer.address).arriving
             except ClusterError:
-                # Nothing says that it has keys of these slots, and it may have none at all.
+                # Skip an unreachable node: there is no sign that it has keys of these slots, and it may be
+                # empty.
                 continue
             for slot, count in keys_by_slot(self.client, peer.address, arriving).items() if arriving else ():
                 if count > KEYS_COMPARED_MAX or (count and self._lacks_keys(owner, peer.address, slot)):
@@ -88,7 +94,7 @@ class Origin:
         return found
 
     def file_stem(self, slots: int) -> str:
-        """What the dump of these slots is called, without its suffix."""
+        """Return the RDB file name for these slots, without its extension."""
         if not self.has_slots:
             return f"port-{self.plain_port}" if self.plain_port else "server"
         ranges = ranges_of(slots)
@@ -99,21 +105,23 @@ class Origin:
         return bool(keys) and int(self.client.execute("EXISTS", *keys, node=owner)) < len(keys)
 
     def _holding(self, primary: Address) -> Holding:
-        """A primary is the first to know when a slot has left it, and only it says which are open."""
+        """Query the primary itself: it is the first to know that it lost a slot, and only it reports its open
+        slots.
+        """
         if not self.has_slots:
             return Holding(slots=ALL_SLOTS)
         return Holding.parse(self.client.execute("CLUSTER", "NODES", node=primary), primary)
 
 
 def info(client: Cluster[bytes], node: Address, *sections: str) -> Mapping[str, str]:
-    """The fields of a node's INFO; raises ClusterError."""
-    # Servers before Redis 7 take one section at a time.
+    """Return the fields of a node's INFO. Raises ClusterError."""
+    # Servers before Redis 7 accept only one section per call.
     texts: list[bytes] = [client.execute("INFO", section, node=node) for section in sections]
     return info_fields(b"".join(texts).decode("utf-8", "replace"))
 
 
 def slot_owners(client: Cluster[bytes]) -> dict[Address, int]:
-    """Each primary's slots as bits, as a node knows them; raises ClusterError."""
+    """Return each primary's slot bitmap, from one node's CLUSTER SLOTS. Raises ClusterError."""
     asked = client.primaries[0]
     owners: dict[Address, int] = {}
     for start, end, (host, port, *_), *_replicas in client.execute("CLUSTER", "SLOTS", node=asked):
@@ -124,9 +132,9 @@ def slot_owners(client: Cluster[bytes]) -> dict[Address, int]:
 
 
 def whole_copies(client: Cluster[bytes], source: Address, position: Position) -> Iterator[Address]:
-    """Yield the nodes that have reached `position`; raises `ClusterError`.
+    """Yield nodes that have reached `position`. Raises `ClusterError`.
 
-    One replica of `source` comes first, to spare the primary's clients the work, then `source` itself.
+    One replica of `source` comes first, to keep the load off the primary, then `source` itself.
     """
     facts = info(client, source, "replication")
     deadline_ms = clock.monotonic_ms() + REPLICA_WAIT_MS
@@ -134,7 +142,7 @@ def whole_copies(client: Cluster[bytes], source: Address, position: Position) ->
         try:
             has_reached = _wait_for(client, address, position, deadline_ms)
         except ClusterError:
-            # It may be out of reach from here, or have ended.
+            # The replica may be unreachable from here, or down.
             continue
         if has_reached:
             yield address
@@ -156,7 +164,7 @@ def _wait_for(client: Cluster[bytes], replica: Address, position: Position, dead
 
 
 def keys_by_database(facts: Mapping[str, str]) -> dict[int, int]:
-    """How many keys a node has in each database that has any, from INFO keyspace."""
+    """Return the key count of each non-empty database, from INFO keyspace."""
     return {
         int(name[2:]): int(text.partition(",")[0].removeprefix("keys="))
         for name, text in facts.items()
@@ -166,7 +174,7 @@ def keys_by_database(facts: Mapping[str, str]) -> dict[int, int]:
 
 @attrs.frozen(eq=False)
 class _SlotSizes(Operation[list[int]]):
-    """How many keys a node has in each of these slots."""
+    """Counts a node's keys in each of the given slots."""
 
     node: Address
     slots: Sequence[int]
@@ -182,13 +190,13 @@ class _SlotSizes(Operation[list[int]]):
 
 
 def keys_by_slot(client: Cluster[bytes], primary: Address, slots: int) -> dict[int, int]:
-    """How many keys a primary has in each of these slots, which are bits; raises ClusterError."""
+    """Return a primary's key count for each slot in the bitmap `slots`. Raises ClusterError."""
     wanted = [slot for slot in range(SLOT_COUNT) if slots >> slot & 1]
     return dict(zip(wanted, client.run(_SlotSizes(primary, wanted)), strict=True))
 
 
 def functions_of(client: Cluster[bytes]) -> dict[str, str]:
-    """The code of libraries by their names; raises SourceError, ClusterError."""
+    """Return the code of each function library by name. Raises SourceError or ClusterError."""
     try:
         libraries = client.execute("FUNCTION", "LIST", "WITHCODE", node=client.primaries[0])
     except ResponseError as exc:
@@ -201,7 +209,7 @@ def functions_of(client: Cluster[bytes]) -> dict[str, str]:
 
 
 def users_of(client: Cluster[bytes]) -> tuple[str, ...]:
-    """A line for each user; raises SourceError, ClusterError."""
+    """Return the ACL LIST line of each user. Raises SourceError or ClusterError."""
     try:
         return tuple(map(_text, client.execute("ACL", "LIST", node=client.primaries[0])))
     except ResponseError as exc:
@@ -209,20 +217,20 @@ def users_of(client: Cluster[bytes]) -> tuple[str, ...]:
 
 
 def settings_of(client: Cluster[bytes]) -> dict[str, str]:
-    """Settings that matter to the data, as far as the server tells them; raises ClusterError."""
+    """Return those of `SETTINGS` that the server exposes. Raises ClusterError."""
     settings: dict[str, str] = {}
     for name in SETTINGS:
         try:
             reply = client.execute("CONFIG", "GET", name, node=client.primaries[0])
         except ResponseError:
-            # A provider's server may keep them to itself.
+            # Managed services may disable CONFIG GET.
             continue
         settings |= {_text(key): _text(value) for key, value in _pairs(reply).items()}
     return settings
 
 
 def _pairs(reply: Any) -> dict[bytes, Any]:
-    """A map, which older servers send as a list."""
+    """Convert a map reply, which older servers send as a flat list, to a dict."""
     return reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2], strict=True))
 
 

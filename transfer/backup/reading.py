@@ -23,12 +23,12 @@ from pycluster.transfer.backup.writing import SUMS_NAME
 
 PIECE_BYTES = 1024 * 1024
 SPOOL_FOLDER_DEFAULT = "/var/tmp"
-"""For large files; ``/tmp`` may be memory. ``TMPDIR`` names another one."""
+"""The default spool directory, since ``/tmp`` may be a tmpfs. ``TMPDIR`` overrides it."""
 _HEAD_BYTES = 16
 _DUMP_NAME = "the RDB file"
 _DATABASES_MAX = 65_536
 _EOF_MARK_BYTES = 40
-"""`redis-cli --rdb -` leaves the end mark of a diskless transfer after the RDB data."""
+"""`redis-cli --rdb -` leaves the EOF marker of a diskless transfer after the RDB data."""
 _COMPRESSORS = {
     b"\x1f\x8b": "gzip",
     b"\x28\xb5\x2f\xfd": "zstd",
@@ -36,14 +36,14 @@ _COMPRESSORS = {
     b"BZh": "bzip2",
     b"\x04\x22\x4d\x18": "lz4",
 }
-"""Programs by how their files begin."""
+"""Compression programs by magic number."""
 
 
 class Files(Protocol):
-    """The files of a backup."""
+    """Read access to the files of a backup."""
 
     def open(self, name: str) -> IO[bytes]:
-        """Raises KeyError or OSError if there is none of that name."""
+        """Open a file. Raises KeyError or OSError if it does not exist."""
 
 
 class _Folder:
@@ -52,22 +52,22 @@ class _Folder:
 
     def open(self, name: str) -> IO[bytes]:
         path = self._path / name
-        # A pipe or a device may never end.
+        # Reading a pipe or a device might never finish.
         if not stat.S_ISREG(path.stat().st_mode):
             raise BackupError(f"{name} is not a regular file")
         return path.open("rb", buffering=0)
 
 
 class Backup:
-    """A backup, all of whose files are known to be as they were written.
+    """An opened backup. Call `check` to verify its files.
 
     Attributes:
-        manifest: what it says of itself.
+        manifest: The parsed ``backup.json``.
         warnings: Messages about content that cannot be restored, possibly repeated.
     """
 
     def __init__(self, files: Files) -> None:
-        """Raises BackupError if it cannot be read by this version."""
+        """Load the manifest. Raises BackupError if this version cannot read it."""
         self._files = files
         self.warnings: list[str] = []
         self.manifest = self._load_manifest()
@@ -76,7 +76,9 @@ class Backup:
         return Manifest.from_bytes(self._read(MANIFEST_NAME))
 
     def check(self, show: Callable[[int], None] = lambda _done_bytes: None) -> None:
-        """Compare all files with their digests; ``show`` is told how far that is. Raises BackupError."""
+        """Verify the checksums of all files, passing the bytes read so far to ``show``. Raises
+        BackupError.
+        """
         sums = _parse_sums(self._read(SUMS_NAME))
         wanted = {MANIFEST_NAME, *(part.file for data in self.manifest.data for part in data.parts)}
         if missing := wanted - sums.keys():
@@ -98,7 +100,7 @@ class Backup:
         self.warnings.extend(dump.warnings)
 
     def pieces(self, name: str) -> Iterator[bytes]:
-        """A file's bytes; raises BackupError."""
+        """Yield a file's contents in chunks. Raises BackupError."""
         try:
             with self._files.open(name) as file:
                 while piece := file.read(PIECE_BYTES):
@@ -109,7 +111,7 @@ class Backup:
             raise BackupError(f"{name} cannot be read: {exc}") from exc
 
     def _read(self, name: str) -> bytes:
-        """Read the manifest or the digests into memory; raises `BackupError`."""
+        """Read the manifest or the checksum file into memory. Raises `BackupError`."""
         text = bytearray()
         for piece in self.pieces(name):
             text += piece
@@ -156,15 +158,15 @@ class _BareDump(Backup):
         return Manifest(release="", unix_ms=0, source=_DUMP_NAME, data=(data,))
 
     def check(self, show: Callable[[int], None] = lambda _done_bytes: None) -> None:
-        """There are no digests to compare: opening the file has verified its own checksum."""
+        """Do nothing: the RDB file's own checksum was verified when it was opened."""
 
 
 @contextmanager
 def open_backup(place: str, stream: BinaryIO) -> Iterator[Backup]:
-    """The backup in a folder or file, or in ``stream`` for ``-``.
+    """Open the backup in a folder or file, or read it from ``stream`` if the path is ``-``.
 
     Raises:
-        BackupError: there is none, or a stream cannot be kept.
+        BackupError: it is not a backup, or the stream cannot be spooled.
         OSError: it cannot be read.
     """
     path = Path(place)
@@ -196,7 +198,7 @@ def share_alive(backup: Backup, data: DataSet, unix_ms: float) -> float:
 
 
 def _kept(folder: str) -> IO[bytes]:
-    """A file that is gone when it is closed; raises BackupError."""
+    """Create an unnamed temporary file in `folder`. Raises BackupError."""
     try:
         return tempfile.TemporaryFile(dir=folder, buffering=0)
     except OSError as exc:
@@ -236,7 +238,7 @@ def _open_file(file: IO[bytes]) -> Iterator[Backup]:
 
 
 def _why_no_archive(head: bytes) -> str:
-    """What a file is that begins like this."""
+    """Explain why a file that starts with `head` is not a valid backup."""
     if not head:
         return "it is empty"
     if b"PK\x03\x04".startswith(head[:4]):
@@ -250,6 +252,6 @@ def _why_no_archive(head: bytes) -> str:
 
 
 def _parse_sums(text: bytes) -> Mapping[str, str]:
-    """Digests by names of files."""
+    """Parse a SHA256SUMS file into digests by file name."""
     lines = (line.split("  ", maxsplit=1) for line in text.decode("utf-8", "replace").splitlines())
     return {name: digest for digest, name in (line for line in lines if len(line) == 2)}

@@ -1,4 +1,4 @@
-"""``pycluster restore``: a backup's data into a cluster of any shape, or a single server."""
+"""``pycluster restore``: restores a backup into a cluster of any topology, or into a standalone server."""
 
 import signal
 import sys
@@ -66,10 +66,10 @@ def restore(
     settings: bool,
     is_dry: bool,
 ) -> None:
-    """Restore a backup, whole or in part.
+    """Restore all or part of a backup.
 
-    The target can be of any size, and clients can use it meanwhile. One that has data is refused without
-    --replace or --missing. The backup is checked before anything changes. FILE is a zip archive of a backup,
+    The target can have any number of shards and keeps serving clients. If it already has data, --replace or
+    --missing is required. The backup is verified before anything changes. FILE is a zip archive of a backup,
     or an RDB file.
     """
     from pycluster.client import ClusterError
@@ -85,7 +85,7 @@ def restore(
     if url is not None and (plain_port is not None or settings):
         raise InputError("--plain-port and --settings are for the cluster of --dir, not for --to")
     where = "standard input" if place == "-" else place
-    # Whoever stops a service sends it: what was restored is named then, too.
+    # Treat SIGTERM from a service manager like Ctrl-C, so that partial progress is reported.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         with open_backup(place, sys.stdin.buffer) as backup:
@@ -117,14 +117,16 @@ def restore(
 
 
 def _check(backup: "Backup") -> None:
-    """See that all of it is as it was written, before anything changes; raises BackupError."""
+    """Verify the backup's checksums before anything changes. Raises BackupError."""
     total_bytes = sum(part.size_bytes for data in backup.manifest.data for part in data.parts)
     with make_progress("checking") as progress:
         backup.check(lambda done_bytes: progress.show(done_bytes >> 20, total_bytes >> 20, "MiB"))
 
 
 def _restore(backup: "Backup", plan: "RestorePlan") -> None:
-    """Do it; if it ends half way, the error says how much is there."""
+    """Run the restore and print the result. If it fails partway, the error reports how many keys were
+    restored.
+    """
     from pycluster.client import ClusterError
     from pycluster.transfer.backup.restore_run import RestoreRun
     from pycluster.transfer.errors import TransferError
@@ -137,7 +139,7 @@ def _restore(backup: "Backup", plan: "RestorePlan") -> None:
         except (TransferError, ClusterError, SupervisorError, KeyboardInterrupt) as exc:
             counts = run.counts
             if isinstance(exc, SupervisorError) and not (counts.restored or counts.unconfirmed):
-                # Nothing had begun.
+                # No keys had been sent yet.
                 raise
             reason = "interrupted" if isinstance(exc, KeyboardInterrupt) else str(exc)
             done = "nothing was restored"

@@ -1,4 +1,4 @@
-"""One restoration from beginning to end: look, refuse what cannot be, restore, say what came of it."""
+"""Orchestrates a restore: inspect the target, run preflight checks, restore, and report the result."""
 
 import time
 from collections.abc import Callable, Sequence
@@ -44,23 +44,25 @@ from pycluster.transfer.errors import TargetError, TargetFullError, TransferErro
 from pycluster.transfer.freshness import verify_primaries
 
 REPEATS_MAX = 5
-"""How often keys are restored again because a server of the target has ended meanwhile."""
+"""The maximum number of rounds in which keys are restored again after a target node restarted or failed
+over.
+"""
 LOOK_AGAIN_S = 0.25
 LOOK_BRIEFLY_S = 2.0
 
 
 @attrs.frozen(kw_only=True)
 class RestorePlan:
-    """What is wanted.
+    """The options of a restore.
 
     Attributes:
-        places: what goes where.
-        path: the directory of the cluster that all goes to; None: it is known by its address alone.
-        patterns: only keys like one of these, and no functions and users; none: everything.
-        replace: what the target has of the same name is replaced.
-        missing: what the target has of the same name stays.
-        settings: the cluster gets those of the backup as well.
-        is_dry: nothing is changed.
+        places: each data set and its target endpoint.
+        path: the target's cluster directory, or None if the target was given by URL.
+        patterns: restore only matching keys, and no functions or users. Empty restores everything.
+        replace: overwrite what already exists in the target.
+        missing: keep what already exists in the target.
+        settings: also apply the backup's settings.
+        is_dry: report without changing anything.
     """
 
     places: Sequence[tuple[DataSet, End]]
@@ -74,24 +76,24 @@ class RestorePlan:
 
 @attrs.frozen
 class Place:
-    """A part of the backup, and what there is where it goes."""
+    """A data set, the connection to its target, and the target's state before the restore."""
 
     data: DataSet
     end: End
     client: Cluster[bytes]
     state: State
     functions: Sequence[str]
-    """Names of the libraries that are to be loaded."""
+    """The names of the function libraries to load."""
 
 
 class RestoreRun:
-    """One restoration.
+    """A single restore operation.
 
     Args:
-        backup: which has been checked.
-        plan: what is wanted.
-        say: called with each line on what has changed.
-        show: told how many keys are done, and of about how many.
+        backup: a verified backup.
+        plan: the restore options.
+        say: called with each line of the report.
+        show: called with the number of keys processed and the estimated total.
 
     Attributes:
         warnings: Messages that do not make the restore fail.
@@ -118,16 +120,16 @@ class RestoreRun:
 
     @property
     def counts(self) -> Counts:
-        """Keys that are done, also after an error."""
+        """The key counts so far. Also valid after an error."""
         return self._restoring.counts
 
     def run(self) -> None:
-        """Restore all that is wanted.
+        """Execute the plan.
 
         Raises:
-            InputError: the target has data, and it was not said what is to come of that; or the
-                settings are not possible, or would have it evict what it keeps now.
-            TransferError, ClusterError: it cannot be done, or has ended half way; ``counts`` says where.
+            InputError: the target has data and neither `replace` nor `missing` is set, or the settings are
+                invalid or would expose existing keys to eviction.
+            TransferError, ClusterError: the restore failed, possibly partway. ``counts`` has the progress.
         """
         plan = self._plan
         with ExitStack() as clients:
@@ -160,7 +162,7 @@ class RestoreRun:
 
     @property
     def refusal(self) -> str:
-        """Why the target lacks some keys or users after a complete run; empty if it has all of them."""
+        """Why the target lacks some keys or users after a completed run, or "" if nothing is missing."""
         problems = [*self._failures]
         if count := self.counts.refused:
             names = few(self._restoring.refusals)
@@ -171,7 +173,7 @@ class RestoreRun:
 
     @property
     def is_kept(self) -> bool:
-        """Whether the target has all that was restored, as far as can be known; for after an error."""
+        """Whether the target still appears to have all restored keys. Used after an error."""
         try:
             for place in self._places:
                 with connected("target", place.end, timeout_s=LOOK_BRIEFLY_S) as client:
@@ -183,7 +185,7 @@ class RestoreRun:
         return True
 
     def _restore_all(self, places: Sequence[Place]) -> list[Place]:
-        """Restore each data set that fits, and return those; raises `TargetFullError` if none fits."""
+        """Restore and return the data sets that fit. Raises `TargetFullError` if none fits."""
         plan, restored, failures = self._plan, [], []
         for place in places:
             try:
@@ -214,7 +216,9 @@ class RestoreRun:
         return f"{'port ' if place.data.plain_port else ''}{place.data.name}: {message}"
 
     def _restore(self, place: Place) -> None:
-        """Restore functions and keys, and again what was in the memory of a server that has ended since."""
+        """Restore functions and keys, then repeat for the slots whose primary restarted or failed over
+        meanwhile.
+        """
         load_functions(place.client, [place.data.functions[name] for name in place.functions])
         self._restoring.restore(place.data, place.end)
         before, evicted = place.state, 0
@@ -234,12 +238,12 @@ class RestoreRun:
         raise TargetError("servers of the target keep ending")
 
     def _look(self, clients: ExitStack, data: DataSet, end: End) -> Place:
-        """See what there is, and that the data may go there."""
+        """Connect to the target, read its state, and check that `data` may be restored there."""
         plan = self._plan
         client = clients.enter_context(connected("target", end, timeout_s=TIMEOUT_S))
         state = state_of(client)
         if plan.is_dry:
-            # A primary without a lease refuses writes, but a dry run only reads.
+            # A primary without a lease rejects writes, but a dry run only reads, so check explicitly.
             verify_primaries(client.options, client.primaries)
         check_fits(data, state)
         if state.keys and not (plan.replace or plan.missing):
@@ -278,7 +282,9 @@ class RestoreRun:
         return line
 
     def _has_data_elsewhere(self) -> bool:
-        """Whether another part of the cluster, which has the same users, is in use; raises ClusterError."""
+        """Return whether another keyspace of the cluster, which shares the same users, has keys. Raises
+        ClusterError.
+        """
         if self._plan.path is None:
             return False
         known = [end for _data, end in self._plan.places]
@@ -290,7 +296,7 @@ class RestoreRun:
         return False
 
     def _wanted_settings(self) -> Settings:
-        """Settings that are to change; those that differ otherwise are named."""
+        """Return the settings to apply. Without ``--settings``, only report the settings that differ."""
         if self._plan.path is None or (self._plan.patterns and not self._plan.settings):
             return Settings()
         data = [data for data, _end in self._plan.places]
@@ -305,10 +311,10 @@ class RestoreRun:
         return differing
 
     def _check_keys_stay(self, settings: Settings) -> list[int]:
-        """Raises InputError if settings would have a part of the cluster evict keys that it keeps now.
+        """Raise InputError if `settings` would make keys evictable that are currently safe from eviction.
 
-        Also with ``replace``, which leaves all keys that the backup lacks. Returns the parts that get other
-        rules about their memory, by plain port; 0: the nodes with slots.
+        This also applies with ``replace``, which keeps the keys that are not in the backup. Returns the plain
+        ports whose memory settings change, with 0 for the sharded keyspace.
         """
         path = self._plan.path
         if path is None or not settings.names:
@@ -322,15 +328,15 @@ class RestoreRun:
         return ports
 
     def _states(self, ports: Sequence[int]) -> dict[int, State]:
-        """What there is in these parts of the cluster; raises TransferError, ClusterError."""
+        """Return the state of these keyspaces by plain port. Raises TransferError or ClusterError."""
         if self._plan.path is None or not ports:
             return {}
-        # Read anew, as settings and users may have changed how to get in.
+        # Reload the endpoints: the new settings and users may have changed the credentials.
         ends = ends_by_port(self._plan.path)
         return {port: _state_when_up(ends[port]) for port in ports}
 
     def _change(self, client: Cluster[bytes], users: Sequence[str], settings: Settings) -> None:
-        """Set users and settings, after all else: who logs in may be another one then."""
+        """Apply users and settings. This runs last, because it may invalidate the current credentials."""
         path = self._plan.path
         if users and path is not None and not has_user_file(path):
             for line in give_users(path, users):
@@ -344,7 +350,7 @@ class RestoreRun:
 
     def _note_evictions(self, place: Place, evicted: int) -> None:
         if place.state.keys:
-            # The target may have lost keys that the backup does not have, which is a failure.
+            # The evicted keys may include existing keys that are not in the backup, so this is a failure.
             self._evicted += evicted
         elif evicted:
             warning = f"the target reached its maxmemory and evicted {counted(evicted, 'key')}"
@@ -356,7 +362,7 @@ def _too_full(evicted: int) -> str:
 
 
 def _state_when_up(end: End) -> State:
-    """What there is at the target, once all of its servers answer; raises TransferError, ClusterError."""
+    """Return the target's state, retrying until all servers respond. Raises TransferError or ClusterError."""
     deadline_ms = clock.monotonic_ms() + round(1_000 * TIMEOUT_S)
     while True:
         try:
@@ -369,7 +375,7 @@ def _state_when_up(end: End) -> State:
 
 
 def describe(counts: Counts, *, is_dry: bool) -> str:
-    """What has become of the keys, or would."""
+    """Summarize the key counts of a restore or dry run."""
     text = f"{counted(counts.restored, 'key')} {'would be ' if is_dry else ''}restored"
     if counts.replaced == 1:
         text += f",{'' if counts.restored == 1 else ' 1 of them'} in place of another"

@@ -1,4 +1,4 @@
-"""Restoring keys: dump files are cut into keys, which go to whoever has their slots now."""
+"""Restores keys: splits RDB files into keys and sends each to the current owner of its slot."""
 
 import threading
 from collections.abc import Callable, Iterator, Sequence
@@ -31,26 +31,26 @@ AT_ONCE_MAX = 4
 TIMEOUT_S = 60.0
 SHOW_INTERVAL_S = 0.25
 REFUSALS_MAX = 10
-"""So many keys of a dump file that are refused are remembered."""
+"""The maximum number of rejected keys to record per RDB file."""
 _UNKNOWN_VALUE = ("ERR DUMP payload version or checksum are wrong", "ERR Bad data format")
-"""What RESTORE says of a value of a type that the server is too old for; other keys may go in."""
+"""RESTORE's errors for a value type that the server is too old to know. They only affect that key."""
 
 Existing = Literal["kept", "replaced"]
-"""What happens to keys that the target has already."""
+"""How to treat keys that already exist in the target."""
 
 
 @attrs.define
 class Counts:
-    """Keys by what became of them; of a dry run, by what would.
+    """Key counts by outcome. In a dry run, by expected outcome.
 
     Attributes:
-        restored: are there now.
-        replaced: of these, were there before; only a dry run knows.
-        kept: were there, and stay as they are.
-        expired: their time is over.
-        others: are not wanted.
-        refused: have a value that the target does not know.
-        unconfirmed: were sent, but the target has not confirmed or refused them.
+        restored: written to the target.
+        replaced: restored keys that overwrote an existing key. Only counted in a dry run.
+        kept: already existed and were left unchanged.
+        expired: skipped because they had expired.
+        others: skipped because they match no pattern.
+        refused: rejected because the target does not support their value.
+        unconfirmed: sent, but neither acknowledged nor rejected.
     """
 
     restored: int = 0
@@ -66,18 +66,18 @@ class Counts:
 
     @property
     def done(self) -> int:
-        """All of them."""
+        """The total number of keys processed."""
         return self.restored + self.kept + self.expired + self.others + self.refused
 
 
 @attrs.frozen(kw_only=True)
 class Wish:
-    """What is to be restored, and how.
+    """Which keys to restore, and how.
 
     Attributes:
-        matches: true for keys that are wanted; None: all are.
-        existing: what happens to those that are there.
-        is_dry: nothing is changed.
+        matches: a predicate that selects keys, or None for all keys.
+        existing: how to treat keys that already exist.
+        is_dry: count without changing anything.
     """
 
     matches: Callable[[bytes], object] | None = None
@@ -86,12 +86,12 @@ class Wish:
 
 
 class Restoring:
-    """Restores the keys of a backup; blocks.
+    """Restores the keys of a backup. Blocking.
 
     Args:
-        backup: which has been checked.
-        wish: what is wanted.
-        show: told how many keys are done.
+        backup: a verified backup.
+        wish: which keys to restore, and how.
+        show: called with the number of keys processed.
     """
 
     def __init__(self, backup: Backup, wish: Wish, show: Callable[[int], None]) -> None:
@@ -104,28 +104,29 @@ class Restoring:
 
     @property
     def counts(self) -> Counts:
-        """How far it is, also after an error."""
+        """The key counts so far. Also valid after an error."""
         return sum((worker.counts for worker in self._workers), Counts())
 
     @property
     def refusals(self) -> list[str]:
-        """The first keys whose values the target does not know, with what it says."""
+        """The first keys whose values the target rejected, each with the error."""
         return [refusal for worker in self._workers for refusal in worker.refusals]
 
     @property
     def repeated(self) -> int:
-        """How many keys were restored once more."""
+        """The number of keys that were restored again after the target lost them."""
         return sum(worker.counts.restored for worker in self._repeating)
 
     def restore(self, data: DataSet, end: End, *, lost_slots: int = 0) -> None:
-        """Restore the keys of one data set there; or once more, those of slots that have lost some, as bits.
+        """Restore a data set's keys into `end`. If the bitmap `lost_slots` is set, restore only those slots
+        again.
 
         Raises:
-            TargetError: a server does not take a key; those before it are there.
-            BackupError: a dump file cannot be read.
-            ClusterError: the servers do not answer.
+            TargetError: the target rejected a key. Earlier keys remain restored.
+            BackupError: an RDB file cannot be read.
+            ClusterError: the target is not responding.
         """
-        # An earlier data set may have failed.
+        # Use a new event: a failure of an earlier data set may have set the old one.
         self._is_over = threading.Event()
         at_owners: set[bytes] = set()
         for are_supplements in (False, True):
@@ -155,19 +156,19 @@ class Restoring:
 
 @attrs.define
 class _PartWorker:
-    """Restores one dump file, in a thread of its own."""
+    """Restores one RDB file in a worker thread."""
 
     _backup: Backup
     _part: Part
     _lost_slots: int
     _at_owners: set[bytes]
-    """Keys of open slots that the dumps of their owners have; shared by all workers."""
+    """The keys of migrating slots that were found in the owners' snapshots. Shared by all workers."""
     _end: End
     _wish: Wish
     _is_over: threading.Event
     counts: Counts = attrs.field(factory=Counts)
     refusals: list[str] = attrs.field(factory=list)
-    """The first ones, with their reasons."""
+    """The first rejected keys, each with the error."""
     _clients: ExitStack = attrs.field(factory=ExitStack, init=False)
     _older_forms: OlderForms | None = attrs.field(default=None, init=False)
 
@@ -186,7 +187,7 @@ class _PartWorker:
                 self._send(client, batch)
 
     def _batches(self) -> Iterator[list[Record]]:
-        """The keys that are wanted, in portions of one database."""
+        """Yield the selected keys in batches. Each batch belongs to a single database."""
         batch: list[Record] = []
         size_bytes = 0
         for record in self._records():
@@ -210,7 +211,7 @@ class _PartWorker:
                 continue
             if slots is not None:
                 if (slot := key_slot(key)) not in slots:
-                    # It was on its way to or from another shard, and counts in another dump.
+                    # The key was migrating to or from another shard. Another RDB file covers its slot.
                     continue
                 if slot in open_slots:
                     self._at_owners.add(key)
@@ -224,7 +225,7 @@ class _PartWorker:
     def _send(self, client: Cluster[bytes], batch: Sequence[Record]) -> None:
         replies = self._ask(client, batch)
         if refused := [at for at, reply in enumerate(replies) if _is_unknown_value(reply)]:
-            # An old server may know the same value in an older form.
+            # An older server may accept the same value in an older encoding.
             if self._older_forms is None:
                 self._older_forms = self._clients.enter_context(OlderForms())
             values = self._older_forms.rewritten([batch[at][3] for at in refused])
@@ -240,24 +241,25 @@ class _PartWorker:
             raise problems[0]
 
     def _ask(self, client: Cluster[bytes], batch: Sequence[Record]) -> list[object]:
-        """What the target says to each key."""
+        """Send a batch and return the target's reply for each key."""
         pipeline = client.pipeline(raise_on_error=False)
         how = (b"ABSTTL", b"REPLACE") if self._wish.existing == "replaced" else (b"ABSTTL",)
         for _database, key, expiry_ms, value in batch:
             if self._wish.is_dry:
                 pipeline.run(Request((b"EXISTS", key), key, Access.READ))
             else:
-                # A repeat finds what the first one has restored, and leaves or replaces it.
+                # Safe to retry: a second RESTORE finds the key written by the first, and keeps or replaces
+                # it.
                 words = (b"RESTORE", key, b"%d" % (expiry_ms or 0), for_old_servers(value), *how)
                 pipeline.run(Request(words, key, Access.IDEMPOTENT))
-        # If the pipeline fails as a whole, its keys stay counted.
+        # If the entire pipeline fails, its keys remain counted as unconfirmed.
         self.counts.unconfirmed += len(batch)
         replies = list(pipeline.execute())
         self.counts.unconfirmed -= sum(not _is_outcome_unknown(reply) for reply in replies)
         return replies
 
     def _count(self, key: bytes, reply: object) -> Exception | None:
-        """Note what became of a key; returns why it ends the restoration, if it does."""
+        """Count the outcome for one key. Return the exception that should abort the restore, if any."""
         if isinstance(reply, ResponseError) and reply.code == "BUSYKEY":
             self.counts.kept += 1
         elif isinstance(reply, OutOfMemoryError):
@@ -291,7 +293,9 @@ def _is_unknown_value(reply: object) -> bool:
 
 
 def _slots_of(part: Part, lost_slots: int) -> frozenset[int] | None:
-    """The slots that count in a dump file, and of them only those that were lost, if any were; None: all."""
+    """Return the slots to restore from `part`, limited to `lost_slots` if that is set. None means all
+    slots.
+    """
     counting = part.slots_counting
     if lost_slots in (0, ALL_SLOTS):
         return counting

@@ -1,4 +1,4 @@
-"""Taking a backup: images of all shards side by side, or one after the other into a stream."""
+"""Takes a backup: snapshots of all shards, concurrently for a folder and sequentially for a stream."""
 
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -31,22 +31,26 @@ from pycluster.transfer.holding import CLOSE_THEM, Peer, slots_text
 T = TypeVar("T")
 
 AT_ONCE_MAX = 4
-"""Images that are taken side by side: while one is, its server keeps old values of what changes."""
+"""The maximum number of concurrent snapshots. During a snapshot, a server retains the old values of modified
+keys.
+"""
 ROUNDS_MAX = 20
 ROUND_PAUSE_S = 0.5
-"""Before what was lost or has moved is copied again: a new primary leads sooner."""
+"""The delay before retrying failed or migrated slots, long enough for a new primary to take over."""
 FRUITLESS_MS_MAX = 30_000
-"""Total time of rounds that copy no byte, after which the backup fails: timeouts make such rounds slow."""
+"""The backup fails once rounds without progress have taken this long in total. Timeouts make such rounds
+slow.
+"""
 SHOW_INTERVAL_S = 0.25
 ALIVE_INTERVAL_MS = 10_000
 
 
 class Taking:
-    """Takes images and writes them.
+    """Takes snapshots and writes them to a backup.
 
     Args:
-        writer: where to.
-        show: told how many bytes are copied, and about how many there are.
+        writer: the backup's destination.
+        show: called with the bytes copied and the estimated total.
     """
 
     def __init__(self, writer: BackupWriter, show: Callable[[int, int], None]) -> None:
@@ -59,17 +63,17 @@ class Taking:
 
     @property
     def copied_bytes(self) -> int:
-        """Of all images so far."""
+        """The bytes received so far, across all snapshots."""
         return sum(link.received_bytes for link in self._links)
 
     def take(self, client: Cluster[bytes], plain_port: int = 0) -> DataSet:
-        """Back up a cluster or a server; blocks.
+        """Back up a cluster or a standalone server. Blocking.
 
         Raises:
-            SourceError: it does not give all of its data.
-            BackupError: a stream was begun that cannot be completed.
-            OSError: it cannot be written.
-            ClusterError: no node answers.
+            SourceError: some of the data could not be copied.
+            BackupError: a snapshot failed partway through a stream, which cannot be rewound.
+            OSError: the backup cannot be written.
+            ClusterError: no node responds.
         """
         has_slots = info(client, client.primaries[0], "cluster").get("cluster_enabled") == "1"
         verify(client.options, lambda verifier: verifier.check_quorum(client.primaries[0]))
@@ -92,7 +96,9 @@ class Taking:
         raise self._problem or SourceError(f"nobody has slots {slots_text(missing)}, or they keep moving")
 
     def _round(self, origin: Origin, missing: int) -> tuple[list[Part], int]:
-        """Copy these slots once; returns the files, and the slots that they have all keys of."""
+        """Try once to copy the `missing` slots. Return the files written and the slots that they fully
+        cover.
+        """
         owners = self._try(origin.owners) or {}
         jobs = [
             partial(self._copy_owned, origin, owner, slots & missing)
@@ -100,7 +106,7 @@ class Taking:
             if slots & missing
         ]
         images = self._copy_all(jobs)
-        # Only now: a key that an owner's image lacks has arrived at the other node before.
+        # Snapshot the importing nodes last: a key missing from the owner's snapshot has arrived there by now.
         openings = [opening for image in images for opening in image.openings]
         arrived = self._copy_all([partial(self._copy_arrived, origin, opening) for opening in openings])
         completed = sum(image.slots for image in arrived)
@@ -113,7 +119,7 @@ class Taking:
         return parts, copied
 
     def _copy_all(self, jobs: Sequence[Callable[[], Image]]) -> list[Image]:
-        """The images of those jobs that succeed."""
+        """Run the jobs and return the snapshots of those that succeed."""
         pool = ThreadPoolExecutor(1 if self._writer.is_one_stream else AT_ONCE_MAX)
         futures = [pool.submit(self._try, job) for job in jobs]
         try:
@@ -122,11 +128,11 @@ class Taking:
         finally:
             for link in self._links:
                 link.abort()
-            # Who writes to a stream that nobody reads cannot be waited for.
+            # Do not wait for a thread that may be blocked writing to an unread stream.
             pool.shutdown(wait=not self._writer.is_one_stream, cancel_futures=True)
 
     def _watch(self, futures: Iterable[Future[Any]]) -> None:
-        """Return when all are done, or one has failed for good."""
+        """Report progress and send keepalives until all jobs are done or one fails fatally."""
         alive_ms = clock.monotonic_ms()
         while True:
             done, running = wait(futures, SHOW_INTERVAL_S, FIRST_EXCEPTION)
@@ -139,7 +145,7 @@ class Taking:
                     link.keep_alive()
 
     def _try(self, job: Callable[[], T]) -> T | None:
-        """Do a job, or note why it has to be tried again."""
+        """Run a job. On a retryable error, record the error and return None."""
         try:
             return job()
         except NoPermissionError:
@@ -149,7 +155,7 @@ class Taking:
             return None
 
     def _copy_owned(self, origin: Origin, primary: Address, slots: int) -> Image:
-        """Copy slots from their owner's shard; raises SourceError, ClusterError."""
+        """Snapshot `slots` from the shard that owns them. Raises SourceError or ClusterError."""
         before = origin.look_before(primary)
         openings = [
             opening
@@ -164,10 +170,11 @@ class Taking:
         if not (closed or openings):
             raise (self._problem or moved) if slots & before.holding.slots else moved
         with self._begin(origin, primary) as link:
-            # Before the look, so that no slot which counts has lost keys by then.
+            # Count keys before checking slot ownership, so that the counts of all covered slots are complete.
             sizes = keys_by_slot(origin.client, primary, slots) if origin.has_slots else {}
             after = origin.look_after(primary)
-            # What left before the image began may be gone there; its new owner is asked next.
+            # Slots that left before the snapshot started may be missing from it. The next round copies them
+            # from their new owner.
             whole, still_open = closed & whole_slots(before, after), open_slots(before, after)
             openings = [
                 attrs.evolve(opening, slots=both)
@@ -179,7 +186,7 @@ class Taking:
             return attrs.evolve(self._write(origin, link, wanted, sizes), slots=whole, openings=openings)
 
     def _opening(self, origin: Origin, peer: Peer, slots: int) -> Opening | None:
-        """Look at the node that keys of these slots go to, or note why they cannot be copied."""
+        """Read the counters of the node that is importing `slots`, or record the error and return None."""
         try:
             if peer.address is not None:
                 return Opening(slots, peer, peer.address, origin.traffic(peer.address))
@@ -189,7 +196,7 @@ class Taking:
         return None
 
     def _copy_arrived(self, origin: Origin, opening: Opening) -> Image:
-        """Copy the keys of open slots that have left their owner; raises SourceError."""
+        """Snapshot the importing node, for the keys that have already left the owner. Raises SourceError."""
         try:
             with self._begin(origin, opening.address) as link:
                 sizes = keys_by_slot(origin.client, opening.address, opening.slots)
@@ -209,7 +216,7 @@ class Taking:
     def _write(
         self, origin: Origin, link: ImageLink, slots: int, sizes: Mapping[int, int], ending: str = ""
     ) -> Image:
-        """Write an image that has begun, for the sake of these slots; raises SourceError, ClusterError."""
+        """Write a started snapshot to the file for `slots`. Raises SourceError or ClusterError."""
         unix_ms = clock.unix_ms()
         facts = info(origin.client, link.address, "memory", "keyspace")
         databases = keys_by_database(facts)
@@ -217,7 +224,7 @@ class Taking:
         self._expected_bytes += memory_bytes
         stem = origin.file_stem(slots) + ending
         while stem in self._names:
-            # An earlier round has one of the same slots, not all of which count there.
+            # An earlier round wrote a file with this name, but did not cover all of its slots.
             stem += "-again"
         name = f"{stem}.rdb"
         try:
@@ -230,7 +237,7 @@ class Taking:
         self._names.add(stem)
         part = Part(
             file=name,
-            # Only the first database of a cluster is counted by slots.
+            # In a cluster, database 0 is counted later, per slot.
             keys=sum(count for database, count in databases.items() if database or not origin.has_slots),
             databases=tuple(databases),
             memory_bytes=memory_bytes,
@@ -240,9 +247,9 @@ class Taking:
         return Image(part=part, sizes=sizes, keys_total=sum(databases.values()), slots=slots)
 
     def _begin(self, origin: Origin, source: Address) -> ImageLink:
-        """Start a snapshot that is verified to be current; raises `SourceError`, `ClusterError`.
+        """Start a snapshot that is verified to be current. Raises `SourceError` or `ClusterError`.
 
-        `source` is a primary, unless the user has named a replica of a standalone server.
+        `source` is a primary, unless the user specified a replica of a standalone server.
         """
         primary = source if origin.has_slots else origin.verifier.primary_of(source)
         current = origin.verifier.check_primary(primary)
@@ -261,7 +268,7 @@ class Taking:
         self._links.append(link)
         try:
             link.begin()
-            # A primary starts a new history when its first replica connects.
+            # A primary starts a new replication history when its first replica connects.
             is_new_history = address == primary and link.position.replication_id != current.replication_id
             if not (is_new_history or link.position.includes(current)):
                 raise StaleError(address, "its snapshot is older than the start of the backup")

@@ -1,4 +1,4 @@
-"""What there is where a backup goes: whether it has room, and whether it has lost what it was given."""
+"""Inspects a restore target: whether the data fits, and whether the target has lost restored keys."""
 
 import math
 from collections.abc import Callable, Mapping
@@ -15,19 +15,21 @@ TABLE_BYTES_PER_KEY = 8
 """The minimum size of a key's entry in the hash table, which `used_memory_dataset` does not include."""
 
 ESTIMATE_TOLERANCE = 1.05
-"""The estimate must exceed the free memory by this factor: the backup of a full server needs all of it."""
+"""The estimate must exceed the free memory by this factor, so that a full server's backup fits a target of
+the same size.
+"""
 
 COMMAND_BYTES_PER_KEY = 64
-"""What a replication backlog has of a RESTORE beside key and value, about."""
+"""The approximate replication backlog overhead of one RESTORE, in addition to the key and value."""
 
 
 @attrs.frozen
 class Memory:
-    """One server's memory, which holds keys for as long as it leads.
+    """One primary's dataset, for as long as that incarnation remains the primary.
 
     Attributes:
-        slots: as bits; a server without slots counts as the owner of all.
-        evicted: keys that have been, since it began.
+        slots: its slot bitmap. A standalone server is treated as the owner of all slots.
+        evicted: the number of keys evicted since the server started.
     """
 
     slots: int
@@ -36,15 +38,15 @@ class Memory:
 
 @attrs.frozen(kw_only=True)
 class State:
-    """What there is at the target.
+    """The target's state at one point in time.
 
     Attributes:
-        is_cluster: it has slots, and one database.
-        keys: in all databases.
-        room_bytes: what its memory limit leaves; None: there is none.
-        backlog_bytes: how much its replication backlogs grow at most, with what is written.
-        memories: where its keys are. A server that restarts or begins to lead has another name after it.
-        policies: by which its primaries evict.
+        is_cluster: whether it has slots, and therefore only one database.
+        keys: the key count across all databases.
+        room_bytes: the memory left below `maxmemory`, or None if there is no limit.
+        backlog_bytes: how much its replication backlogs can still grow with writes.
+        memories: its primaries by run ID and replication ID. The key changes on restart or promotion.
+        policies: the eviction policies of its primaries.
     """
 
     is_cluster: bool
@@ -55,14 +57,16 @@ class State:
     policies: frozenset[str] = frozenset()
 
     def lost_slots(self, before: "State") -> int:
-        """Slots whose keys were in a memory that is gone, as bits: the present one may lack some of them."""
+        """Return a bitmap of the slots whose primary restarted or changed since `before`, and so may have
+        lost keys.
+        """
         slots = 0
         for name in before.memories.keys() ^ self.memories.keys():
             slots |= (before.memories.get(name) or self.memories[name]).slots
         return slots
 
     def evicted_since(self, before: "State") -> int:
-        """How many keys were evicted, as far as the servers that are there now know."""
+        """Return the number of keys that the current primaries have evicted since `before`."""
         return sum(
             memory.evicted - (before.memories[name].evicted if name in before.memories else 0)
             for name, memory in self.memories.items()
@@ -70,7 +74,7 @@ class State:
 
 
 def state_of(client: Cluster[bytes]) -> State:
-    """Look at a target; raises ClusterError."""
+    """Query a target's state. Raises ClusterError."""
     is_cluster = info(client, client.primaries[0], "cluster").get("cluster_enabled") == "1"
     owners = slot_owners(client) if is_cluster else {client.primaries[0]: ALL_SLOTS}
     sections = ("server", "replication", "memory", "keyspace", "stats")
@@ -84,7 +88,7 @@ def state_of(client: Cluster[bytes]) -> State:
         backlog_bytes=sum(map(_backlog_left_bytes, facts.values())),
         policies=frozenset(each.get("maxmemory_policy", "") for each in facts.values()),
         memories={
-            # The second part changes when a replica is promoted, which may have less than its primary had.
+            # The replication ID changes when a replica is promoted, which may have lost the latest writes.
             f"{each.get('run_id')} {each.get('master_replid')}": Memory(
                 owners[node], int(each.get("evicted_keys", 0))
             )
@@ -94,14 +98,14 @@ def state_of(client: Cluster[bytes]) -> State:
 
 
 def _backlog_left_bytes(facts: Mapping[str, str]) -> int:
-    """How much a server's replication backlog can still grow."""
+    """Return how many bytes a server's replication backlog can still grow."""
     if facts.get("repl_backlog_active") != "1":
         return 0
     return max(int(facts.get("repl_backlog_size", 0)) - int(facts.get("mem_replication_backlog", 0)), 0)
 
 
 def check_fits(data: DataSet, state: State) -> None:
-    """See that a target can take the data at all; raises TargetError."""
+    """Raise TargetError if the data uses databases that the target does not have."""
     databases = {database for part in data.parts for database in part.databases}
     if state.is_cluster and (others := sorted(databases - {0})):
         raise TargetError(
@@ -138,13 +142,13 @@ def check_room(data: DataSet, state: State, share_alive: Callable[[float], float
 
 
 def _shortage(data: DataSet, state: State, share: float) -> str:
-    """Describe the memory that the fraction `share` of the data needs; empty if it may fit."""
+    """Describe the memory shortage for the fraction `share` of the data, or return "" if it may fit."""
     missing = max(round(data.keys * share) - state.keys, 0)
     if state.room_bytes is None or not missing:
         return ""
     data_bytes = sum(part.memory_bytes for part in data.parts) * missing // data.keys
     data_bytes += missing * TABLE_BYTES_PER_KEY
-    # Values are replicated as they stand in the dump file, each in a command.
+    # Each value is replicated in its RDB encoding, inside a RESTORE command.
     sent_bytes = sum(part.size_bytes for part in data.parts) * missing // data.keys
     backlog_bytes = min(state.backlog_bytes, sent_bytes + missing * COMMAND_BYTES_PER_KEY)
     if data_bytes + backlog_bytes <= state.room_bytes * ESTIMATE_TOLERANCE:

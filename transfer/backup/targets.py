@@ -1,4 +1,4 @@
-"""Where the data of a backup goes."""
+"""Maps the data sets of a backup to restore targets."""
 
 from collections.abc import Iterable, Sequence
 from pathlib import Path
@@ -14,7 +14,7 @@ from pycluster.transfer.ends import End, ends_by_port
 
 
 def chosen(data: Iterable[DataSet], only: Sequence[str]) -> list[DataSet]:
-    """What of a backup is meant, all without names; raises InputError if it has no data of one of them."""
+    """Return the data sets named in `only`, or all if it is empty. Raises InputError for an unknown name."""
     names = {each.name: each for each in data}
     for name in only:
         if name not in names:
@@ -23,9 +23,9 @@ def chosen(data: Iterable[DataSet], only: Sequence[str]) -> list[DataSet]:
 
 
 def places_in(path: Path, data: Sequence[DataSet], plain_port: int | None) -> list[tuple[DataSet, End]]:
-    """Where each goes in the cluster of a directory; what is empty needs no place.
+    """Pair each data set with its endpoint in the cluster at `path`. Empty data sets need no endpoint.
 
-    Raises InputError if there is no place for the others, or nothing to restore.
+    Raises InputError if a non-empty data set has no endpoint, or if there is nothing to restore.
     """
     _directory, config = open_running_cluster(path)
     if plain_port is not None:
@@ -42,7 +42,7 @@ def places_in(path: Path, data: Sequence[DataSet], plain_port: int | None) -> li
 
 
 def why_homeless(data: Sequence[DataSet], up: str) -> str:
-    """What to say of data for which a cluster has no place; ``up`` is the command that makes some."""
+    """Build the error for data sets that have no target in the cluster. ``up`` is the command to suggest."""
     if not all(each.plain_port for each in data):
         return "the backup has keys in slots, and this host has no node with slots"
     options = " ".join(
@@ -60,7 +60,7 @@ def why_homeless(data: Sequence[DataSet], up: str) -> str:
 
 
 def the_only(data: Sequence[DataSet], place: str) -> DataSet:
-    """What goes to one place; raises InputError if that could be several."""
+    """Return the single data set to restore into `place`. Raises InputError if there are several."""
     if len(data) > 1:
         names = listed([each.name for each in data])
         raise InputError(f"the backup has {names}: a single --only says which of them goes to {place}")

@@ -1,4 +1,4 @@
-"""Where a backup goes: a folder that has its name only when all is in it, or one stream."""
+"""Writes a backup to a folder, which gets its final name only when complete, or to a stream."""
 
 import contextlib
 import hashlib
@@ -19,7 +19,7 @@ from pycluster.supervisor.backups.schedule import PARTIAL_SUFFIX
 from pycluster.transfer.backup.manifest import MANIFEST_NAME, BackupError, Manifest
 
 SUMS_NAME = "SHA256SUMS"
-"""As ``sha256sum --check`` reads it."""
+"""The checksum file, in the format of ``sha256sum --check``."""
 RELEASE_EVERY_BYTES = 8 << 20
 _INNER_PARTIAL_NAME = "backup" + PARTIAL_SUFFIX
 _IGNORED_NAMES = (_INNER_PARTIAL_NAME, "lost+found")
@@ -27,37 +27,37 @@ _IGNORED_NAMES = (_INNER_PARTIAL_NAME, "lost+found")
 
 
 class Output(Protocol):
-    """What a file of a backup is written to."""
+    """The destination for one file of a backup."""
 
     def write(self, data: memoryview | bytes, /) -> object:
-        """Take all of this; raises OSError."""
+        """Write all of `data`. Raises OSError."""
 
 
 @attrs.define
 class HashedFile:
-    """Passes on what is written, and knows the digest of all that."""
+    """Wraps an output and computes the SHA-256 and size of everything written."""
 
     _output: Output
     bytes_count: int = 0
     _digest: "hashlib._Hash" = attrs.field(factory=hashlib.sha256)
 
     def write(self, data: memoryview | bytes) -> None:
-        """Write all of this; raises OSError."""
+        """Write all of `data`. Raises OSError."""
         self._digest.update(data)
         self._output.write(data)
         self.bytes_count += len(data)
 
     @property
     def digest(self) -> str:
-        """In hexadecimal digits."""
+        """The SHA-256 hex digest."""
         return self._digest.hexdigest()
 
 
 class BackupWriter(ABC):
-    """A backup that is being written.
+    """The base class for backup destinations.
 
     Attributes:
-        is_one_stream: files come one after the other, and none can be begun anew.
+        is_one_stream: whether files must be written one at a time and cannot be rewritten.
     """
 
     is_one_stream: bool
@@ -65,11 +65,11 @@ class BackupWriter(ABC):
     def __init__(self) -> None:
         self._digests: dict[str, str] = {}
         self.bytes_count = 0
-        """Of all files that are complete."""
+        """The total size of all completed files."""
 
     @contextmanager
     def file(self, name: str) -> Iterator[HashedFile]:
-        """A new file of the backup; raises OSError."""
+        """Create a file in the backup. Raises OSError."""
         with self._open(name) as output:
             hashed = HashedFile(output)
             yield hashed
@@ -77,7 +77,7 @@ class BackupWriter(ABC):
         self.bytes_count += hashed.bytes_count
 
     def finish(self, manifest: Manifest) -> None:
-        """Write what says what all is; then the backup is whole. Raises OSError, BackupError."""
+        """Write the manifest and checksums, and finalize the backup. Raises OSError or BackupError."""
         with self.file(MANIFEST_NAME) as file:
             file.write(manifest.to_bytes())
         sums = "".join(f"{digest}  {name}\n" for name, digest in sorted(self._digests.items()))
@@ -102,7 +102,7 @@ class FolderWriter(BackupWriter):
     is_one_stream = False
 
     def __init__(self, path: Path) -> None:
-        """Raises BackupError if there is something already, OSError if nothing can be written there."""
+        """Raise BackupError if `path` is already in use, or OSError if it is not writable."""
         super().__init__()
         is_symlink = path.is_symlink()
         if is_symlink and not _has_trusted_owner(path):
@@ -122,7 +122,7 @@ class FolderWriter(BackupWriter):
         try:
             with contextlib.suppress(FileNotFoundError), LockedFolder(self._partial) as leftover:
                 leftover.check_only_backup_files()
-                # Not reused: other users may have access to it.
+                # The leftover folder is not reused, because other users may have access to it.
                 leftover.remove()
             self._partial.mkdir(mode=0o700)
             self._folder = LockedFolder(self._partial)
@@ -153,7 +153,7 @@ class FolderWriter(BackupWriter):
         mode = 0o600 if self._is_in_place else 0o666
         descriptor = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode, dir_fd=folder)
         try:
-            # Pieces are large: a buffer would only copy them.
+            # Chunks are large, so buffering would only add a copy.
             with os.fdopen(descriptor, "wb", buffering=0) as file:
                 yield _Uncached(_Whole(file), descriptor)
                 os.fsync(descriptor)
@@ -190,46 +190,48 @@ def _has_trusted_owner(path: Path) -> bool:
 
 @attrs.define
 class _Whole:
-    """A file without a buffer, which may take a part of what it is given when the disk is nearly full.
+    """Wraps an unbuffered file and retries short writes, which occur when the disk is nearly full.
 
-    What comes when it ``is_over`` is dropped.
+    Once ``is_over`` is set, writes are discarded.
     """
 
     _file: BinaryIO
     is_over: bool = False
 
     def write(self, data: memoryview | bytes) -> int:
-        """Write all of this; raises OSError."""
+        """Write all of `data`. Raises OSError."""
         view = memoryview(data)
         while view and not self.is_over:
             view = view[self._file.write(view) :]
         return len(data)
 
     def flush(self) -> None:
-        """There is nothing to be flushed."""
+        """Do nothing: the file is unbuffered."""
 
 
 @attrs.define
 class _Uncached:
-    """A file that leaves the page cache as it reaches the disk: the host's memory is for the nodes' keys."""
+    """Wraps a file and drops its written pages from the page cache, to leave the host's memory to the
+    nodes.
+    """
 
     _output: Output
     _descriptor: int
     _fresh_bytes: int = 0
 
     def write(self, data: memoryview | bytes) -> None:
-        """Write all of this; raises OSError."""
+        """Write all of `data`. Raises OSError."""
         self._output.write(data)
         self._fresh_bytes += len(data)
         if self._fresh_bytes >= RELEASE_EVERY_BYTES:
             self._fresh_bytes = 0
-            # It begins to write the new pages, and drops those that are written. The sync reports errors.
+            # Starts writeback of dirty pages and drops clean ones. The final fsync reports any I/O errors.
             with contextlib.suppress(OSError):
                 os.posix_fadvise(self._descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 class StreamWriter(BackupWriter):
-    """Writes a zip archive, whose files are stored as they are, to a descriptor that cannot go back."""
+    """Writes an uncompressed zip archive to a non-seekable descriptor."""
 
     is_one_stream = True
 
@@ -242,7 +244,8 @@ class StreamWriter(BackupWriter):
         return self
 
     def __exit__(self, *exc_info: object) -> None:
-        # An archive that is not complete shall not look as if it were.
+        # Discard the central directory that `close` writes, so that an incomplete archive does not look
+        # valid.
         self._output.is_over = True
         with contextlib.suppress(ValueError):
             self._archive.close()

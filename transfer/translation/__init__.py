@@ -1,1 +1,1 @@
-"""From what a source sends to what a cluster can execute: its stream, its commands, and their keys."""
+"""Parses a source's replication stream and translates it into commands that a cluster can execute."""

@@ -1,5 +1,4 @@
-"""The commands of a server, from its reply to COMMAND: which keys each touches, and how it can be split by
-slots."""
+"""A server's command table, parsed from COMMAND: each command's keys, and how to split it by key."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Self
@@ -8,24 +7,23 @@ import attrs
 
 from pycluster.transfer.translation.key_specs import KeySpec, read_specs
 
-# Commands that can be split into one for each key.
+# Commands that can be split into one command per key, with the number of arguments per key.
 _CUTS = {b"DEL": 1, b"UNLINK": 1, b"TOUCH": 1, b"MSET": 2, b"MSETNX": 2}
 _CUT_NAMES = {b"MSETNX": b"MSET"}
 
 
 @attrs.frozen
 class CommandInfo:
-    """A server's description of a command.
+    """A server's metadata for one command.
 
     Attributes:
-        name: In capitals, after the command's name for a subcommand; the original name of a renamed command.
-        first, last, step: Positions of the first and the last key (negative: from the end), and the distance
-            between
-            keys.
-        specs: The positions of its keys, if those are not enough.
-        asks: Only a server knows its keys, from all arguments.
-        writes: It changes data.
-        contains: It has subcommands, which have entries of their own.
+        name: The uppercase name, as ``PARENT CHILD`` for a subcommand. For a renamed command, the original
+            name.
+        first, last, step: The positions of the first and last key (negative: from the end), and the key step.
+        specs: The key specifications, if `first`, `last` and `step` are not sufficient.
+        asks: Whether only the server can determine the keys, from the full arguments.
+        writes: Whether it modifies data.
+        contains: Whether it has subcommands, which have their own entries.
     """
 
     name: bytes
@@ -38,7 +36,7 @@ class CommandInfo:
     contains: bool
 
     def keys(self, args: Sequence[bytes]) -> list[bytes] | None:
-        """All keys of such a command, in their order; None if only a server knows them (COMMAND GETKEYS)."""
+        """Return the keys in `args` in order, or None if that requires COMMAND GETKEYS."""
         if self.asks:
             return None
         if self.specs:
@@ -53,19 +51,19 @@ class CommandInfo:
 
 
 class CommandTable:
-    """Commands by their names."""
+    """Command metadata by name."""
 
     def __init__(self, commands: Mapping[bytes, CommandInfo]) -> None:
         self._commands = commands
 
     @classmethod
     def of(cls, reply: Iterable[Any]) -> Self:
-        """Read a reply to COMMAND, with strings as bytes; raises ValueError if it is not valid."""
+        """Parse a COMMAND reply whose strings are bytes. Raises ValueError if it is invalid."""
         found = (command for entry in reply for command in infos(entry))
         return cls({command.name: command for command in found})
 
     def find(self, args: Sequence[bytes]) -> CommandInfo | None:
-        """The description of the command with these arguments; None if it does not exist."""
+        """Return the metadata of the command or subcommand in `args`, or None if it is unknown."""
         command = self._commands.get(args[0].upper())
         if command is not None and command.contains and len(args) > 1:
             return self._commands.get(b" ".join(args[:2]).upper())
@@ -73,7 +71,7 @@ class CommandTable:
 
 
 def infos(entry: Any) -> list[CommandInfo]:
-    """A command and its subcommands, from an entry in a reply to COMMAND; raises ValueError."""
+    """Parse one entry of a COMMAND reply into the command and its subcommands. Raises ValueError."""
     try:
         subcommands = entry[9] if len(entry) > 9 else ()
         return [_info(each, bool(subcommands) and each is entry) for each in (entry, *subcommands)]
@@ -98,8 +96,9 @@ def _info(entry: Any, contains: bool) -> CommandInfo:
 
 
 def cut(args: Sequence[bytes]) -> list[list[bytes]] | None:
-    """Split a command on many keys into one for each key, with the same effect; None if that is not
-    possible."""
+    """Split a multi-key command into equivalent single-key commands, or return None if that is not
+    possible.
+    """
     name = args[0].upper()
     width = _CUTS.get(name)
     if width is None or (len(args) - 1) % width:

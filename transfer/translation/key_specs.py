@@ -1,4 +1,4 @@
-"""Key specifications, in which COMMAND (since Redis 7) says where a command has its keys."""
+"""Key specifications, with which COMMAND (Redis 7 and later) describes the positions of a command's keys."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -8,13 +8,13 @@ import attrs
 
 @attrs.frozen
 class KeySpec:
-    """One group of keys.
+    """The positions of one group of keys in a command's arguments.
 
     Attributes:
-        begin: The position of the first key, or of the number of keys.
-        is_counted: The number of keys is at ``begin + count_at``, and the first key at ``begin + first``.
-        last: Without a number: the distance from the first key to the last; negative: from the end.
-        step: The distance between two keys.
+        begin: The position of the first key, or of the key count.
+        is_counted: If true, the key count is at ``begin + count_at`` and the first key at ``begin + first``.
+        last: Without a key count, the offset of the last key from the first. Negative counts from the end.
+        step: The distance between consecutive keys.
     """
 
     begin: int
@@ -25,7 +25,7 @@ class KeySpec:
     step: int
 
     def keys(self, args: Sequence[bytes]) -> list[bytes]:
-        """The keys of this group; raises ValueError if the number of keys is not valid."""
+        """Extract this group's keys from `args`. Raises ValueError if the key count is invalid."""
         if not self.is_counted:
             last = self.begin + self.last if self.last >= 0 else len(args) + self.last
             return list(args[self.begin : last + 1 : self.step])
@@ -34,8 +34,7 @@ class KeySpec:
 
 
 def read_specs(reply: Any) -> tuple[KeySpec, ...] | None:
-    """The groups in COMMAND's description of a command; None if there are none, or one without a simple
-    rule."""
+    """Parse a command's key specifications. Return None if there are none, or if any is unsupported."""
     specs = tuple(map(_spec, reply))
     known = tuple(spec for spec in specs if spec is not None)
     return known if known and len(known) == len(specs) else None
@@ -61,7 +60,7 @@ def _spec(reply: Any) -> KeySpec | None:
 
 
 def _fields(reply: Any) -> dict[str, Any]:
-    """A map, which is a list in RESP2."""
+    """Convert a RESP3 map, or its flat RESP2 form, to a dict."""
     pairs = reply.items() if isinstance(reply, dict) else zip(reply[::2], reply[1::2], strict=True)
     return {_word(name): value for name, value in pairs}
 

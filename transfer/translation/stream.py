@@ -1,4 +1,6 @@
-"""Reads what a source sends after the handshake: an image, then commands that change its data. No I/O."""
+"""Parses what a source sends after the replication handshake: an RDB snapshot, then write commands. No
+I/O.
+"""
 
 from collections.abc import Sequence
 
@@ -15,7 +17,7 @@ MARK_BYTES = 40
 
 @attrs.frozen
 class KeyRecord:
-    """A key of the image: its expiry is a Unix time in milliseconds, its payload is for RESTORE."""
+    """A key from the snapshot, with its expiry in Unix milliseconds and its DUMP payload."""
 
     db: int
     key: bytes
@@ -25,25 +27,24 @@ class KeyRecord:
 
 @attrs.frozen
 class StreamCommand:
-    """A command of the live stream; ``offset`` is that of the stream after it."""
+    """A command from the replication stream. ``offset`` is the replication offset after it."""
 
     args: Sequence[bytes]
     offset: int
 
 
 class SourceStream:
-    """Reads one source's stream, in pieces of any size."""
+    """An incremental parser for one source's replication stream. Accepts chunks of any size."""
 
     def __init__(self, start: SyncStart) -> None:
         self.offset = start.offset
-        """How many bytes of the live stream were read as complete commands, counted as the source does."""
+        """The replication offset after the last complete command."""
         self.received_offset = start.offset
-        """How many bytes of the live stream were received, incomplete commands included."""
+        """The replication offset after the last received byte, including an incomplete command."""
         self.image_done = not start.full
         self.image_bytes = 0
         self.image_bytes_total: int | None = None
-        """The size of the image; None if the source has not said it, as it sends the image while it makes
-        it."""
+        """The snapshot size, or None for a diskless sync, where it is not known in advance."""
         self._head = bytearray()
         self._in_head = start.full
         self._mark = b""
@@ -53,7 +54,7 @@ class SourceStream:
 
     @property
     def functions(self) -> int:
-        """How many libraries of functions are in the image, which are left out."""
+        """The number of function libraries in the snapshot, which are skipped."""
         return self._splitter.functions
 
     @property
@@ -62,15 +63,15 @@ class SourceStream:
         return self._splitter.warnings
 
     def go_on(self) -> None:
-        """The link was lost after the image: a command that was incomplete will come again."""
+        """Prepare for a partial resync: discard any incomplete command, which the source will resend."""
         self.received_offset = self.offset
         self._reader = hiredis.Reader()
 
     def feed(self, data: bytes) -> list[KeyRecord | StreamCommand]:
-        """Take bytes; returns keys and commands in their order.
+        """Parse `data` and return the completed keys and commands in order.
 
         Raises:
-            SourceError: this is not the stream of a known server.
+            SourceError: the stream is malformed or in an unsupported format.
         """
         items: list[KeyRecord | StreamCommand] = []
         if self._in_head:
@@ -82,9 +83,9 @@ class SourceStream:
         return items
 
     def _feed_head(self, data: bytes) -> bytes:
-        """Read the line that says how the image ends; returns the bytes after it."""
+        """Parse the snapshot header, which gives its length or EOF marker. Return the remaining bytes."""
         self._head += data
-        # Line breaks only say that the source is still preparing.
+        # Leading newlines are keepalives, sent while the source prepares the snapshot.
         line, found, rest = bytes(self._head).lstrip(b"\n").partition(b"\r\n")
         if not found:
             if len(self._head) > HEAD_BYTES_MAX:
@@ -103,7 +104,7 @@ class SourceStream:
         return rest
 
     def _feed_image(self, data: bytes, items: list[KeyRecord | StreamCommand]) -> bytes:
-        """Read keys; returns the bytes after the image."""
+        """Parse snapshot keys into `items`. Return the bytes that follow the snapshot."""
         if not self._splitter.done:
             try:
                 items += [KeyRecord(*record) for record in self._splitter.feed(data)]
@@ -142,6 +143,6 @@ class SourceStream:
 
 
 def encoded_bytes(args: Sequence[bytes]) -> int:
-    """The size of a command in the stream, where there is only one way to write it."""
-    # "*", "$" and the two line ends of each make 3 and 5.
+    """Return a command's size in the replication stream, where its RESP encoding is canonical."""
+    # The framing is 3 bytes for the array ("*", CRLF) and 5 per argument ("$", two CRLFs).
     return 3 + len(str(len(args))) + sum(5 + len(str(len(arg))) + len(arg) for arg in args)

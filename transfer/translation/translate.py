@@ -1,4 +1,4 @@
-"""Translates a source's stream into actions for the cluster. No I/O."""
+"""Translates a source's replication stream into actions for the target cluster. No I/O."""
 
 from collections.abc import Sequence
 
@@ -12,10 +12,10 @@ from pycluster.transfer.translation.stream import KeyRecord, StreamCommand
 from pycluster.transfer.translation.vocabulary import Words, unexplained
 
 WHOLE_COMMANDS_MAX = 1_000
-"""A longer transaction is carried out command by command."""
+"""Longer transactions are applied one command at a time."""
 
-# Ignored commands: those about the link or between clients; those whose effects come as commands of their
-# own; and functions, which are copied as a whole.
+# Ignored commands: link control and Pub/Sub, commands whose effects are replicated separately, and FUNCTION,
+# because functions are copied in one step at the end.
 _PASSED_OVER = frozenset(
     (b"PING", b"REPLCONF", b"PUBLISH", b"SPUBLISH", b"SCRIPT", b"FUNCTION", b"PFCOUNT", b"CLUSTER")
 )
@@ -25,7 +25,7 @@ _SLOT_FLUSHES = frozenset((b"SFLUSH", b"TRIMSLOTS"))
 
 @attrs.frozen
 class Send:
-    """A command for the cluster, and its keys, which are all in one slot."""
+    """A command for the target, and its keys, which are all in the same slot."""
 
     args: Sequence[bytes | int]
     keys: Sequence[bytes]
@@ -33,31 +33,31 @@ class Send:
 
 @attrs.frozen
 class Whole:
-    """Commands on keys of one slot that take effect together."""
+    """A transaction: commands on a single slot that are applied atomically."""
 
     sends: Sequence[Send]
 
     @property
     def keys(self) -> Sequence[bytes]:
-        """All their keys."""
+        """The keys of all commands."""
         return [key for send in self.sends for key in send.keys]
 
 
 @attrs.frozen
 class Flush:
-    """All keys are removed."""
+    """Delete all keys in the target."""
 
 
 @attrs.frozen
 class AskKeys:
-    """The keys of this command have to be asked for.
+    """A command whose keys must be resolved with COMMAND GETKEYS.
 
-    If the cluster knows them, :meth:`Translator.place` continues with them; otherwise the source is asked,
-    and they are dirty.
+    If the target can resolve them, :meth:`Translator.place` continues with those keys. Otherwise they are
+    queried from the source and marked dirty.
 
     Attributes:
-        args: The command for the cluster; None if it has no such command.
-        original: The command as the source calls it.
+        args: The command for the target, or None if the target does not have it.
+        original: The command under the name that the source uses.
     """
 
     args: Sequence[bytes] | None
@@ -69,17 +69,17 @@ Action = Send | Whole | Flush | AskKeys
 
 @attrs.define
 class Translator:
-    """Turns what one source sends into actions, and remembers the keys that have to be copied again.
+    """Translates one source's stream into actions, and records the keys that must be copied again.
 
-    A command on keys in several slots cannot be executed in a cluster. If it cannot be split, its keys are
-    *dirty*: further commands on them are ignored, and they are copied from the source. So are keys of
-    commands that the cluster does not know, or refused.
+    A cluster cannot execute a cross-slot command. If such a command cannot be split, its keys become *dirty*:
+    later commands on them are ignored, and they are copied from the source instead. The same applies to the
+    keys of commands that the target does not know or has rejected.
 
     Attributes:
-        table: The cluster's commands.
-        words: The source's commands.
-        changes: Dirty keys, and others that have changed.
-        may_flush: Whether the source is alone, so that its FLUSHALL is about all keys.
+        table: The target's command table.
+        words: The source's command metadata.
+        changes: The dirty and modified keys.
+        may_flush: Whether this is the only source, so that its FLUSHALL applies to all keys.
     """
 
     table: CommandTable
@@ -90,13 +90,14 @@ class Translator:
     _transaction: list[Action] | None = None
 
     def translate(self, item: KeyRecord | StreamCommand) -> list[Action]:
-        """The actions for a key of the image or a command of the stream.
+        """Return the actions for a snapshot key or a replicated command.
 
         Raises:
-            SourceError: a cluster cannot do this.
+            SourceError: the item cannot be applied to a cluster.
         """
         if isinstance(item, KeyRecord):
-            # Everything is sent again: a transaction that had begun is included, or was not executed.
+            # A full resync has started. An open transaction is either in the new snapshot or was never
+            # executed.
             self._transaction = None
             if item.db:
                 raise SourceError(not_database_0(item.db))
@@ -126,14 +127,15 @@ class Translator:
         means = self.words.find(item.args)
         args = item.args
         if means is not None:
-            # Renamed or not, the cluster knows it by its original name.
+            # The target knows the command by its original name, even if the source has renamed it.
             name = means.name.split()[0]
             args = [name, *args[1:]]
         if name in _SLOT_FLUSHES or (name == b"CLUSTER" and args[1].upper() == b"FLUSHSLOT"):
             self.changes.slots_emptied += 1
             return []
         if name == b"RESTORE-ASKING" and not self._db:
-            # It comes from another primary, whose DEL of it may reach the cluster before this, or after.
+            # The key migrated from another source primary, whose DEL may reach the target before or after
+            # this command.
             self.changes.mark_dirty(args[1:2])
             return []
         if name in _PASSED_OVER:
@@ -162,7 +164,9 @@ class Translator:
         return self.place(args, keys)
 
     def place(self, args: Sequence[bytes], keys: Sequence[bytes]) -> list[Action]:
-        """The actions for a command with these keys."""
+        """Return the actions for a command with known keys, splitting it or marking the keys dirty if
+        necessary.
+        """
         if not keys:
             return []
         dirty = self.changes.dirty.intersection(keys)
@@ -180,7 +184,7 @@ class Translator:
 
 
 def _as_whole(actions: list[Action]) -> list[Action]:
-    """A transaction as one action, if the cluster can execute it as such."""
+    """Combine a transaction's actions into one if the target can execute them atomically."""
     sends = [action for action in actions if isinstance(action, Send)]
     slots = {key_slot(key) for send in sends for key in send.keys}
     if len(sends) < len(actions) or not 1 < len(sends) <= WHOLE_COMMANDS_MAX or len(slots) > 1:
@@ -189,5 +193,5 @@ def _as_whole(actions: list[Action]) -> list[Action]:
 
 
 def not_database_0(db: int) -> str:
-    """The error for data outside database 0."""
+    """Return the error message for data outside database 0."""
     return f"the source has data in database {db}, and a cluster has database 0 only: move or delete it first"

@@ -1,5 +1,4 @@
-"""Knows the commands in a source's stream: newer ones than the cluster's, and those that were renamed
-there."""
+"""Command metadata from the source, whose commands may be renamed or newer than the target's."""
 
 from collections.abc import Iterable, Sequence
 from typing import Any, Protocol
@@ -9,33 +8,37 @@ from pycluster.transfer.errors import SourceError
 from pycluster.transfer.translation.commands import CommandInfo, CommandTable, infos
 
 TIMEOUT_S = 60.0
-"""Whatever cuts a link also cuts this connection, and it is made again."""
+"""Generous, because a network failure that breaks the replication link also forces this connection to
+reconnect.
+"""
 
 
 class Words(Protocol):
-    """Knows a source's commands."""
+    """Looks up a source's command metadata."""
 
     def find(self, args: Sequence[bytes]) -> CommandInfo | None:
-        """The source's description of this command; None if the source does not know it."""
+        """Return the source's metadata for this command, or None if the source does not know it."""
 
 
 class Vocabulary:
-    """Asks a source once for each command that it uses."""
+    """Caches the source's command metadata, querying COMMAND INFO once per command name."""
 
     def __init__(self, source: AsyncCluster[bytes]) -> None:
         self._source = source
-        # By the name in the stream: the original name, and the description.
+        # Maps the name used in the stream to the original name and the metadata.
         self._known: dict[bytes, tuple[bytes, CommandTable] | None] = {}
 
     async def learn(self, commands: Iterable[Sequence[bytes]]) -> None:
-        """Make all of these known to :meth:`find`; raises SourceError, ClusterError."""
+        """Fetch any missing metadata for `commands`, for use by :meth:`find`. Raises SourceError or
+        ClusterError.
+        """
         names = sorted({args[0].upper() for args in commands} - self._known.keys())
         if not names:
             return
         try:
             entries = await self._source.execute("COMMAND", "INFO", *names, timeout_s=TIMEOUT_S)
         except ResponseError:
-            # If this may not be asked, the usual names are known all the same.
+            # If COMMAND INFO is denied, the target's table still covers commands under their standard names.
             entries = [None] * len(names)
         for name, entry in zip(names, entries, strict=True):
             try:
@@ -46,12 +49,12 @@ class Vocabulary:
             self._known[name] = (found[0].name, table) if found else None
 
     def find(self, args: Sequence[bytes]) -> CommandInfo | None:
-        """The source's description of this command; None if the source does not know it."""
+        """Return the source's metadata for this command, or None if the source does not know it."""
         known = self._known.get(args[0].upper())
         return known[1].find([known[0], *args[1:]]) if known else None
 
     async def keys(self, args: Sequence[bytes]) -> list[bytes]:
-        """The keys of a command according to the source; raises SourceError, ClusterError."""
+        """Query the source for a command's keys. Raises SourceError or ClusterError."""
         try:
             keys = keys_in(await self._source.execute("COMMAND", "GETKEYS", *args, timeout_s=TIMEOUT_S))
         except ResponseError as exc:
@@ -62,14 +65,14 @@ class Vocabulary:
 
 
 def keys_in(reply: Any) -> list[bytes] | None:
-    """The keys in a reply to COMMAND GETKEYS; None if the server does not know the command."""
+    """Return the keys in a COMMAND GETKEYS reply, or None if the server does not know the command."""
     if isinstance(reply, ResponseError):
         return [] if "no key arguments" in reply.message else None
     return list(reply)
 
 
 def unexplained(args: Sequence[bytes]) -> SourceError:
-    """The error for a command whose effect cannot be copied."""
+    """Return the error for a command whose keys cannot be determined."""
     name = args[0][:60].decode("utf-8", "backslashreplace")
     return SourceError(
         f"the source has executed {name}, and nobody can tell which keys that has changed; "

@@ -1,8 +1,8 @@
-"""Starts a pod's part of the cluster: the command of the container.
+"""The container's entry point: start this pod's host of the cluster.
 
-A pod whose volume has a part of the cluster goes on with that. Of those with empty volumes, the first begins
-the cluster and the others join it. It begins only when most of the pods say that they have nothing either: if
-its volume was lost, the others have the data, and may be slower to start.
+A pod whose volume holds cluster state resumes from it. Among pods with empty volumes, pod 0 bootstraps the
+cluster and the others join. Pod 0 bootstraps only once a majority of the pods report empty volumes: if its
+own volume was lost, the other pods hold the data and may be slower to start.
 """
 
 import hashlib
@@ -17,20 +17,22 @@ from pathlib import Path
 
 PLAIN_PORT, BUS_PORT = 6379, 17000
 EMPTY_PORT = 17001
-"""Where a pod listens that has nothing yet."""
+"""A pod listens on this port to signal that its volume is empty."""
 CONFIG_FILES = ("pycluster.conf", "users.json", "acl.conf")
 CONNECT_S = 1.0
 LOOK_S = 0.5
 NODE_MIB, SLOTS_MIB, DATA_MIB_MIN = 45, 20, 16
-"""What a node needs beside its data, what one gets that nobody is to use, and what is too little."""
+"""The memory overhead of a node, the `maxmemory` of an unused cluster node, and the smallest usable
+`maxmemory`.
+"""
 
 
 def main() -> None:
-    """Become `pycluster up`."""
+    """Build the `pycluster up` command line and exec it."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     config, directory = Path(os.environ["CONFIG"]), Path(os.environ["DIRECTORY"])
     words = ["pycluster", "up", "--dir", str(directory), "--announce-host", os.environ["POD_HOST"]]
-    # On volumes of the manifest that was there before the chart, it has another name.
+    # Volumes created by the manifest that predates the chart use another directory name.
     if (older := directory.with_name("pycluster")).exists() and not directory.exists():
         directory.symlink_to(older.name)
     facts = directory / "cluster.json"
@@ -52,7 +54,7 @@ def main() -> None:
 
 
 def config_options(config: Path, *, has_cluster: bool) -> list[str]:
-    """The `--config` options for the settings and the users.
+    """Return the `--config` options for the settings and the users.
 
     An upgrade can move files from the ConfigMap to a Secret, which a pod mounts only once it is replaced. If
     its container restarts before that, it uses the settings and users that are stored on its volume.
@@ -70,7 +72,7 @@ def config_options(config: Path, *, has_cluster: bool) -> list[str]:
 
 
 def user_lines(config: Path) -> Iterator[str]:
-    """The lines of a configuration file for all users, with digests of their passwords."""
+    """Yield a `user` configuration line for each user, with the password as a SHA-256 hash."""
     for user in json.loads((config / "users.json").read_text()):
         login = "nopass"
         if key := user["key"]:
@@ -84,12 +86,13 @@ def user_lines(config: Path) -> Iterator[str]:
 
 
 def memory_options(nodes: int) -> tuple[list[str], list[str]]:
-    """The options about memory of all nodes here, and that of the plain port."""
+    """Return the memory options for all nodes of this pod, and the `--plain-port` option."""
     has_clients = os.environ["CLUSTER_ENABLED"] == "true"
     policy, own = os.environ["MAXMEMORY_POLICY"], os.environ["MAXMEMORY"]
     if not own:
         limit_mib = int(os.environ["MEMORY_MIB"])
-        # A tenth is the system's, and a copy that is sent all data has the old one until it is complete.
+        # Reserve 10% for the system. Halve the rest, because a replica keeps its old data until a full sync
+        # completes.
         left_mib = int((0.9 * limit_mib - NODE_MIB * nodes) / 2)
         own_mib = left_mib // nodes if has_clients else left_mib - SLOTS_MIB * (nodes - 1)
         if own_mib < DATA_MIB_MIN:
@@ -97,14 +100,14 @@ def memory_options(nodes: int) -> tuple[list[str], list[str]]:
                 f"resources.limits.memory: {limit_mib} MiB are too little for the {nodes} nodes of a pod"
             )
         own = f"{own_mib}mb"
-    # Slots that nobody is to use get little, and what may be there all the same is not evicted.
+    # With cluster mode disabled, the cluster nodes get little memory and never evict any keys they do hold.
     of_all = (own, policy) if has_clients else (f"{SLOTS_MIB}mb", "noeviction")
     plain_port = f"{PLAIN_PORT},maxmemory={own},maxmemory-policy={policy}"
     return ["--maxmemory", of_all[0], "--maxmemory-policy", of_all[1]], ["--plain-port", plain_port]
 
 
 def wait_for_member(pods: int) -> str:
-    """The name of a pod that is part of the cluster; empty if this one is to begin it."""
+    """Wait for a pod that is a cluster member and return its hostname, or "" if this pod should bootstrap."""
     name, _, number = os.environ["POD_NAME"].rpartition("-")
     others = [other_host(os.environ, f"{name}-{index}") for index in range(pods) if index != int(number)]
     said = ""
@@ -125,19 +128,19 @@ def wait_for_member(pods: int) -> str:
 
 
 def other_host(environment: Mapping[str, str], pod: str) -> str:
-    """The address of another pod, which is this one's with another name."""
+    """Derive another pod's hostname from this pod's by substituting the pod name."""
     return environment["POD_HOST"].replace(environment["POD_NAME"], pod, 1)
 
 
 def empty_listener() -> socket.socket:
-    """Listens at all addresses, of whichever kind the pod has."""
+    """Listen on `EMPTY_PORT` on all interfaces, dual-stack if available."""
     if socket.has_dualstack_ipv6():
         return socket.create_server(("", EMPTY_PORT), family=socket.AF_INET6, dualstack_ipv6=True)
     return socket.create_server(("", EMPTY_PORT))
 
 
 def answer_all(listener: socket.socket) -> None:
-    """Take the connections that have come, so that there is room for others."""
+    """Accept and close all pending connections so that the listen backlog does not fill up."""
     while True:
         try:
             listener.accept()[0].close()
@@ -146,7 +149,7 @@ def answer_all(listener: socket.socket) -> None:
 
 
 def listens(host: str, port: int) -> bool:
-    """Whether somebody accepts connections there."""
+    """Return whether `host` accepts TCP connections on `port`."""
     try:
         socket.create_connection((host, port), timeout=CONNECT_S).close()
     except OSError:

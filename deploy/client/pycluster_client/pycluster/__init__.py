@@ -1,1 +1,1 @@
-"""The client of a Redis-compatible, sharded, replicated in-memory cache cluster: `pycluster.client`."""
+"""Provides `pycluster.client`, the client for a Redis-compatible, sharded, replicated cache cluster."""
