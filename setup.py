@@ -24,13 +24,16 @@ def missing() -> str:
     needed = tomllib.loads(Path("Cargo.toml").read_text())["workspace"]["package"]["rust-version"]
     rustc = shutil.which("rustc") if shutil.which("cargo") else None
     if rustc is None:
-        return f"Rust {needed} or later: there is none on PATH, install it from https://rustup.rs"
+        return f"Rust {needed} or later, which was not found on PATH: install it from https://rustup.rs"
     said = subprocess.run([rustc, "--version"], capture_output=True, text=True, check=False)
     found = re.match(r"rustc (\d+)\.(\d+)", said.stdout)
     if found is None:
-        return f"Rust {needed} or later: {rustc} does not run, see https://rustup.rs"
+        return f"Rust {needed} or later, but {rustc} failed to run: see https://rustup.rs"
     if tuple(map(int, found.groups())) < tuple(map(int, needed.split("."))):
-        return f"Rust {needed} or later: {rustc} is {'.'.join(found.groups())}, see https://rustup.rs"
+        return (
+            f"Rust {needed} or later, but {rustc} is version {'.'.join(found.groups())}: see "
+            "https://rustup.rs"
+        )
     if shutil.which(os.environ.get("CC", "cc").split()[0]) is None:
         return "a C compiler: install one (Debian: apt install gcc libc6-dev)"
     return ""
@@ -38,7 +41,10 @@ def missing() -> str:
 
 # Fail before copying or compiling anything, so that this message is the only output that pip shows.
 if COMPILING & set(sys.argv) and (lack := missing()):
-    sys.exit(f"pycluster: without a wheel for this machine ({platform.machine()}), installing takes {lack}")
+    sys.exit(
+        f"pycluster: there is no wheel for this platform ({platform.machine()}), and building from "
+        f"source requires {lack}"
+    )
 
 setup(
     packages=["pycluster", *(f"pycluster.{name}" for name in NAMES)],

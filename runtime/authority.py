@@ -44,7 +44,7 @@ class Authority:
         """Load the CA from a PEM private key. Raises ValueError unless it is a valid EC key."""
         key = serialization.load_pem_private_key(key_pem, None)
         if not isinstance(key, ec.EllipticCurvePrivateKey):
-            raise ValueError("the authority's key is of another kind")
+            raise ValueError("the CA key is not an elliptic curve key")
         return cls(key)
 
     @property

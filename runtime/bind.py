@@ -38,7 +38,7 @@ def parse_bind(text: str) -> tuple[BindAddress, ...]:
         host = word.removeprefix("-")
         addresses.append(BindAddress(_WILDCARDS.get(host, host), word.startswith("-")))
     if not 0 < len(addresses) <= ADDRESSES_MAX:
-        raise ValueError(f"it takes 1 to {ADDRESSES_MAX} addresses")
+        raise ValueError(f"expected 1 to {ADDRESSES_MAX} addresses")
     return tuple(addresses)
 
 

@@ -41,7 +41,7 @@ class Validity:
         """Return why the certificate is invalid at `now_s`, or "" if it is valid."""
         if now_s < self.begins_s:
             return f"is not valid before {_date(self.begins_s)}"
-        return f"has expired on {_date(self.ends_s)}" if now_s >= self.ends_s else ""
+        return f"expired on {_date(self.ends_s)}" if now_s >= self.ends_s else ""
 
     def ends_soon(self, now_s: float) -> bool:
         """Return whether the certificate is due for renewal."""
@@ -77,13 +77,13 @@ class Pair:
                 # Passing a password callback keeps OpenSSL from prompting on the terminal.
                 context.load_cert_chain(cert_file, key_file, lambda: self.key_pass)
         except ssl.SSLError as exc:
-            problem = f"{self.key_file} has no key"
+            problem = f"{self.key_file} contains no private key"
             if b" CERTIFICATE-" not in certificate:
-                problem = f"{self.cert_file} has no certificate"
+                problem = f"{self.cert_file} contains no certificate"
             elif exc.reason == "KEY_VALUES_MISMATCH":
-                problem = f"{self.key_file} is not the key of {self.cert_file}"
+                problem = f"the key in {self.key_file} does not match the certificate in {self.cert_file}"
             elif b"ENCRYPTED" in key:
-                problem = f"{self.key_file} is encrypted, and its password is another one"
+                problem = f"{self.key_file} is encrypted, and the passphrase is missing or wrong"
             raise CertificateError(problem) from exc
 
 
@@ -179,11 +179,11 @@ class TlsFiles:
         except ssl.SSLCertVerificationError as exc:
             reason = exc.verify_message
             if "purpose" in reason:
-                reason = "it has to be for servers, and between hosts for clients too (extendedKeyUsage)"
+                reason = "extendedKeyUsage must include serverAuth, and also clientAuth for inter-host links"
             whom = f" by {self.ca_cert_file or self.ca_cert_dir}" if between_hosts else ""
             raise CertificateError(f"{self.pair.cert_file} is not accepted{whom}: {reason}") from exc
         except ssl.SSLError as exc:
-            raise CertificateError(f"{self.pair.cert_file} is of no use: {words_of(exc)}") from exc
+            raise CertificateError(f"{self.pair.cert_file} is unusable: {words_of(exc)}") from exc
 
     def _versions(self) -> tuple[ssl.TLSVersion, ssl.TLSVersion]:
         """Return the minimum and maximum protocol versions. Inter-host links require at least TLS 1.2."""
@@ -203,7 +203,7 @@ def _load_authorities(context: ssl.SSLContext, file: str, directory: str) -> Non
             try:
                 context.load_verify_locations(path)
             except ssl.SSLError as exc:
-                raise CertificateError(f"{each} has no certificate") from exc
+                raise CertificateError(f"{each} contains no certificate") from exc
 
 
 def _authorities_in(directory: str) -> list[str]:

@@ -77,7 +77,7 @@ def make_folder(folder: Path) -> None:
         folder.mkdir()
     found = folder.lstat()
     if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.geteuid():
-        raise PermissionError(errno.EPERM, "another user has taken the folder's name")
+        raise PermissionError(errno.EPERM, "the socket directory's path is already taken by another user")
     # Set the mode explicitly: the umask or another program may have changed it.
     if stat.S_IMODE(found.st_mode) != FOLDER_MODE:
         folder.chmod(FOLDER_MODE)
@@ -127,9 +127,9 @@ def check_group(name: str) -> None:
     """Raise OSError if this process cannot assign its sockets to the group `name`."""
     number = group_number(name)
     if number >= GROUP_NONE:
-        raise OSError(errno.EINVAL, f"there is no group {name}")
+        raise OSError(errno.EINVAL, f"group {name} does not exist")
     if os.geteuid() and number not in (os.getegid(), *os.getgroups()):
-        raise OSError(errno.EPERM, f"this user is no member of the group {name}")
+        raise OSError(errno.EPERM, f"the current user is not a member of group {name}")
 
 
 def group_number(name: str) -> int:
@@ -142,7 +142,7 @@ def group_number(name: str) -> int:
     try:
         return grp.getgrnam(name).gr_gid
     except KeyError:
-        raise OSError(errno.EINVAL, f"there is no group {name}") from None
+        raise OSError(errno.EINVAL, f"group {name} does not exist") from None
 
 
 def remove_dead(directory: Path, ports: Iterable[int] | None = None) -> None:

@@ -63,7 +63,7 @@ def _wait_for_daemon(child: int, told: int) -> NoReturn:
         code = os.waitstatus_to_exitcode(status)
         if code <= 0:
             # The child was stopped and has not reported an error itself.
-            os.write(2, b"it was stopped before it served\n")
+            os.write(2, b"the server was stopped before it was ready\n")
         os._exit(code if code > 0 else 1)
     except KeyboardInterrupt:
         os.kill(child, signal.SIGTERM)

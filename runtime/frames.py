@@ -56,7 +56,7 @@ class FrameDecoder:
             return None
         length = int.from_bytes(self._buffer[:HEADER_BYTES], "big")
         if length > self.bytes_max:
-            raise FrameError(f"frame of {length} bytes is longer than {self.bytes_max}")
+            raise FrameError(f"frame of {length} bytes exceeds the limit of {self.bytes_max}")
         end = HEADER_BYTES + length
         if len(self._buffer) < end:
             return None
@@ -135,9 +135,9 @@ def encode_frame(message: Mapping[str, Any]) -> bytes:
     try:
         body = cbor2.dumps(message)
     except cbor2.CBOREncodeError as exc:
-        raise FrameError(f"message cannot be sent: {exc}") from exc
+        raise FrameError(f"cannot encode message: {exc}") from exc
     if len(body) > FRAME_BYTES_MAX:
-        raise FrameError(f"message of {len(body)} bytes is longer than {FRAME_BYTES_MAX}")
+        raise FrameError(f"message of {len(body)} bytes exceeds the limit of {FRAME_BYTES_MAX}")
     return len(body).to_bytes(HEADER_BYTES, "big") + body
 
 
@@ -156,9 +156,9 @@ def decode_body(body: bytes) -> dict[str, Any]:
     except cbor2.CBORError as exc:
         raise FrameError(f"malformed frame: {exc}") from exc
     if source.tell() != len(body):
-        raise FrameError(f"{len(body) - source.tell()} bytes follow the frame's map")
+        raise FrameError(f"{len(body) - source.tell()} trailing bytes after the frame's map")
     if type(message) is not dict or not all(type(key) is str for key in message):
-        raise FrameError("a frame has to be one map with text keys")
+        raise FrameError("a frame must be a single map with text keys")
     return message
 
 

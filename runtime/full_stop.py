@@ -18,14 +18,14 @@ def show_full_stop(directory: Path) -> None:
     Failure is only logged: without the marker, nodes write more data than necessary.
     """
     identity = ProcessIdentity.of(os.getpid())
-    assert identity is not None, "a process that runs has a start time"
+    assert identity is not None, "a running process has a start time"
     path = directory / SIGN_NAME
     try:
         path.unlink(missing_ok=True)
         # A dangling symlink needs no data blocks, so it can be created on a full disk.
         path.symlink_to(f"{identity.pid}-{identity.start_ticks}")
     except OSError as exc:
-        log.warning("nodes cannot be told that all of them end: %s", exc)
+        log.warning("cannot create the cluster shutdown marker: %s", exc)
 
 
 def end_full_stop(directory: Path) -> None:

@@ -20,6 +20,6 @@ class LimitedLog:
         if now_ms < self._next_ms:
             self._left_out += 1
             return
-        more = f" ({self._left_out} warnings like this were left out)" if self._left_out else ""
+        more = f" ({self._left_out} similar warnings suppressed)" if self._left_out else ""
         self._next_ms, self._left_out = now_ms + self._interval_ms, 0
         self._log.warning(text + "%s", *arguments, more)

@@ -77,7 +77,7 @@ class OwnCertificate:
 
     def _is_right(self, now_ms: int) -> bool:
         files = TlsFiles.of(files_in(self.folder))
-        assert files is not None, "it has a name"
+        assert files is not None, "files_in always names a certificate file"
         stamps = files.stamps
         if self._seen is None or self._seen[0] != stamps:
             try:

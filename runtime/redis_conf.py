@@ -188,7 +188,7 @@ def split_words(line: str) -> list[str]:
         if at == len(line):
             return words
         if line[at] in _TYPOGRAPHIC_QUOTES:
-            raise ValueError(f'typographic quotes ({line[at]}) where straight ones (") belong')
+            raise ValueError(f'typographic quotes ({line[at]}) are not supported: use straight quotes (")')
         word, at = _word(line, at)
         words.append(word.encode("utf-8", "surrogateescape").decode("utf-8", "surrogateescape"))
 

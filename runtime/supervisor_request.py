@@ -36,11 +36,11 @@ async def ask(directory: Path, request: Mapping[str, object]) -> Mapping[str, An
                 with trio.fail_after(SILENCE_MAX_S):
                     answer = await frames.receive()
     except trio.TooSlowError as exc:
-        raise RefusedError("the supervisor of this node does not answer") from exc
+        raise RefusedError("the supervisor of this node is not responding") from exc
     except (OSError, trio.BrokenResourceError, FrameError):
         answer = None
     if answer is None:
-        raise RefusedError("no supervisor looks after this node: `pycluster up` on its host starts one")
+        raise RefusedError("no supervisor is running for this node: run `pycluster up` on its host")
     if answer.get("t") == "Refused":
         raise RefusedError(str(answer.get("reason", "")), is_input=bool(answer.get("input")))
     return answer

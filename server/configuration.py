@@ -72,7 +72,7 @@ class Configuration:
     def follow(self, line: Directive) -> None:
         """Apply one directive other than ``include``. Raises ConfigFileError."""
         if _NO_TEXT.search(line.line):
-            log.warning("configuration line %d is not in UTF-8: its bytes count as they are", line.number)
+            log.warning("configuration line %d is not valid UTF-8: its bytes are used unchanged", line.number)
         if follow := _OTHERS.get(line.name):
             follow(self, line)
         else:
@@ -85,7 +85,7 @@ class Configuration:
 
     def _include(self, line: Directive, depth: int) -> None:
         if depth == INCLUDES_DEPTH_MAX:
-            raise line.error(f"more than {INCLUDES_DEPTH_MAX} files include each other")
+            raise line.error(f"includes are nested more than {INCLUDES_DEPTH_MAX} levels deep")
         for path in _files(self.directory, line.values[0]):
             try:
                 text = decode(path.read_bytes(), file=path.name)
@@ -106,7 +106,7 @@ class Configuration:
         value = nearest(name, given)
         if value != given:
             log.warning(
-                "configuration line %d: only Redis 8 has this value of %s, in whose place is %r",
+                "configuration line %d: this value of %s is specific to Redis 8; using %r instead",
                 line.number,
                 line.name,
                 value,
@@ -188,11 +188,11 @@ class Configuration:
     def _pass_over(self, line: Directive) -> None:
         _only_value(line)
         log.warning(
-            "configuration line %d: only Redis 8 has %s, which changes nothing here", line.number, line.name
+            "configuration line %d: ignoring %s, which is specific to Redis 8", line.number, line.name
         )
 
     def _refuse_module(self, line: Directive) -> None:
-        raise line.error("modules are not supported here")
+        raise line.error("modules are not supported")
 
     def _refuse_sentinel(self, line: Directive) -> None:
         raise line.error("sentinel directive while not in sentinel mode")

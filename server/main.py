@@ -16,7 +16,7 @@ Usage: pycluster-server [/path/to/redis.conf] [options] [-]
        pycluster-server -v, --version
        pycluster-server -h, --help
 
-One node without a cluster, started as redis-server is. Options are lines of redis.conf behind two dashes:
+Run a standalone node as a drop-in for redis-server. Pass any redis.conf directive as --name value:
 
        pycluster-server --port 7777 --maxmemory 100mb --save ""
        pycluster-server /etc/redis/redis.conf --loglevel verbose

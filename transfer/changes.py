@@ -41,8 +41,8 @@ class Changes:
             self.touched.update(keys)
             if len(self.touched) > KEYS_MAX:
                 raise SourceError(
-                    f"more than {KEYS_MAX} keys changed while both sides were compared: import while less "
-                    "is written"
+                    f"more than {KEYS_MAX} keys changed during the comparison: run the import when "
+                    "the write load is lower"
                 )
 
     def mark_dirty(self, keys: Iterable[bytes]) -> None:
@@ -53,8 +53,9 @@ class Changes:
         self.touched.difference_update(keys)
         if len(self.dirty) > KEYS_MAX:
             raise SourceError(
-                f"more than {KEYS_MAX} keys would have to be copied once more: they are used in commands "
-                "that a cluster cannot execute, or went while the link was down; import while nobody writes"
+                f"more than {KEYS_MAX} keys would have to be copied again, because they are used in "
+                "commands that a cluster cannot execute or were deleted while the replication link "
+                "was down: stop writes to the source and run the import again"
             )
 
     def mark_all_stale(self) -> None:

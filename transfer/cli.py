@@ -27,33 +27,41 @@ PAUSE_S_MAX = 600.0
 @click.option(
     "--password-file",
     type=click.Path(dir_okay=False),
-    help="File with the source's password.  [default: what REDISCLI_AUTH says]",
+    help="Read the source's password from this file.  [default: $REDISCLI_AUTH]",
 )
 @click.option(
     "--to",
     "target",
     metavar="HOST:PORT",
-    help="Any node of the target, or its redis:// URL; otherwise the cluster of --dir.",
+    help="Any node of the target, or its redis:// URL.  [default: the cluster in --dir]",
 )
-@click.option("--to-password-file", type=click.Path(dir_okay=False), help="File with the password for --to.")
+@click.option(
+    "--to-password-file", type=click.Path(dir_okay=False), help="Read the password for --to from this file."
+)
 @directory_option
 @click.option(
     "--plain-port",
     type=int,
-    help="Move a server behind this plain port of the cluster of --dir, with all its databases.",
+    help="Import a standalone server, with all its databases, into this plain port of the cluster in --dir.",
 )
 @click.option(
-    "--replace", is_flag=True, help="Allow a target that has data; keys of the same name are replaced."
+    "--replace",
+    is_flag=True,
+    help="Allow a target that already has data. Keys with the same name are overwritten.",
 )
-@click.option("--follow", is_flag=True, help="Keep following the source until Ctrl-C; then compare and end.")
-@click.option("--cut-over", is_flag=True, help="Leave writes at the source paused at the end.")
+@click.option("--follow", is_flag=True, help="Keep replicating until Ctrl-C, then verify and exit.")
+@click.option(
+    "--cut-over",
+    is_flag=True,
+    help="Leave writes on the source paused after verification, until --pause expires.",
+)
 @click.option(
     "--pause",
     "pause_s",
     type=Seconds(0.1, PAUSE_S_MAX),
     default=PAUSE_S_DEFAULT,
     show_default=True,
-    help="How many seconds writes at the source may be paused.",
+    help="Maximum time to pause writes on the source, in seconds.",
 )
 def import_command(
     *,
@@ -74,6 +82,12 @@ def import_command(
     streams every change. Finally, it briefly pauses writes on the source and verifies that both sides match.
 
     Exit status: 0 if both sides match, 1 if not, 2 for invalid input.
+
+    \b
+    Examples:
+      pycluster import redis://10.0.0.5:6379
+      pycluster import redis://10.0.0.5:6379 --follow --cut-over
+      pycluster import redis://10.0.0.5:6379 --plain-port 6379
     """
     # Keep importing even if the progress output is no longer being read.
     drop_unread_output()
@@ -127,7 +141,7 @@ def _import_plain(
     from pycluster.transfer.plain import PlainPlan, Server, take_over
 
     if target is not None:
-        raise InputError("--plain-port is one of the cluster of --dir, so --to has no place beside it")
+        raise InputError("--plain-port cannot be used with --to: it refers to the cluster in --dir")
     _directory, config = open_cluster(path)
     plain_ports = [port for port in config.plain_ports if port not in config.caches_of_memcached]
     if plain_port not in plain_ports:
@@ -138,7 +152,7 @@ def _import_plain(
     except (UsageError, ValueError) as exc:
         raise InputError(str(exc)) from exc
     if settings.get("ssl"):
-        raise InputError("a server is moved behind a plain port without TLS: open such a port of it")
+        raise InputError("--plain-port does not support a TLS source: enable a plaintext port on the source")
     there = Target.of(config.host, plain_port)
     login = tuple(settings[name] for name in ("username", "password") if settings.get(name))
     plan = PlainPlan(
@@ -150,7 +164,7 @@ def _import_plain(
     except TransferError as exc:
         raise SupervisorError(str(exc)) from exc
     shown = ", ".join(f"{count} in database {number}" for number, count in sorted(keys.items()))
-    click.echo(f"port {plain_port} has all: {shown or 'no keys'}")
+    click.echo(f"port {plain_port} has all data: {shown or 'no keys'}")
 
 
 def _wait_for_interrupt() -> None:
@@ -170,7 +184,7 @@ def _tls_of(settings: Mapping[str, Any]) -> dict[str, str]:
     if not settings.get("ssl"):
         return {}
     if missing := [name for name in _REDIS_NAMES if name not in settings]:
-        raise ValueError(f"a source with TLS wants a certificate: add ?{'=FILE&'.join(missing)}=FILE")
+        raise ValueError(f"a TLS source requires certificate files: add ?{'=FILE&'.join(missing)}=FILE")
     return {ours: str(Path(settings[name]).absolute()) for name, ours in _REDIS_NAMES.items()}
 
 
@@ -201,7 +215,7 @@ async def _run(ends: tuple[End, End], plan: Any) -> None:
         + (f", {counted(proof.recopied_keys, 'key')} copied again" if proof.recopied_keys else "")
     )
     if plan.cut_over:
-        print("the source's writes stay paused until its time is over: send its clients to the cluster now")
+        print("writes on the source stay paused until --pause expires: switch its clients to the cluster now")
 
 
 @asynccontextmanager

@@ -147,7 +147,7 @@ class Comparison:
             different = await self._different_of(list(different))
         for key, (theirs, ours) in different.items():
             raise ProofError(
-                f"key {key!r} differs: it is {_shown(theirs)}, and {_shown(ours)} in the cluster"
+                f"key {key!r} differs: it is {_shown(theirs)} on the source and {_shown(ours)} in the cluster"
             )
         return Proof(
             keys=await count_keys(self._source),
@@ -194,7 +194,7 @@ class Comparison:
         for key, (one, _other) in different.items():
             is_settled = key not in self._changes.dirty and key not in self._changes.touched
             if one.kind == "none" and is_settled and not self._gaps:
-                raise ProofError(f"key {key!r} is in the cluster, but not at the source")
+                raise ProofError(f"key {key!r} exists in the cluster but not on the source")
         return different
 
     async def _copy_stale(self) -> None:
@@ -226,6 +226,6 @@ async def _sample(cluster: AsyncCluster[bytes]) -> set[bytes]:
 
 def _shown(look: Look) -> str:
     if look.kind == "none":
-        return "not there"
+        return "missing"
     text = repr(look.part)
     return f"a {look.kind} of length {look.size}, {text if len(text) <= 100 else text[:97] + '...'}"

@@ -24,10 +24,10 @@ async def copy_keys(source: AsyncCluster[bytes], target: AsyncCluster[bytes], ke
             if isinstance(reply, OutOfMemoryError):
                 raise TargetError(FULL) from reply
             if isinstance(reply, ResponseError):
-                raise TargetError(f"the cluster refuses key {key!r:.100}: {reply}") from reply
+                raise TargetError(f"the cluster rejected key {key!r:.100}: {reply}") from reply
 
 
-FULL = "the cluster is full: raise its maxmemory, or set it up with more nodes"
+FULL = "the cluster is out of memory: raise its maxmemory or add nodes"
 
 
 async def _portions(source: AsyncCluster[bytes], keys: Sequence[bytes]) -> AsyncIterator[list[bytes]]:

@@ -37,7 +37,10 @@ def end_of_url(text: str, password: str | None) -> End:
     if settings.get("password") is None and password is not None:
         settings["password"] = password
     if parsed.settings.get("database"):
-        raise UsageError("databases cannot be chosen: all of a server are copied, and a cluster has one")
+        raise UsageError(
+            "the URL must not select a database: all databases of a server are copied, and a cluster "
+            "has only one"
+        )
     return list(parsed.seeds), settings
 
 
@@ -128,11 +131,13 @@ def why_unreachable(side: str, error: Any, settings: dict[str, Any]) -> str:
     from pycluster.client.errors import AuthenticationError
 
     if any(isinstance(cause, AuthenticationError) for _address, cause in error.causes):
-        how = "wrong user name or password" if "password" in settings else "it asks for a password"
-        return f"the {side} refuses the login: {how}; the form is redis://[USER:PASSWORD@]HOST:PORT"
+        how = "wrong username or password" if "password" in settings else "a password is required"
+        return (
+            f"authentication to the {side} failed: {how}; the URL format is redis://[USER:PASSWORD@]HOST:PORT"
+        )
     reasons = "; ".join(str(cause) for _address, cause in error.causes)
     if "CERTIFICATE_VERIFY_FAILED" in reasons and "ssl_ca_certs" not in settings:
-        reasons += f"; {URL_WITH_AUTHORITY} names the authority, which is tls/ca.crt after `up --tls`"
+        reasons += f"; pass the CA certificate with {URL_WITH_AUTHORITY} (after `up --tls`, it is tls/ca.crt)"
     return f"the {side} cannot be reached: {reasons}"
 
 

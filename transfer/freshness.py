@@ -100,7 +100,7 @@ class Verifier:
             # Read the role after the lease: a deposed primary steps down before its host gets a new lease.
             facts = node.info()
             if facts.get("role") != "master":
-                raise StaleError(address, "it is not a primary any more")
+                raise StaleError(address, "it is no longer a primary")
             position = Position.of(facts)
             replicas = [replica for _offset, replica in online_replicas(facts, address)]
             if facts.get("cluster_enabled") == "1":

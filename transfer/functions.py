@@ -22,14 +22,14 @@ async def copy_functions(source: AsyncCluster[bytes], target: AsyncCluster[bytes
         if "unknown command" in exc.message.lower():
             # Servers before 7.0 have no functions.
             return False
-        raise SourceError(f"the source does not give its functions: {exc}") from exc
+        raise SourceError(f"cannot read the source's functions: {exc}") from exc
     if len(payload) <= EMPTY_DUMP_BYTES:
         return False
     try:
         replies = await target.execute_all("FUNCTION", "RESTORE", payload, "REPLACE")
     except ClusterError as exc:
-        raise TargetError(f"the cluster does not take the source's functions: {exc}") from exc
+        raise TargetError(f"cannot load the source's functions into the cluster: {exc}") from exc
     for reply in replies.values():
         if isinstance(reply, Exception):
-            raise TargetError(f"the cluster does not take the source's functions: {reply}") from reply
+            raise TargetError(f"cannot load the source's functions into the cluster: {reply}") from reply
     return True

@@ -11,7 +11,7 @@ from pycluster.cluster.slots import SlotRange, bits_of, ranges_of
 from pycluster.runtime.text import lines_of
 from pycluster.transfer.errors import SourceError
 
-CLOSE_THEM = "let the tool that moves keys finish, or if it has died, run `redis-cli --cluster fix`"
+CLOSE_THEM = "wait for the resharding tool to finish or, if it has crashed, run `redis-cli --cluster fix`"
 _OTHER_PRIMARY = ("master", "master,nofailover")
 _OPEN = re.compile(r"\[(\d+)-([<>])-(\w+)\]")
 _OWNED = re.compile(r"(\d+)(?:-(\d+))?")

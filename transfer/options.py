@@ -22,11 +22,13 @@ class OnePlaceCommand(click.Command):
                 raise click.UsageError("Got an unexpected extra argument, which is a URL")
             for option in given:
                 if (names := _PLACES.intersection(option.opts)) and given.count(option) > 1:
-                    raise click.UsageError(f"{min(names)} can be given only once: run {self.name} for each")
+                    raise click.UsageError(
+                        f"{min(names)} can only be given once: run {self.name} separately for each value"
+                    )
         return super().parse_args(ctx, args)
 
 
 def refuse_url(path: str, option: str) -> None:
     """Raise `InputError` if a path is a URL, whose password would end up in file names and messages."""
     if _URL.match(path):
-        raise InputError(f"the first argument is the backup's path: give the server's URL with {option}")
+        raise InputError(f"the first argument is the backup's path: pass the server's URL with {option}")

@@ -46,7 +46,7 @@ class Server:
             target = Target(self.host, self.port, secret=self.secret)
             replies = execute(target, [*login, *commands], timeout_s=TIMEOUT_S)
         except OSError as exc:
-            raise TransferError(f"{self.host}:{self.port} does not answer: {exc}") from exc
+            raise TransferError(f"{self.host}:{self.port} is not responding: {exc}") from exc
         for reply in replies:
             if isinstance(reply, hiredis.ReplyError):
                 raise TransferError(f"{self.host}:{self.port}: {reply}")
@@ -59,7 +59,7 @@ class Server:
         try:
             verify(options, lambda verifier: check(verifier, Address(self.host, self.port)))
         except ClusterError as exc:
-            raise TransferError(f"{self.host}:{self.port} does not answer: {exc}") from exc
+            raise TransferError(f"{self.host}:{self.port} is not responding: {exc}") from exc
 
     def info(self) -> dict[str, str]:
         """Return the fields of INFO."""
@@ -88,9 +88,9 @@ def take_over(source: Server, target: Server, plan: PlainPlan, say: Callable[[st
     with _following(source, owner):
         _wait_until_linked(owner, say)
         if plan.follow is not None:
-            say("the cluster follows the source; Ctrl-C ends that with the cut-over")
+            say("the cluster is replicating from the source; press Ctrl-C to cut over")
             plan.follow()
-        say(f"writes at the source are paused, for {plan.pause_ms / 1_000:g} s at most")
+        say(f"pausing writes on the source for at most {plan.pause_ms / 1_000:g} s")
         pause_end_s = time.monotonic() + plan.pause_ms / 1_000
         source.ask(("CLIENT", "PAUSE", str(plan.pause_ms), "WRITE"))
         is_proven = False
@@ -101,7 +101,9 @@ def take_over(source: Server, target: Server, plan: PlainPlan, say: Callable[[st
             owner.ask(("REPLICAOF", "NO", "ONE"))
             owner.verify(Verifier.check_primary)
             if time.monotonic() >= pause_end_s:
-                raise ProofError("the proof took longer than the pause; try again with a longer --pause")
+                raise ProofError(
+                    "verification took longer than the write pause: try again with a longer --pause"
+                )
             is_proven = True
         finally:
             if not (plan.cut_over and is_proven):
@@ -113,7 +115,7 @@ def _survey(source: Server, target: Server, *, replace: bool) -> Server:
     """Run the preflight checks. Return the plain port's primary, addressed by its own node port."""
     there, here = source.info(), target.info()
     if there.get("cluster_enabled") == "1":
-        raise SourceError("the source is a cluster: it goes to the shards with slots, without --plain-port")
+        raise SourceError("the source is a cluster: omit --plain-port to import it into the cluster's slots")
     if there.get("role") == "slave":
         primary = f"{there.get('master_host')}:{there.get('master_port')}"
         raise SourceError(f"the source is a replica: import from its primary, {primary}")
@@ -121,7 +123,8 @@ def _survey(source: Server, target: Server, *, replace: bool) -> Server:
         raise TargetError("source and target are the same server")
     if (keys := sum(_keys(here).values())) and not replace:
         raise TargetError(
-            f"port {target.port} has data already (keys: {keys}); --replace has the source's take its place"
+            f"port {target.port} already has data (keys: {keys}): use --replace to replace it with "
+            "the source's data"
         )
     source.verify(Verifier.check_primary)
     owner = attrs.evolve(target, port=int(here["tcp_port"]))
@@ -157,14 +160,14 @@ def _wait_until_linked(owner: Server, say: Callable[[str], None]) -> None:
     lost_s, said = time.monotonic(), False
     while (state := owner.info()).get("master_link_status") != "up":
         if state.get("role") != "slave":
-            raise TargetError("another node has taken over: start the import again")
+            raise TargetError("the plain port failed over to another node: run the import again")
         if state.get("master_sync_in_progress") == "1":
             lost_s = time.monotonic()
             if not said:
                 say("copying all data")
                 said = True
         elif time.monotonic() - lost_s > LINK_LOST_S:
-            raise SourceError(f"the source cannot be followed; the log of node {owner.port} says why")
+            raise SourceError(f"cannot replicate from the source: see the log of node {owner.port}")
         time.sleep(LOOK_S)
 
 
@@ -174,13 +177,16 @@ def _prove(source: Server, owner: Server, pause_ms: int) -> dict[int, int]:
     while time.monotonic() < end_s:
         there, here = source.info(), owner.info()
         if here.get("master_link_status") != "up":
-            raise ProofError("the link with the source was lost in the pause; try again")
+            raise ProofError("the replication link to the source was lost during the write pause: try again")
         if int(here["slave_repl_offset"]) >= int(there["master_repl_offset"]):
             if _keys(there) != _keys(here):
-                raise ProofError(f"the source has {_keys(there)} keys by database, the copy {_keys(here)}")
+                raise ProofError(
+                    f"key counts by database differ: the source has {_keys(there)}, the cluster has "
+                    f"{_keys(here)}"
+                )
             return _keys(here)
         time.sleep(LOOK_S)
-    raise ProofError("the cluster did not catch up within the pause; try again with a longer --pause")
+    raise ProofError("the cluster did not catch up during the write pause: try again with a longer --pause")
 
 
 def _keys(info: dict[str, str]) -> dict[int, int]:

@@ -107,10 +107,12 @@ class Import:
             tasks.start_soon(self._show, heads, comparison, found)
             await self._prepare(heads, comparison, found)
             if self._plan.follow:
-                self._progress.say("the cluster follows the source; Ctrl-C ends that with the cut-over")
+                self._progress.say("the cluster is replicating from the source; press Ctrl-C to cut over")
                 await self._follow(heads, comparison, found)
             while (proof := await self._cut_over(heads, comparison, found)) is None:
-                self._progress.say("keys have gone unseen in the pause: it has ended, and is tried again")
+                self._progress.say(
+                    "deletions may have been missed during the write pause: writes have resumed, retrying"
+                )
                 await self._prepare(heads, comparison, found)
             await check_evictions(self._target, found)
             tasks.cancel_scope.cancel()
@@ -132,8 +134,9 @@ class Import:
             if comparison.is_due(gaps):
                 if gaps and found.target_keys:
                     raise SourceError(
-                        "keys have gone at the source unseen, as a link was down for too long or slots were "
-                        "emptied; as the cluster had others, it cannot be told which: start the import again"
+                        "deletions on the source were missed, because a replication link was down "
+                        "for too long or slots were flushed, and the deleted keys cannot be "
+                        "distinguished from the cluster's existing keys: run the import again"
                     )
                 await comparison.compare_all(gaps)
             await comparison.settle()
@@ -172,7 +175,7 @@ class Import:
         """
         pause_s = self._plan.pause_ms / 1_000
         started_ms = clock.monotonic_ms()
-        self._progress.say(f"writes at the source are paused, for {pause_s:g} s at most")
+        self._progress.say(f"pausing writes on the source for at most {pause_s:g} s")
         keep_paused = False
         try:
             with trio.fail_after(pause_s):
@@ -181,7 +184,7 @@ class Import:
                     await heads.reach()
                 if catching_up.cancelled_caught:
                     raise ProofError(
-                        "the cluster did not catch up within the pause; try again with a longer --pause"
+                        "the cluster did not catch up during the write pause: try again with a longer --pause"
                     )
                 if comparison.is_due(self._gaps(heads)):
                     return None
@@ -189,18 +192,20 @@ class Import:
                     await check_followed(self._source, found.primaries)
                 changes = heads.changes
                 if await copy_functions(self._source, self._target):
-                    self._progress.say("libraries of functions were copied")
+                    self._progress.say("function libraries were copied")
                 proof = await comparison.finish()
                 # Some servers may have executed a write despite the pause.
                 await heads.reach()
                 if comparison.is_due(self._gaps(heads)):
                     return None
                 if heads.changes != changes:
-                    raise ProofError("the source was written to during the pause; try again")
+                    raise ProofError("the source accepted a write during the write pause: try again")
                 await trio.to_thread.run_sync(self._check_current, heads, abandon_on_cancel=True)
             keep_paused = self._plan.cut_over
         except trio.TooSlowError as exc:
-            raise ProofError("the proof took longer than the pause; try again with a longer --pause") from exc
+            raise ProofError(
+                "verification took longer than the write pause: try again with a longer --pause"
+            ) from exc
         finally:
             if not keep_paused:
                 with trio.CancelScope(shield=True), trio.move_on_after(1):
@@ -208,7 +213,7 @@ class Import:
         paused_ms = clock.monotonic_ms() - started_ms
         for source in heads.sources:
             self._progress.say(f"{source.address}: both are at offset {source.applied_offset}")
-        self._progress.say(f"proven {paused_ms} ms into the pause")
+        self._progress.say(f"verified {paused_ms} ms into the pause")
         return proof
 
     def _check_current(self, heads: Heads) -> None:
@@ -225,7 +230,7 @@ class Import:
         try:
             await self._on_all(heads, "CLIENT", "PAUSE", self._plan.pause_ms, "WRITE")
         except ClusterError as exc:
-            raise SourceError(f"the source does not pause writes: {exc}") from exc
+            raise SourceError(f"cannot pause writes on the source: {exc}") from exc
 
     async def _on_all(self, heads: Heads, *words: str | int) -> None:
         for source in heads.sources:

@@ -49,7 +49,7 @@ class Sink:
         try:
             return CommandTable.of(await self._cluster.execute("COMMAND"))
         except (ClusterError, ValueError) as exc:
-            raise TargetError(f"the cluster does not list its commands: {exc}") from exc
+            raise TargetError(f"cannot list the cluster's commands: {exc}") from exc
 
     async def carry_out(self, actions: Sequence[Action], translator: Translator) -> None:
         """Apply actions, preserving their order per key. The keys of rejected commands become dirty.
@@ -110,17 +110,17 @@ class Sink:
         self.refused += failures
         self._failed_batches = self._failed_batches + 1 if unheard == len(batch) else 0
         if self._failed_batches >= FAILED_BATCHES_MAX:
-            raise TargetError(f"the cluster takes nothing any more: {self.first_refusal}")
+            raise TargetError(f"the cluster is no longer accepting writes: {self.first_refusal}")
 
     def _note(self, send: Send | Whole, error: Exception) -> None:
         if isinstance(error, OutOfMemoryError):
             raise TargetError(FULL) from error
         if isinstance(error, ResponseError) and error.code in _HOPELESS:
-            raise TargetError(f"the cluster refuses key {_shown(send.keys[0])}: {error}") from error
+            raise TargetError(f"the cluster rejected key {_shown(send.keys[0])}: {error}") from error
         if not self.first_refusal:
             first = b"a transaction" if isinstance(send, Whole) else send.args[0]
             name = str(first, "ascii", "replace") if isinstance(first, bytes) else first
-            self.first_refusal = f"{name} of key {_shown(send.keys[0])}: {error}"
+            self.first_refusal = f"{name} on key {_shown(send.keys[0])}: {error}"
 
     async def _ask_keys(self, args: Sequence[bytes]) -> list[bytes] | None:
         """Return a command's keys according to the target, or None if the target does not know the
@@ -131,16 +131,16 @@ class Sink:
         except ResponseError as exc:
             return keys_in(exc)
         except ClusterError as exc:
-            raise TargetError(f"the cluster does not answer: {exc}") from exc
+            raise TargetError(f"the cluster is not responding: {exc}") from exc
 
     async def _flush(self) -> None:
         try:
             replies: dict[Any, Any] = await self._cluster.execute_all("FLUSHALL")
         except ClusterError as exc:
-            raise TargetError(f"the cluster cannot be emptied: {exc}") from exc
+            raise TargetError(f"cannot flush the cluster: {exc}") from exc
         for reply in replies.values():
             if isinstance(reply, Exception):
-                raise TargetError(f"the cluster cannot be emptied: {reply}") from reply
+                raise TargetError(f"cannot flush the cluster: {reply}") from reply
 
 
 def _size(action: Send | Whole) -> int:

@@ -101,7 +101,7 @@ class Source:
                 batch = _with_those_behind(first, receiver)
                 await take(batch)
                 self._note_applied(batch)
-        raise SourceError(f"{self._name} has nothing more to say")
+        raise SourceError(f"the replication stream from {self._name} ended")
 
     @property
     def applied_position(self) -> Position:
@@ -155,7 +155,7 @@ class Source:
                 engine=self.engine,
             )
         except (HandshakeError, OSError, trio.BrokenResourceError, trio.TooSlowError) as exc:
-            raise SourceError(f"cannot follow {self._name}: {reason_of(exc)}") from exc
+            raise SourceError(f"cannot replicate from {self._name}: {reason_of(exc)}") from exc
 
     async def _read(
         self, connection: LinkStream, start: SyncStart, sender: trio.MemorySendChannel[Batch]
@@ -171,7 +171,7 @@ class Source:
                     reason = await self._read_link(stream, connection, start.received, sender)
                     tasks.cancel_scope.cancel()
                 failures = 0 if stream.image_done and (start.full or stream.offset > offset) else failures + 1
-                self.say(f"lost {self._name}: {reason}; trying to go on")
+                self.say(f"lost the link to {self._name}: {reason}; reconnecting")
                 connection, start = await self._connect_again(reason, failures)
 
     def _begin(self, start: SyncStart) -> SourceStream:
@@ -190,18 +190,16 @@ class Source:
 
     async def _connect_again(self, reason: str, failures: int) -> tuple[LinkStream, SyncStart]:
         delay_s = RETRY_FIRST_S
-        hint = (
-            "if it ran out of room for what happened meanwhile, raise its client-output-buffer-limit replica"
-        )
+        hint = "if its replica output buffer overflowed, raise its client-output-buffer-limit replica"
         while failures < FAILURES_MAX:
             await trio.sleep(delay_s)
             try:
                 return await self._connect()
             except SourceError as exc:
-                reason, hint = reason_of(exc.__cause__ or exc), "check that it runs"
+                reason, hint = reason_of(exc.__cause__ or exc), "check that it is running"
             failures += 1
             delay_s = min(2 * delay_s, RETRY_MAX_S)
-        raise SourceError(f"lost {self._name} for good: {reason}; {hint}, then start the import again")
+        raise SourceError(f"cannot reconnect to {self._name}: {reason}; {hint}, then run the import again")
 
     async def _read_link(
         self,
@@ -228,7 +226,7 @@ class Source:
             except (trio.BrokenResourceError, trio.TooSlowError) as exc:
                 return reason_of(exc)
             if not data:
-                return "it has closed the link"
+                return "the source closed the connection"
 
     async def _acknowledge(self, connection: LinkStream) -> None:
         """Periodically send a keepalive or, after the snapshot, REPLCONF ACK with the applied offset."""

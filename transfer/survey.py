@@ -60,12 +60,13 @@ async def survey(source: AsyncCluster[bytes], target: AsyncCluster[bytes], *, re
         target_evicted = await _count_evicted(target)
         target_keys = await count_keys(target)
     except ClusterError as exc:
-        raise TargetError(f"cannot look at the cluster: {exc}") from exc
+        raise TargetError(f"cannot query the cluster: {exc}") from exc
     if run_ids & target_ids:
         raise TargetError("source and target are the same servers")
     if target_keys and not replace:
         raise TargetError(
-            f"the cluster has data already (keys: {target_keys}); --replace allows that, and replaces keys"
+            f"the cluster already has data (keys: {target_keys}): use --replace to import anyway "
+            "and overwrite keys with the same name"
         )
     return Survey(
         primaries=primaries,
@@ -91,14 +92,14 @@ async def check_followed(source: AsyncCluster[bytes], primaries: Sequence[Addres
         for peer, slots in holding.leaving.items():
             if peer.node_id not in followed:
                 raise SourceError(
-                    f"keys of slots {slots_text(slots)} are on their way to {peer}, which is not followed as "
-                    f"it had no slots: {CLOSE_THEM}; then start the import again"
+                    f"keys of slots {slots_text(slots)} are migrating to {peer}, which is not being "
+                    f"imported because it had no slots: {CLOSE_THEM}; then run the import again"
                 )
         for peer, slots in holding.elsewhere.items():
             if peer.node_id not in followed and slots & ~owned:
                 raise SourceError(
-                    f"slots {slots_text(slots & ~owned)} have gone to {peer}, which is not followed: start "
-                    "the import again"
+                    f"slots {slots_text(slots & ~owned)} have moved to {peer}, which is not being "
+                    "imported: run the import again"
                 )
 
 
@@ -107,10 +108,11 @@ async def check_evictions(target: AsyncCluster[bytes], found: Survey) -> None:
     try:
         evicted = await _count_evicted(target) - found.target_evicted
     except ClusterError as exc:
-        raise TargetError(f"the cluster does not answer: {exc}") from exc
+        raise TargetError(f"the cluster is not responding: {exc}") from exc
     if evicted > 0:
         raise TargetError(
-            f"the cluster is full: it has evicted keys during the import ({evicted}); raise its maxmemory"
+            f"the cluster is out of memory: it evicted keys during the import ({evicted}); raise "
+            "its maxmemory"
         )
 
 

@@ -136,7 +136,7 @@ def _seen(like: Look, replies: Iterator[Any]) -> Look:
     if ttl_ms == -2:
         return Look("none")
     if isinstance(size, Exception) or isinstance(found, Exception):
-        return Look("another type", ttl_ms)
+        return Look("different type", ttl_ms)
     if reading is _OTHER:
         return Look(_text(found), ttl_ms)
     if reading.whole and not like.part:

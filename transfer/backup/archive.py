@@ -26,13 +26,16 @@ class Archive:
         entries = self._zip.filelist
         # With other compression methods, `zipfile` does not bound the memory used by one read.
         if any(each.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED) for each in entries):
-            raise BackupError("its files use a compression other than deflate: unpack it first (`unzip`)")
+            raise BackupError(
+                "the archive uses a compression method other than deflate: extract it first (`unzip`)"
+            )
         manifests = {each.filename for each in entries if each.filename.rpartition("/")[2] == MANIFEST_NAME}
         if not manifests:
-            raise BackupError(f"there is no {MANIFEST_NAME} in it")
+            raise BackupError(f"the archive contains no {MANIFEST_NAME}")
         if len(manifests) > 1:
             raise BackupError(
-                f"it contains {len(manifests)} backups: unpack it (`unzip`), and name one folder"
+                f"the archive contains {len(manifests)} backups: extract it (`unzip`) and pass one "
+                "backup's folder"
             )
         self._prefix = manifests.pop().removesuffix(MANIFEST_NAME)
 
@@ -63,5 +66,7 @@ class _BoundedReads(io.RawIOBase):
 
     def read(self, size: int = -1, /) -> bytes:
         if size > INDEX_BYTES_MAX:
-            raise BackupError("it contains too many files: unpack it (`unzip`), and name the backup's folder")
+            raise BackupError(
+                "the archive contains too many files: extract it (`unzip`) and pass the backup's folder"
+            )
         return self._file.read(size)

@@ -45,12 +45,12 @@ TIMEOUT_S = 10.0
     "--from",
     "source",
     metavar="URL",
-    help=f"Back up this cluster or server: redis://HOST:PORT, or with TLS {URL_WITH_AUTHORITY}.",
+    help=f"Back up the cluster or server at this URL: redis://HOST:PORT, or {URL_WITH_AUTHORITY} for TLS.",
 )
 @click.option(
     "--password-file",
     type=click.Path(dir_okay=False),
-    help="File with the password for --from.  [default: what REDISCLI_AUTH says]",
+    help="Read the password for --from from this file.  [default: $REDISCLI_AUTH]",
 )
 def backup(*, place: str, path: Path, source: str | None, password_file: str | None) -> None:
     """Back up a running cluster.
@@ -58,6 +58,12 @@ def backup(*, place: str, path: Path, source: str | None, password_file: str | N
     Clients are served throughout. FOLDER is created, and appears under that name only when the backup is
     complete. Use - to write the backup to standard output instead. Keys are stored in RDB files that Redis
     and Valkey can also read. Users, functions and settings are included.
+
+    \b
+    Examples:
+      pycluster backup /backups/monday
+      pycluster backup - | gzip > backup.zip.gz
+      pycluster backup /backups/old-server --from redis://10.0.0.5:6379
     """
     from pycluster.client import ClusterError
     from pycluster.client.errors import UsageError
@@ -67,7 +73,7 @@ def backup(*, place: str, path: Path, source: str | None, password_file: str | N
     began_ms = clock.monotonic_ms()
     refuse_url(place, "--from")
     if place == STREAM and sys.stdout.isatty():
-        raise InputError("standard output is a terminal: lead it into a file or a program")
+        raise InputError("cannot write a backup to a terminal: redirect standard output to a file or pipe")
     try:
         own: Mapping[int, Mapping[str, Any]] = {}
         if source is None:
@@ -82,12 +88,12 @@ def backup(*, place: str, path: Path, source: str | None, password_file: str | N
     except UsageError as exc:
         raise InputError(str(exc)) from exc
     except (TransferError, ClusterError) as exc:
-        raise SupervisorError(f"no backup was made: {exc}") from exc
+        raise SupervisorError(f"backup failed: {exc}") from exc
     except OSError as exc:
         where = "standard output" if place == STREAM else place
-        raise file_error(f"no backup was made: cannot write to {where}", exc) from exc
+        raise file_error(f"backup failed: cannot write to {where}", exc) from exc
     except KeyboardInterrupt:
-        click.echo("interrupted: no backup was made", err=True)
+        click.echo("interrupted: no backup was created", err=True)
         if place == STREAM:
             # A thread may be blocked writing to the stream, and a normal exit would wait for that thread.
             os._exit(130)
@@ -95,8 +101,8 @@ def backup(*, place: str, path: Path, source: str | None, password_file: str | N
     keys = sum(data.keys for data in manifest.data)
     seconds = (clock.monotonic_ms() - began_ms) / 1_000
     what = f"{counted(keys, 'key')} in {size_bytes / 1e6:.1f} MB"
-    done = f"wrote {what} to standard output" if place == STREAM else f"{place} has {what}"
-    click.echo(f"{done}, after {seconds:.1f} s", err=place == STREAM)
+    done = f"wrote {what} to standard output" if place == STREAM else f"wrote {what} to {place}"
+    click.echo(f"{done}, took {seconds:.1f} s", err=place == STREAM)
 
 
 def _cluster(path: Path) -> tuple[dict[int, End], dict[str, Any], Mapping[int, Mapping[str, Any]]]:

@@ -29,10 +29,10 @@ def load_functions(client: Cluster[bytes], codes: Sequence[str]) -> None:
                 "FUNCTION", "LOAD", "REPLACE", code.encode("utf-8", "surrogateescape")
             )
         except ClusterError as exc:
-            raise TargetError(f"a library of functions is refused: {exc}") from exc
+            raise TargetError(f"the target rejected a function library: {exc}") from exc
         for reply in replies.values():
             if isinstance(reply, Exception):
-                raise TargetError(f"a library of functions is refused: {reply}") from reply
+                raise TargetError(f"the target rejected a function library: {reply}") from reply
 
 
 def wanted_users(backup: Sequence[str], there: Sequence[str], *, replace: bool, is_new: bool) -> list[str]:
@@ -88,7 +88,7 @@ def set_users(client: Cluster[bytes], lines: Sequence[str]) -> bool:
         name, *rules = words_of(line)
         for reply in client.execute_all("ACL", "SETUSER", name, "reset", *rules, replicas=True).values():
             if isinstance(reply, Exception):
-                raise TargetError(f"user {name} is refused: {reply}") from reply
+                raise TargetError(f"the target rejected user {name}: {reply}") from reply
     for words in (("ACL", "SAVE"), ("CONFIG", "REWRITE")):
         replies = client.execute_all(*words, replicas=True).values()
         if not any(isinstance(reply, ResponseError) for reply in replies):

@@ -36,7 +36,7 @@ def check_change(path: Path, settings: Settings) -> None:
         check_clients(directory, after)
     if common := {name: value for name, value in settings.shared.items() if name in config.common}:
         check_nodes(directory, before_and_after(path, settings)[1], list(common))
-    with control.supervisor_needed(path, "its users and settings cannot change"):
+    with control.supervisor_needed(path, "its users and settings cannot be changed"):
         control.request(directory.control_socket, {"t": "Ping"})
 
 

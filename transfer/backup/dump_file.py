@@ -48,7 +48,7 @@ class DumpFile:
             if self._splitter.done:
                 self.trailing_bytes += len(self._splitter.take_rest())
         if not self._splitter.done:
-            raise BackupError(f"{self._name} ends too early")
+            raise BackupError(f"{self._name} is truncated")
 
     def _collect_functions(self) -> None:
         for name, code in self._splitter.libraries().items():

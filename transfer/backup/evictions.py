@@ -21,16 +21,16 @@ def why_exposed(before: ClusterConfig, after: ClusterConfig, port: int, running_
     if new == NOEVICTION or "*" in protected:
         return ""
     if new != old and _reach(new) > min(_reach(old), _reach(running_policy or old)):
-        what, name, value = f"by {new}", POLICY, new
+        what, name, value = f"under {new}", POLICY, new
     elif lost := [pattern for pattern in was_protected if pattern not in protected]:
-        what, name, value = f"also {' '.join(lost)}", _PROTECT, f"'{' '.join(protected)}'"
+        what, name, value = f"matching {' '.join(lost)}", _PROTECT, f"'{' '.join(protected)}'"
     else:
         return ""
-    place = f"port {port} has" if port else "the nodes with slots have"
+    place = f"port {port} has" if port else "the cluster's slots have"
     option = f"--plain-port {port},{name}={value}" if port else f"--{name} {value}"
     return (
-        f"{place} data, and would begin to evict, {what}: leave out --settings, or allow it first with "
-        f"`up {option}`. Nothing has changed"
+        f"{place} data, and the backup's settings would start evicting keys {what}: omit "
+        f"--settings, or allow this first with `up {option}`. Nothing has changed"
     )
 
 

@@ -55,7 +55,7 @@ class ImageLink:
         except OSError as exc:
             raise self._error(exc.strerror or str(exc)) from exc
         if not (reply := _FULL_RESYNC.match(line := self._next_line())):
-            raise self._error(f"it gives no copy of its data: {_shown(line)}")
+            raise self._error(f"the server refused a full sync: {_shown(line)}")
         self.position = Position(reply[1].decode(), int(reply[2]))
 
     def copy_to(self, write: Callable[[memoryview], object]) -> None:
@@ -70,7 +70,7 @@ class ImageLink:
         elif line.startswith(b"$") and line[1:].isdigit():
             self._copy_bytes(int(line[1:]), write)
         else:
-            raise self._error(f"it announces its data with {_shown(line)}")
+            raise self._error(f"unexpected snapshot header: {_shown(line)}")
 
     def keep_alive(self) -> None:
         """Send a keepalive so that the server does not time out the link while the output is slow."""
@@ -107,7 +107,7 @@ class ImageLink:
         for each in words:
             line = self._next_line()
             if line.startswith(_LOGIN_WANTED) or (line.startswith(b"-") and each[0] == "AUTH"):
-                raise self._error(f"it does not let us copy its data: {_shown(line)}")
+                raise self._error(f"the server denied access for replication: {_shown(line)}")
 
     def _next_line(self) -> bytes:
         """Read the next non-empty line."""
@@ -119,7 +119,7 @@ class ImageLink:
                     return bytes(line)
                 continue
             if len(self._received) > LINE_BYTES_MAX:
-                raise self._error(f"it answers with {_shown(bytes(self._received))}")
+                raise self._error(f"unexpected reply: {_shown(bytes(self._received))}")
             view = memoryview(bytearray(LINE_BYTES_MAX))
             self._received += view[: self._receive_into(view)]
 
@@ -154,7 +154,7 @@ class ImageLink:
         except OSError as exc:
             raise self._error(exc.strerror or str(exc)) from exc
         if not got:
-            raise self._error("it has closed the connection before all was copied")
+            raise self._error("the server closed the connection before the snapshot was complete")
         return got
 
     def _hand_over(self, view: memoryview, write: Callable[[memoryview], object]) -> None:

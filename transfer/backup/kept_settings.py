@@ -99,7 +99,7 @@ def describe_wanted(config: ClusterConfig, settings: Settings) -> list[str]:
     after |= settings.shared
     return [
         f"{name} would be {after.get(name) or 'none'}"
-        + (f", is {before[name] or 'none'}" if name in before else "")
+        + (f", currently {before[name] or 'none'}" if name in before else "")
         for name in after | before
         if before.get(name) != after.get(name)
     ]

@@ -125,7 +125,9 @@ class Manifest:
         fields = {"format": FORMAT, **attrs.asdict(self)}
         text = (json.dumps(fields, indent=2) + "\n").encode()
         if len(text) > MANIFEST_BYTES_MAX:
-            raise BackupError(f"functions, users and settings take more than {MANIFEST_BYTES_MAX >> 20} MiB")
+            raise BackupError(
+                f"functions, users and settings exceed the limit of {MANIFEST_BYTES_MAX >> 20} MiB"
+            )
         return text
 
     @classmethod
@@ -136,8 +138,8 @@ class Manifest:
             if _parse(fields.get("format"), int, "format") > FORMAT:
                 release = _RELEASE.fullmatch(str(fields.get("release")))
                 raise BackupError(
-                    f"it was made by pycluster {release[0] if release else '?'}, in a format that this "
-                    f"version does not know ({fields['format']}; this one knows {FORMAT})"
+                    f"it was created by pycluster {release[0] if release else '?'} in format "
+                    f"{fields['format']}, but this version only supports format {FORMAT}"
                 )
             manifest: Self = _parse(fields, cls, "the top level")
             _check(manifest)

@@ -203,7 +203,7 @@ def functions_of(client: Cluster[bytes]) -> dict[str, str]:
         if "unknown command" in exc.message.lower():
             # Servers before Redis 7 have no functions.
             return {}
-        raise SourceError(f"the functions cannot be read: {exc}") from exc
+        raise SourceError(f"cannot list function libraries: {exc}") from exc
     found = (_pairs(library) for library in libraries)
     return {_text(each[b"library_name"]): _text(each[b"library_code"]) for each in found}
 
@@ -213,7 +213,7 @@ def users_of(client: Cluster[bytes]) -> tuple[str, ...]:
     try:
         return tuple(map(_text, client.execute("ACL", "LIST", node=client.primaries[0])))
     except ResponseError as exc:
-        raise SourceError(f"the users cannot be read: {exc}") from exc
+        raise SourceError(f"cannot list users: {exc}") from exc
 
 
 def settings_of(client: Cluster[bytes]) -> dict[str, str]:

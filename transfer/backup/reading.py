@@ -82,7 +82,7 @@ class Backup:
         sums = _parse_sums(self._read(SUMS_NAME))
         wanted = {MANIFEST_NAME, *(part.file for data in self.manifest.data for part in data.parts)}
         if missing := wanted - sums.keys():
-            raise BackupError(f"{SUMS_NAME} lacks {min(missing)}")
+            raise BackupError(f"{SUMS_NAME} has no entry for {min(missing)}")
         done_bytes = 0
         for name in sorted(wanted):
             digest = hashlib.sha256()
@@ -91,7 +91,7 @@ class Backup:
                 done_bytes += len(piece)
                 show(done_bytes)
             if digest.hexdigest() != sums[name]:
-                raise BackupError(f"{name} is not what was written: it was cut off or altered")
+                raise BackupError(f"checksum mismatch in {name}: the file is truncated or was modified")
 
     def records(self, part: Part) -> Iterator[Record]:
         """Yield the keys of `part`, and add what was skipped to `warnings`; raises `BackupError`."""
@@ -143,8 +143,8 @@ class _BareDump(Backup):
                 raise BackupError(f"it has keys in more than {_DATABASES_MAX} databases")
         if dump.trailing_bytes not in (0, _EOF_MARK_BYTES):
             raise BackupError(
-                "it has data after the snapshot, as an append-only file does: load it into a server, "
-                "and `import` from that"
+                "it has data after the snapshot, like an append-only file: load it into a server "
+                "and run `import` from that server"
             )
         self.warnings += dump.warnings
         part = Part(
@@ -179,7 +179,7 @@ def open_backup(place: str, stream: BinaryIO) -> Iterator[Backup]:
                 yield backup
     elif path.is_dir():
         if not (path / MANIFEST_NAME).exists():
-            raise BackupError(f"there is no {MANIFEST_NAME} in it")
+            raise BackupError(f"the folder contains no {MANIFEST_NAME}")
         yield Backup(_Folder(path))
     else:
         with path.open("rb", buffering=0) as given, _open_file(given) as backup:
@@ -216,8 +216,7 @@ def _keep(piece: bytes, file: IO[bytes], folder: str) -> None:
 
 def _no_place(folder: str, exc: OSError) -> BackupError:
     return BackupError(
-        f"it has to be kept until it is whole, and {folder} cannot take it: {exc.strerror}; TMPDIR names "
-        "another place"
+        f"cannot spool the stream to {folder}: {exc.strerror}; set TMPDIR to another directory"
     )
 
 
@@ -242,13 +241,16 @@ def _why_no_archive(head: bytes) -> str:
     if not head:
         return "it is empty"
     if b"PK\x03\x04".startswith(head[:4]):
-        return "it is cut off: its end is missing"
+        return "the archive is truncated"
     if head.startswith(b'{\n  "format"'):
-        return f"it is only a {MANIFEST_NAME}: name the folder that it is in"
+        return f"it is only a {MANIFEST_NAME}: pass the folder that contains it"
     for magic, program in _COMPRESSORS.items():
         if head.startswith(magic):
-            return f"it is compressed by {program}: unpack it first (`{program} -dc | pycluster restore -`)"
-    return "it is no backup: that is a folder, a zip archive or an RDB file"
+            return (
+                f"it is compressed with {program}: decompress it first (`{program} -dc | pycluster "
+                "restore -`)"
+            )
+    return "it is not a backup: expected a folder, a zip archive or an RDB file"
 
 
 def _parse_sums(text: bytes) -> Mapping[str, str]:

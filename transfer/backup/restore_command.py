@@ -27,31 +27,34 @@ if TYPE_CHECKING:
     "--to",
     "url",
     metavar="URL",
-    help=f"Restore into this cluster or server: redis://HOST:PORT, or with TLS {URL_WITH_AUTHORITY}.",
+    help="Restore into the cluster or server at this URL: redis://HOST:PORT, or "
+    f"{URL_WITH_AUTHORITY} for TLS.",
 )
 @click.option(
     "--password-file",
     type=click.Path(dir_okay=False),
-    help="File with the password for --to.  [default: what REDISCLI_AUTH says]",
+    help="Read the password for --to from this file.  [default: $REDISCLI_AUTH]",
 )
-@click.option("--plain-port", type=int, help="Restore behind this plain port of the cluster of --dir.")
+@click.option("--plain-port", type=int, help="Restore into this plain port of the cluster in --dir.")
 @click.option(
     "--only",
     metavar="slots|PORT",
     multiple=True,
-    help="Of a cluster with plain ports, restore only this data; may be repeated.",
+    help="If the backup has plain ports, restore only this data set. Can be repeated.",
 )
 @click.option(
     "--match",
     "patterns",
     metavar="PATTERN",
     multiple=True,
-    help="Restore only keys like this, such as 'user:*'; may be repeated.",
+    help="Restore only keys that match this pattern, such as 'user:*'. Can be repeated.",
 )
-@click.option("--replace", is_flag=True, help="Replace what the target has of the same name.")
-@click.option("--missing", is_flag=True, help="Add only what the target has not.")
-@click.option("--settings", is_flag=True, help="Give the cluster the settings of the backup, too.")
-@click.option("--dry-run", "is_dry", is_flag=True, help="Change nothing, and say what would change.")
+@click.option(
+    "--replace", is_flag=True, help="Overwrite keys, functions and users that already exist in the target."
+)
+@click.option("--missing", is_flag=True, help="Restore only what is missing from the target.")
+@click.option("--settings", is_flag=True, help="Also apply the backup's settings to the cluster.")
+@click.option("--dry-run", "is_dry", is_flag=True, help="Show what would change, without changing anything.")
 def restore(
     *,
     place: str,
@@ -71,6 +74,12 @@ def restore(
     The target can have any number of shards and keeps serving clients. If it already has data, --replace or
     --missing is required. The backup is verified before anything changes. FILE is a zip archive of a backup,
     or an RDB file.
+
+    \b
+    Examples:
+      pycluster restore /backups/monday
+      pycluster restore /backups/monday --match 'user:*' --replace
+      pycluster restore dump.rdb --dry-run
     """
     from pycluster.client import ClusterError
     from pycluster.client.errors import UsageError
@@ -81,9 +90,11 @@ def restore(
 
     refuse_url(place, "--to")
     if replace and missing:
-        raise InputError("--replace and --missing exclude each other")
+        raise InputError("--replace and --missing are mutually exclusive")
     if url is not None and (plain_port is not None or settings):
-        raise InputError("--plain-port and --settings are for the cluster of --dir, not for --to")
+        raise InputError(
+            "--plain-port and --settings cannot be used with --to: they apply to the cluster in --dir"
+        )
     where = "standard input" if place == "-" else place
     # Treat SIGTERM from a service manager like Ctrl-C, so that partial progress is reported.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
@@ -162,8 +173,16 @@ def _restore(backup: "Backup", plan: "RestorePlan") -> None:
 
 def _how_far(restored: int, *, is_kept: bool) -> str:
     if restored == 1:
-        done = "1 key is restored, and stays" if is_kept else "1 key was restored, and may be gone again"
+        done = (
+            "1 key was restored and remains in the target"
+            if is_kept
+            else "1 key was restored but may have been lost since"
+        )
     else:
-        stay = "are restored, and stay" if is_kept else "were restored, and some may be gone again"
+        stay = (
+            "were restored and remain in the target"
+            if is_kept
+            else "were restored, but some may have been lost since"
+        )
         done = f"{restored} keys {stay}"
-    return f"{done}; --missing goes on with the others"
+    return f"{done}; rerun with --missing to restore the rest"

@@ -147,15 +147,15 @@ class RestoreRun:
                     self._evicted += max(state.evicted_since(before[port]), 0)
         self._say(describe(self.counts, is_dry=plan.is_dry))
         if plan.patterns and self.counts.done == self.counts.others:
-            self._say(f"no key of the backup matches {listed([repr(each) for each in plan.patterns])}")
+            self._say(f"no key in the backup matches {listed([repr(each) for each in plan.patterns])}")
         if repeated := self._restoring.repeated:
             self._say(
-                f"a server of the target was replaced or restarted: "
-                f"{counted(repeated, 'key')} {'was' if repeated == 1 else 'were'} restored again"
+                f"a target server restarted or failed over: {counted(repeated, 'key')} "
+                f"{'was' if repeated == 1 else 'were'} restored again"
             )
         would = "would be " if plan.is_dry else ""
         if functions := [name for each in restored for name in each.functions]:
-            self._say(f"libraries of functions {would}restored: {few(functions)}")
+            self._say(f"function libraries {would}restored: {few(functions)}")
         if users:
             names = [user_name(line) for line in users]
             self._say(f"users {would}restored: {few(names)}")
@@ -166,7 +166,9 @@ class RestoreRun:
         problems = [*self._failures]
         if count := self.counts.refused:
             names = few(self._restoring.refusals)
-            problems.append(f"the target is too old for some keys ({count}), and lacks them: {names}")
+            problems.append(
+                f"the target's version is too old for some keys ({count}), which were not restored: {names}"
+            )
         if self._evicted:
             problems.append(_too_full(self._evicted))
         return "; ".join(problems)
@@ -205,7 +207,7 @@ class RestoreRun:
         if not restored:
             raise TargetFullError("; ".join(failures))
         if failures and not plan.is_dry:
-            failures.append("the other data is restored, and --missing adds the rest")
+            failures.append("the other data was restored; use --missing to restore the rest")
         self._failures += failures
         return restored
 
@@ -235,7 +237,7 @@ class RestoreRun:
                 load_functions(client, [place.data.functions[name] for name in names])
             self._restoring.restore(place.data, place.end, lost_slots=lost_slots)
             before = state
-        raise TargetError("servers of the target keep ending")
+        raise TargetError("the target's servers keep restarting or failing over")
 
     def _look(self, clients: ExitStack, data: DataSet, end: End) -> Place:
         """Connect to the target, read its state, and check that `data` may be restored there."""
@@ -247,10 +249,13 @@ class RestoreRun:
             verify_primaries(client.options, client.primaries)
         check_fits(data, state)
         if state.keys and not (plan.replace or plan.missing):
-            where = f" behind port {data.plain_port}" if data.plain_port and plan.path is not None else ""
-            reason = f"the target has data{where} (keys: {state.keys})"
+            where = f" on port {data.plain_port}" if data.plain_port and plan.path is not None else ""
+            reason = f"the target already has data{where} (keys: {state.keys})"
             if not plan.is_dry:
-                raise InputError(f"{reason}: --missing adds what it lacks, --replace replaces keys as well")
+                raise InputError(
+                    f"{reason}: use --missing to add only missing keys, or --replace to also overwrite "
+                    "existing keys"
+                )
             self._say(f"{reason}, so --missing or --replace will be needed")
         functions = {} if plan.patterns else data.functions
         names = wanted_functions(client, functions, replace=plan.replace)
@@ -303,7 +308,10 @@ class RestoreRun:
         _directory, config = open_cluster(self._plan.path)
         differing = differing_settings(config, self._backup.manifest, data)
         if differing.names and not self._plan.settings:
-            self._say(f"the cluster keeps its own {listed(differing.names)}: --settings takes the backup's")
+            self._say(
+                f"the cluster keeps its own {listed(differing.names)}: use --settings to apply the "
+                "backup's values"
+            )
             return Settings()
         if self._plan.settings and self._plan.is_dry:
             for line in describe_wanted(config, differing) or ["no setting would change"]:
@@ -343,7 +351,8 @@ class RestoreRun:
                 self._say(line)
         elif users and not set_users(client, users):
             self._say(
-                "the servers know the users until they are restarted: they have no file to keep them in"
+                "the restored users will be lost when the servers restart: they have no ACL file "
+                "or configuration file"
             )
         if path is not None:
             change_cluster(path, settings)
@@ -358,7 +367,7 @@ class RestoreRun:
 
 
 def _too_full(evicted: int) -> str:
-    return f"the target is too small: it has evicted keys meanwhile ({evicted}), as its maxmemory is reached"
+    return f"the target is too small: it reached maxmemory and evicted keys during the restore ({evicted})"
 
 
 def _state_when_up(end: End) -> State:
@@ -378,13 +387,13 @@ def describe(counts: Counts, *, is_dry: bool) -> str:
     """Summarize the key counts of a restore or dry run."""
     text = f"{counted(counts.restored, 'key')} {'would be ' if is_dry else ''}restored"
     if counts.replaced == 1:
-        text += f",{'' if counts.restored == 1 else ' 1 of them'} in place of another"
+        text += f",{'' if counts.restored == 1 else ' 1 of them'} replacing an existing key"
     elif counts.replaced:
-        text += f", {counts.replaced} of them in place of others"
+        text += f", {counts.replaced} of them replacing existing keys"
     if counts.kept == 1:
-        text += "; 1 was there already, and stays as it is"
+        text += "; 1 already existed and is unchanged"
     elif counts.kept:
-        text += f"; {counts.kept} were there already, and stay as they are"
+        text += f"; {counts.kept} already existed and are unchanged"
     if counts.expired:
         text += f"; {counts.expired} {'has' if counts.expired == 1 else 'have'} expired"
     return text

@@ -269,9 +269,9 @@ class _PartWorker:
             if self.counts.refused <= REFUSALS_MAX:
                 self.refusals.append(f"{key!r:.100} ({reply})")
         elif isinstance(reply, NoAckError):
-            return TargetError(f"the target's replicas do not confirm writes ({reply})")
+            return TargetError(f"the target's replicas are not acknowledging writes ({reply})")
         elif isinstance(reply, ResponseError):
-            return TargetError(f"key {key!r:.100} is refused: {reply}")
+            return TargetError(f"the target rejected key {key!r:.100}: {reply}")
         elif isinstance(reply, Exception):
             return reply
         elif reply == 1 and self._wish.existing == "kept":

@@ -93,7 +93,7 @@ class Taking:
                 fruitless_ms += clock.monotonic_ms() - began_ms
             if fruitless_ms > FRUITLESS_MS_MAX:
                 break
-        raise self._problem or SourceError(f"nobody has slots {slots_text(missing)}, or they keep moving")
+        raise self._problem or SourceError(f"slots {slots_text(missing)} have no owner, or keep migrating")
 
     def _round(self, origin: Origin, missing: int) -> tuple[list[Part], int]:
         """Try once to copy the `missing` slots. Return the files written and the slots that they fully
@@ -164,9 +164,14 @@ class Taking:
         ]
         closed = slots & before.holding.whole
         for peer, strays in origin.strays(primary, before.holding, closed).items():
-            self._problem = _left_open(strays, peer, "it imports them, but their owner does not migrate them")
+            self._problem = _left_open(
+                strays, peer, "that node is importing them, but their owner is not migrating them"
+            )
             closed &= ~strays
-        moved = SourceError(f"slots {slots_text(slots)} of {primary} keep moving: try again when they rest")
+        moved = SourceError(
+            f"slots {slots_text(slots)} of {primary} keep migrating: try again when the migration has "
+            "finished"
+        )
         if not (closed or openings):
             raise (self._problem or moved) if slots & before.holding.slots else moved
         with self._begin(origin, primary) as link:
@@ -190,7 +195,7 @@ class Taking:
         try:
             if peer.address is not None:
                 return Opening(slots, peer, peer.address, origin.traffic(peer.address))
-            self._problem = _left_open(slots, peer, "its address is not known")
+            self._problem = _left_open(slots, peer, "its address is unknown")
         except ClusterError as exc:
             self._problem = _left_open(slots, peer, str(exc))
         return None
@@ -202,12 +207,12 @@ class Taking:
                 sizes = keys_by_slot(origin.client, opening.address, opening.slots)
                 after = origin.look_after(opening.address)
                 if not after.traffic.has_kept_keys(opening.traffic):
-                    raise SourceError("keys leave it as well")
+                    raise SourceError("keys are also being migrated away from that node")
                 if not (slots := opening.slots & (after.holding.arriving | after.holding.slots)):
-                    raise SourceError("it does not import them")
+                    raise SourceError("that node is not importing them")
                 if slots != opening.slots:
                     self._problem = _left_open(
-                        opening.slots & ~slots, opening.peer, "it does not import them"
+                        opening.slots & ~slots, opening.peer, "that node is not importing them"
                     )
                 return self._write(origin, link, slots, sizes, ending="-arrived")
         except (SourceError, ClusterError) as exc:
@@ -232,7 +237,9 @@ class Taking:
                 link.copy_to(file.write)
         except SourceError as exc:
             if self._writer.is_one_stream:
-                raise BackupError(f"{exc}; a stream cannot go back, so the backup has to begin anew") from exc
+                raise BackupError(
+                    f"{exc}; a stream cannot be rewound, so the backup must be run again"
+                ) from exc
             raise
         self._names.add(stem)
         part = Part(
@@ -281,6 +288,6 @@ class Taking:
 
 def _left_open(slots: int, peer: Peer, reason: str) -> SourceError:
     return SourceError(
-        f"slots {slots_text(slots)} are open, and their keys at {peer} cannot be copied ({reason}): "
+        f"slots {slots_text(slots)} are open, and their keys on {peer} cannot be copied ({reason}): "
         f"{CLOSE_THEM}"
     )

@@ -109,8 +109,8 @@ def check_fits(data: DataSet, state: State) -> None:
     databases = {database for part in data.parts for database in part.databases}
     if state.is_cluster and (others := sorted(databases - {0})):
         raise TargetError(
-            f"the backup has keys in database {others[0]}, and a cluster has database 0 only: "
-            "--plain-port or --to names a place that has more"
+            f"the backup has keys in database {others[0]}, but a cluster only has database 0: use "
+            "--plain-port or --to to choose a target with multiple databases"
         )
 
 
@@ -137,7 +137,7 @@ def check_room(data: DataSet, state: State, share_alive: Callable[[float], float
         # These policies never evict keys without an expiry.
         can_evict = not _shortage(data, state, share_alive(math.inf))
     if not can_evict:
-        raise TargetFullError(f"the target is too small: {shortage}; raise it, or add nodes")
+        raise TargetFullError(f"the target is too small: {shortage}; raise maxmemory or add nodes")
     return f"the target will evict keys: {shortage}"
 
 
@@ -155,8 +155,8 @@ def _shortage(data: DataSet, state: State, share: float) -> str:
         return ""
     backlog = f" and up to {_mib(backlog_bytes)} of replication backlog" if backlog_bytes else ""
     return (
-        f"the data takes about {_mib(data_bytes)}{backlog}, and its maxmemory "
-        f"leaves {_mib(max(state.room_bytes, 0))}"
+        f"the data needs about {_mib(data_bytes)}{backlog}, but maxmemory leaves only "
+        f"{_mib(max(state.room_bytes, 0))}"
     )
 
 

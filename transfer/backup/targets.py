@@ -18,7 +18,9 @@ def chosen(data: Iterable[DataSet], only: Sequence[str]) -> list[DataSet]:
     names = {each.name: each for each in data}
     for name in only:
         if name not in names:
-            raise InputError(f"the backup has no {name}: --only can be {listed(list(names))}")
+            raise InputError(
+                f"the backup has no data set {name}: valid values for --only are {listed(list(names))}"
+            )
     return [each for name, each in names.items() if not only or name in only]
 
 
@@ -44,7 +46,7 @@ def places_in(path: Path, data: Sequence[DataSet], plain_port: int | None) -> li
 def why_homeless(data: Sequence[DataSet], up: str) -> str:
     """Build the error for data sets that have no target in the cluster. ``up`` is the command to suggest."""
     if not all(each.plain_port for each in data):
-        return "the backup has keys in slots, and this host has no node with slots"
+        return "the backup has keys in slots, but this host has no node that serves slots"
     options = " ".join(
         f"--{'memcached' if each.is_memcached else 'plain'}-port {each.plain_port}" for each in data
     )
@@ -54,8 +56,9 @@ def why_homeless(data: Sequence[DataSet], up: str) -> str:
     else:
         ports, them, only, one = "ports", "them", "PORT", "one"
     return (
-        f"the backup has data of {ports} {listed(names)}, which this cluster lacks: `{up} {options}` adds "
-        f"{them}, --only {only} --plain-port PORT restores {one} to another port, and --only slots the rest"
+        f"the backup has data for {ports} {listed(names)}, which this cluster does not have: run "
+        f"`{up} {options}` to add {them}, use --only {only} --plain-port PORT to restore {one} to "
+        "another port, or use --only slots to restore the rest"
     )
 
 
@@ -63,5 +66,8 @@ def the_only(data: Sequence[DataSet], place: str) -> DataSet:
     """Return the single data set to restore into `place`. Raises InputError if there are several."""
     if len(data) > 1:
         names = listed([each.name for each in data])
-        raise InputError(f"the backup has {names}: a single --only says which of them goes to {place}")
+        raise InputError(
+            f"the backup has data sets {names}: pass a single --only to choose which one to restore "
+            f"into {place}"
+        )
     return data[0]

@@ -106,7 +106,7 @@ class FolderWriter(BackupWriter):
         super().__init__()
         is_symlink = path.is_symlink()
         if is_symlink and not _has_trusted_owner(path):
-            raise BackupError(f"{path} is a symlink of another user: name the folder that it points to")
+            raise BackupError(f"{path} is a symlink owned by another user: pass the folder that it points to")
         self.path = Path(os.path.realpath(path)) if is_symlink else path.absolute()
         self._check_unused()
         # Another user's empty folder is replaced if possible: that user could swap the files in it.
@@ -144,7 +144,7 @@ class FolderWriter(BackupWriter):
     def _check_unused(self) -> None:
         is_empty = self.path.is_dir() and all(each.name in _IGNORED_NAMES for each in self.path.iterdir())
         if os.path.lexists(self.path) and not is_empty:
-            raise BackupError(f"{self.path} is there already: name a folder that is not, or an empty one")
+            raise BackupError(f"{self.path} already exists: choose a new or empty folder")
 
     @contextmanager
     def _open(self, name: str) -> Iterator[Output]:

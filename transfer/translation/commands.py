@@ -76,7 +76,7 @@ def infos(entry: Any) -> list[CommandInfo]:
         subcommands = entry[9] if len(entry) > 9 else ()
         return [_info(each, bool(subcommands) and each is entry) for each in (entry, *subcommands)]
     except (TypeError, ValueError, LookupError) as exc:
-        raise ValueError(f"not a reply to COMMAND: {exc}") from exc
+        raise ValueError(f"invalid COMMAND reply: {exc}") from exc
 
 
 def _info(entry: Any, contains: bool) -> CommandInfo:

@@ -90,7 +90,9 @@ class SourceStream:
         if not found:
             if len(self._head) > HEAD_BYTES_MAX:
                 if self._head.strip(b"\n"):
-                    raise SourceError(f"the source announces its image with {bytes(self._head[:60])!r}")
+                    raise SourceError(
+                        f"the source sent an invalid snapshot header: {bytes(self._head[:60])!r}"
+                    )
                 self._head.clear()
             return b""
         if line.startswith(b"$EOF:") and len(line) == 5 + MARK_BYTES:
@@ -98,7 +100,7 @@ class SourceStream:
         elif line.startswith(b"$") and line[1:].isdigit():
             self.image_bytes_total = int(line[1:])
         else:
-            raise SourceError(f"the source announces its image with {line[:60]!r}")
+            raise SourceError(f"the source sent an invalid snapshot header: {line[:60]!r}")
         self._in_head = False
         self._head.clear()
         return rest
@@ -109,7 +111,7 @@ class SourceStream:
             try:
                 items += [KeyRecord(*record) for record in self._splitter.feed(data)]
             except ValueError as exc:
-                raise SourceError(f"the source's image cannot be read: {exc}") from exc
+                raise SourceError(f"cannot parse the source's snapshot: {exc}") from exc
             self.image_bytes += len(data)
             if not self._splitter.done:
                 return b""
@@ -117,14 +119,14 @@ class SourceStream:
             self.image_bytes -= len(data)
         if not self._mark:
             if self.image_bytes_total not in (None, self.image_bytes):
-                raise SourceError("the source's image ends elsewhere than it said")
+                raise SourceError("the source's snapshot does not have the announced length")
             self.image_done = True
             return data
         self._tail += data
         if len(self._tail) < MARK_BYTES:
             return b""
         if not self._tail.startswith(self._mark):
-            raise SourceError("the source's image does not end as it said")
+            raise SourceError("the source's snapshot does not end with the announced EOF marker")
         self.image_done = True
         data, self._tail = self._tail[MARK_BYTES:], b""
         return data
@@ -135,11 +137,13 @@ class SourceStream:
         try:
             while (args := self._reader.gets()) is not False:
                 if not isinstance(args, list) or not all(isinstance(arg, bytes) for arg in args) or not args:
-                    raise SourceError(f"the source's stream has {args!r:.60} where a command belongs")
+                    raise SourceError(
+                        f"expected a command in the source's replication stream, got {args!r:.60}"
+                    )
                 self.offset += encoded_bytes(args)
                 items.append(StreamCommand(args, self.offset))
         except hiredis.ProtocolError as exc:
-            raise SourceError(f"the source's stream cannot be read: {exc}") from exc
+            raise SourceError(f"cannot parse the source's replication stream: {exc}") from exc
 
 
 def encoded_bytes(args: Sequence[bytes]) -> int:

@@ -145,7 +145,7 @@ class Translator:
         if name in _FLUSHES:
             if not self.may_flush:
                 raise SourceError(
-                    f"the source was emptied by {name.decode()} meanwhile; start the import again"
+                    f"the source executed {name.decode()} during the import: run the import again"
                 )
             self.changes.clear()
             return [Flush()]
@@ -194,4 +194,7 @@ def _as_whole(actions: list[Action]) -> list[Action]:
 
 def not_database_0(db: int) -> str:
     """Return the error message for data outside database 0."""
-    return f"the source has data in database {db}, and a cluster has database 0 only: move or delete it first"
+    return (
+        f"the source has data in database {db}, but a cluster only has database 0: move or delete that "
+        "data first"
+    )

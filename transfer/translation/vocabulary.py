@@ -44,7 +44,7 @@ class Vocabulary:
             try:
                 found = infos(entry) if entry else []
             except ValueError as exc:
-                raise SourceError(f"the source does not list its commands: {exc}") from exc
+                raise SourceError(f"cannot read the source's command metadata: {exc}") from exc
             table = CommandTable({command.name: command for command in found})
             self._known[name] = (found[0].name, table) if found else None
 
@@ -75,6 +75,6 @@ def unexplained(args: Sequence[bytes]) -> SourceError:
     """Return the error for a command whose keys cannot be determined."""
     name = args[0][:60].decode("utf-8", "backslashreplace")
     return SourceError(
-        f"the source has executed {name}, and nobody can tell which keys that has changed; "
-        "start the import again when it is not used"
+        f"the source executed {name}, and the keys that it changed cannot be determined: run the "
+        "import again when that command is not being used"
     )

@@ -79,7 +79,7 @@ def user_lines(config: Path) -> Iterator[str]:
             try:
                 password = (Path(os.environ["USERS"]) / key).read_bytes().rstrip(b"\n")
             except FileNotFoundError:
-                sys.exit(f"auth.aclUsers.{user['name']}: the secret with the passwords has no key {key}")
+                sys.exit(f"auth.aclUsers.{user['name']}: the password Secret has no key {key}")
             login = f"#{hashlib.sha256(password).hexdigest()}"
         yield f"user {user['name']} on {login} {user['permissions']}"
     yield from filter(None, (config / "acl.conf").read_text().split("\n"))
@@ -96,9 +96,7 @@ def memory_options(nodes: int) -> tuple[list[str], list[str]]:
         left_mib = int((0.9 * limit_mib - NODE_MIB * nodes) / 2)
         own_mib = left_mib // nodes if has_clients else left_mib - SLOTS_MIB * (nodes - 1)
         if own_mib < DATA_MIB_MIN:
-            sys.exit(
-                f"resources.limits.memory: {limit_mib} MiB are too little for the {nodes} nodes of a pod"
-            )
+            sys.exit(f"resources.limits.memory: {limit_mib} MiB is not enough for the {nodes} nodes of a pod")
         own = f"{own_mib}mb"
     # With cluster mode disabled, the cluster nodes get little memory and never evict any keys they do hold.
     of_all = (own, policy) if has_clients else (f"{SLOTS_MIB}mb", "noeviction")
@@ -121,7 +119,11 @@ def wait_for_member(pods: int) -> str:
             empty_count = 1 + sum(listens(host, EMPTY_PORT) for host in others)
             if number == "0" and 2 * empty_count > pods:
                 return ""
-            waits_for = "most of the pods: one with data may be slow" if number == "0" else f"{name}-0"
+            waits_for = (
+                "a majority of the pods: a pod with existing data may still be starting"
+                if number == "0"
+                else f"{name}-0"
+            )
             if said != (said := f"waiting for {waits_for}"):
                 print(said, flush=True)
             time.sleep(LOOK_S)
