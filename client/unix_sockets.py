@@ -2,7 +2,7 @@
 
 A node advertises its socket path over TCP. For the client, that path may not exist or may lead to another
 process, for example in a container. The client therefore checks the listener's user ID before it
-authenticates, and verifies the node's identity before it sends any other command.
+authenticates, and verifies the node's identity before it sends application commands.
 """
 
 from __future__ import annotations

@@ -93,7 +93,7 @@ class Request(Operation[R]):
     def result(self, reply: Any) -> R:
         """Decode a reply to the caller's result. Raises ``UnexpectedReplyError`` if the reply is invalid."""
         if self.decode is None:
-            return reply  # type: ignore[no-any-return]  # R says what the server answers
+            return reply  # type: ignore[no-any-return]  # R is the type of the raw reply
         try:
             return self.decode(reply)
         except (TypeError, ValueError) as exc:
