@@ -1,6 +1,8 @@
-# Builds all that users install, tries it, and publishes it on PyPI when a version is tagged. Started by hand, it publishes nothing.
+# Builds and tests the release packages, and publishes them to PyPI when a version is tagged. A manual run on a branch does
+# not publish.
 #
-# PyPI has to know this workflow and its environment `pypi` as the trusted publisher of `pycluster` and `pycluster-client`.
+# On PyPI, this workflow and its `pypi` environment must be registered as the trusted publisher of `pycluster` and
+# `pycluster-client`.
 name: Release
 
 on:
@@ -21,7 +23,7 @@ jobs:
           - {name: wheel-x86_64, words: x86_64}
           - {name: wheel-aarch64, words: aarch64}
           - {name: source-and-client, words: source client}
-          # For Alpine. Nothing has tried them, so they are kept with the run and not published.
+          # For Alpine. These wheels are untested, so they are kept as workflow artifacts and not published.
           - {name: untested-musllinux-x86_64, words: --musl x86_64}
           - {name: untested-musllinux-aarch64, words: --musl aarch64}
     steps:
@@ -37,7 +39,7 @@ jobs:
           if-no-files-found: error
 
   try:
-    name: Try it as a new user
+    name: Test installation
     needs: build
     runs-on: ubuntu-24.04
     steps:

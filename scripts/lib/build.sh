@@ -1,4 +1,4 @@
-# Building .venv: the tools it takes, the steps it shows, and why it failed. Sourced by venv.sh, which says when to build.
+# Builds .venv: checks the required tools, shows progress and explains failures. Sourced by venv.sh, which decides when to build.
 
 build_log="$root/build/install.log"
 
@@ -19,10 +19,10 @@ check_tools() {
     command -v cc >/dev/null || fail "a C compiler is missing: install it (Debian: apt install gcc libc6-dev)"
 }
 
-# Who runs this as another user than the one that has installed Rust has none, though it is there.
+# Prints why Rust was not found. It may be installed in a home directory that the current user cannot access.
 missing_rust() {
     if [[ -e "${1%/.cargo/bin}" && ! -x "${1%/.cargo/bin}" ]]; then
-        echo "no Rust toolchain is on PATH, and ${1%/.cargo/bin} is closed to $(id -un)"
+        echo "no Rust toolchain is on PATH, and ${1%/.cargo/bin} is not accessible to $(id -un)"
     else
         echo "a Rust toolchain is missing: install it from https://rustup.rs"
     fi
@@ -40,10 +40,10 @@ find_python() {
     return 1
 }
 
-# Cargo.toml names the lowest version; cargo itself would complain only after minutes of other work.
+# Check the minimum Rust version from Cargo.toml up front. cargo would report it only after minutes of other work.
 check_rust_version() {
     local needed present
-    [[ "$(<"$root/Cargo.toml")" =~ rust-version\ =\ \"([0-9]+)\.([0-9]+) ]] || fail "Cargo.toml names no rust-version"
+    [[ "$(<"$root/Cargo.toml")" =~ rust-version\ =\ \"([0-9]+)\.([0-9]+) ]] || fail "Cargo.toml does not specify rust-version"
     needed=("${BASH_REMATCH[@]:1}")
     [[ "$(rustc --version 2>&1)" =~ ^rustc\ ([0-9]+)\.([0-9]+) ]] ||
         fail "rustc does not run: $(rustc --version 2>&1 | head -n 1)"
@@ -55,9 +55,9 @@ check_rust_version() {
 build() {
     local extra="$1" state="$2" started=$SECONDS
     mkdir -p "$root/build"
-    # Until it is done, the stamp says no more than what the environment was for.
+    # Invalidate the stamp until the build finishes, but keep the extra that the environment was built with.
     [[ ! -e "$venv/pycluster.stamp" ]] || echo "$extra" >"$venv/pycluster.stamp"
-    echo "pycluster: building${extra:+ (with what the tests need)}; the first time takes some minutes" >&2
+    echo "pycluster: building${extra:+ (with test dependencies)}; the first build takes a few minutes" >&2
     echo "pycluster: the build's log is $build_log" >&2
     trap interrupted INT
     if ! { make_venv && install "$extra"; } 2>&1 9<&- | tee "$build_log" | show_steps >&2; then
@@ -69,8 +69,8 @@ build() {
 }
 
 interrupted() {
-    [[ ! -t 2 ]] || echo >&2  # ends the line of the steps
-    echo "pycluster: the build was interrupted; the next one goes on from there" >&2
+    [[ ! -t 2 ]] || echo >&2  # terminate the progress line
+    echo "pycluster: the build was interrupted; the next build will resume it" >&2
     exit 130
 }
 
@@ -82,21 +82,21 @@ make_venv() {
 
 install() {
     local extra="$1"
-    # Without isolation the build uses this environment: cargo then sees one interpreter always and keeps its work.
-    # redis-py is for the lines in README.md. With -v, pip passes on what cargo says while it works.
+    # Without build isolation, cargo always sees the same interpreter and can reuse its build cache.
+    # redis-py is for the examples in README.md. With -v, pip streams cargo's output.
     "$python" -m pip install "setuptools>=77" "setuptools-rust>=1.11" "redis>=5.2" &&
         (cd "$root" && "$python" -m pip install -v --no-build-isolation --editable ".${extra:+[$extra]}")
 }
 
-# Print the steps found in a build's output: one line each, or at a terminal one line for all, with the time, which shows
-# that a long step is alive.
+# Prints the steps found in the build output, one per line. On a terminal, it updates a single line with the elapsed time
+# instead, which shows that a long step is still running.
 show_steps() {
     local line step="" began=$SECONDS status
     while true; do
         status=0
         IFS= read -r -t 1 line || status=$?
         if ((status > 128)); then
-            line=""  # a second without news
+            line=""  # no output for one second
         elif ((status)); then
             break
         fi
@@ -109,8 +109,8 @@ show_steps() {
     [[ ! -t 1 || -z "$step" ]] || printf '\r\e[K'
 }
 
-# The end of the log is pip's account of whom it called. What went wrong stands in the first error before it, for which the
-# compiler has a paragraph.
+# Prints the first real error in the log, with the compiler's explanation that follows it. The end of the log is not useful,
+# because it only holds pip's report of the failed subprocess.
 explain_failure() {
     local errors reason line
     errors="$(grep -E '^ *(error(\[E[0-9]+\])?|ERROR): ' "$build_log" |

@@ -1,8 +1,8 @@
-# Another commit's programs, to compare this one with. Sourced after venv.sh.
+# Builds another commit for comparison with this checkout. Source it after venv.sh.
 #
-#   build_commit REV      builds it as its users would; `commit_root` is then its folder, and `commit_name` its short name
+#   build_commit REV      builds REV as a user would; sets `commit_root` to its directory and `commit_name` to its short hash
 #
-# A commit has a git worktree in build/commits/, and is built once, for all worktrees of the repository.
+# Each commit gets a git worktree in build/commits/. It is built once and shared by all worktrees of the repository.
 
 build_commit() {
     local commit
@@ -13,19 +13,19 @@ build_commit() {
         commit_root="$root/build/commits/$commit"
         git -C "$root" worktree prune
         git -C "$root" worktree add --quiet --detach "$commit_root" "$commit"
-        # What both depend on need not be compiled again.
+        # Seed the build cache, so that shared dependencies are not compiled again.
         if [[ -d "$root/target/release" ]]; then
             mkdir "$commit_root/target"
             cp -a "$root/target/release" "$commit_root/target/"
         fi
     fi
-    # Its own scripts say what its build takes. Two that ask at once wait for one build.
+    # Build with that commit's own scripts. Concurrent callers wait for a single build.
     env --unset=PYCLUSTER_BUILD root="$commit_root" bash -c 'set -eu; source "$root/scripts/lib/venv.sh"; ensure_venv' ||
         fail "$commit_name cannot be built"
     rm -rf "$commit_root/target"
 }
 
-# Where a worktree of this repository has that commit already.
+# Prints the directory of an existing build worktree for the commit, if there is one.
 commit_worktree() {
     git -C "$root" worktree list --porcelain | sed -n "s|^worktree \(.*/build/commits/$1\)\$|\1|p" | while read -r folder; do
         [[ ! -d "$folder" ]] || { echo "$folder"; break; }

@@ -1,18 +1,18 @@
-# Builds for other processors, and for older C libraries than this machine's. Sourced by scripts/build-wheels.
+# Cross-compilation for other architectures and for older C libraries than this machine's. Sourced by scripts/build-wheels.
 #
-# zig links, and compiles C: it knows which symbols each version of glibc has. cargo-zigbuild has cargo use it.
+# zig is the linker and C compiler, because it can target any glibc version. cargo-zigbuild configures cargo to use it.
 
 # The oldest version that Rust itself supports.
 glibc=2.17
 
-# Sets what setuptools-rust, PyO3 and cargo go by.
+# Exports the environment variables for setuptools-rust, PyO3 and cargo.
 cross_environment() {
     local processor="$1" libc="$2"
     export CARGO_BUILD_TARGET="$processor-unknown-linux-$libc"
     export CARGO="$root/scripts/lib/zig-cargo"
     export ZIG_GLIBC=""
     [[ "$libc" == musl ]] || ZIG_GLIBC="$glibc"
-    # With the stable ABI, PyO3 has nothing to ask of the interpreter.
+    # With the stable ABI, PyO3 does not need to query an interpreter.
     export PYO3_NO_PYTHON=1
     ensure_rust_std "$CARGO_BUILD_TARGET"
 }

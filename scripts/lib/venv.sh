@@ -1,18 +1,18 @@
-# The checkout's virtual environment: made if there is none, kept up to date, used without being activated.
-# Sourced by the scripts beside this folder, after they have set `root` to the checkout's top folder.
+# Creates the checkout's virtual environment and keeps it up to date. Scripts use it without activating it.
+# Set `root` to the top directory of the checkout before sourcing this file.
 #
-#   ensure_venv           .venv can run pycluster as the sources have it now
-#   ensure_venv dev       and the tests as well
-#   ensure_any_engine     .venv can run what needs no engine; an outdated one is not built again for that
+#   ensure_venv           build .venv from the current sources, if necessary
+#   ensure_venv dev       the same, with the test dependencies
+#   ensure_any_engine     accept an outdated engine; for commands that do not run it
 #
-# PYCLUSTER_BUILD=quick in the environment builds the engine for working on it: see docs/contributing.md.
+# Set PYCLUSTER_BUILD=quick for a faster development build of the engine: see docs/contributing.md.
 #
-# A stamp in .venv holds names, sizes and times of all that goes into the build. While it is true, nothing is done
-# and a start costs one `find` more than Python itself; new and changed Python files need no build.
+# A stamp file in .venv records the name, size and mtime of every build input. While it matches, the only overhead at
+# startup is one `find`. New or changed Python files need no build.
 
 venv="$root/.venv"
 python="$venv/bin/python"
-# PyO3 asks this interpreter, and builds anew when it is another one: cargo, clippy and pip have to agree.
+# PyO3 rebuilds whenever its interpreter changes, so cargo, clippy and pip must all use the same one.
 export PYO3_PYTHON="$python"
 source "$root/scripts/lib/build.sh"
 
@@ -21,21 +21,21 @@ ensure_venv() {
     case "${PYCLUSTER_BUILD:-}" in
         "") ;;
         quick) export SETUPTOOLS_RUST_CARGO_PROFILE=quick ;;
-        *) fail "PYCLUSTER_BUILD can be quick or not set, not $PYCLUSTER_BUILD" ;;
+        *) fail "PYCLUSTER_BUILD must be 'quick' or unset, not $PYCLUSTER_BUILD" ;;
     esac
     state="$(build_state)"
     if is_current "$extra" "$state"; then
         return
     fi
     check_tools
-    # One builder at a time; those that waited find the work done. The lock is the folder itself, and ends with us.
+    # Lock the checkout directory, so that only one build runs at a time. Waiters recheck the stamp, and exiting releases the lock.
     exec 9<"$root"
     if ! flock -n 9; then
         echo "pycluster: waiting for a build that is running already; its log is $build_log" >&2
         flock 9
     fi
     if ! is_current "$extra" "$state"; then
-        # An environment that has what the tests need keeps it when only the engine has changed.
+        # Keep the test dependencies if the environment already has them.
         if [[ -r "$venv/pycluster.stamp" && "$(head -n 1 "$venv/pycluster.stamp")" == dev ]]; then
             extra=dev
         fi
@@ -44,16 +44,15 @@ ensure_venv() {
     exec 9<&-
 }
 
-# Whoever asks a running cluster for its state does not wait for minutes because a source file has changed. Only a module
-# that the environment lacks, which the Python code has come to need, makes a build necessary.
+# Querying a running cluster should not wait minutes for a rebuild just because a source file has changed. Build only if the
+# CLI cannot be imported, for example because the Python code needs a new dependency.
 ensure_any_engine() {
     is_current "" "$(build_state)" ||
         "$python" -c "from pycluster.supervisor import cli; from pycluster.supervisor.commands import down, logs, restart, status" 2>/dev/null ||
         ensure_venv
 }
 
-# All that goes into the extension modules and the environment, one line a file, after the kind of build if it is not
-# the usual one.
+# Prints the inputs of the extension modules and the environment, one line per file. A non-default build kind comes first.
 build_state() {
     (
         cd "$root"
@@ -65,7 +64,7 @@ build_state() {
     )
 }
 
-# The stamp is the extra ("dev" or nothing), then the state; what serves the tests serves the rest.
+# The stamp holds the extra ("dev" or empty), followed by the build state. A dev environment satisfies both.
 is_current() {
     local extra="$1" state="$2" stamp="$venv/pycluster.stamp" content
     [[ -x "$python" && -r "$stamp" ]] || return 1
