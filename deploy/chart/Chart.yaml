@@ -1,8 +1,8 @@
 apiVersion: v2
 name: pycluster
-description: A Redis-compatible cache and store with replicas and failover, at one address for any Redis client.
+description: A Redis-compatible cache and store with replication and automatic failover, behind one address for any Redis client.
 type: application
-# Both are the version of pycluster.
+# Both fields match the pycluster version.
 version: 0.1.0
 appVersion: "0.1.0"
 kubeVersion: ">=1.27.0-0"

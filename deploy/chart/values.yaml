@@ -1,8 +1,8 @@
-# Values of the chart. docs/kubernetes.md shows how to use them; what stands here is the default.
-# Names that Valkey's chart has too mean the same in both.
+# Default values for the chart. See docs/kubernetes.md for examples.
+# Values that also exist in Valkey's chart have the same meaning.
 
 image:
-  # What scripts/build-image makes; push it to a registry of yours, and name that.
+  # The image built by scripts/build-image. Push it to your own registry and set its name here.
   repository: pycluster
   tag: latest
   pullPolicy: IfNotPresent
@@ -11,8 +11,8 @@ imagePullSecrets: []
 nameOverride: ""
 fullnameOverride: ""
 
-# Pods, each on a machine of its own if there are as many, and each with a copy of all data. Three survive the loss of
-# one, five of two. A single one is for trying things out.
+# The number of pods. Each holds a copy of all data and runs on its own Kubernetes node if there are enough nodes.
+# Three pods tolerate the loss of one, and five tolerate the loss of two. Use a single pod only for testing.
 replicas: 3
 
 resources:
@@ -20,24 +20,24 @@ resources:
     cpu: 500m
     memory: 1Gi
   limits:
-    # Nearly half of it is for data: a copy that is sent all data has the old one as well until it is complete.
+    # Just under half is available for data, because a replica keeps its old data until a full sync completes.
     memory: 1Gi
 
-# What the data may take, such as 400mb; less than the limit above. Empty: as much as the memory of a pod allows.
+# The memory limit for data, such as 400mb. Must be below resources.limits.memory. If empty, it is derived from that limit.
 maxmemory: ""
-# What happens then: noeviction refuses writes, so that no job of a queue is lost; for a cache, choose allkeys-lru.
+# The eviction policy at maxmemory. noeviction rejects writes, so queued jobs are never lost. For a cache, use allkeys-lru.
 maxmemoryPolicy: noeviction
 
-# Other settings, in the syntax of redis.conf. One that is taken out again stays as it was: write its default instead.
+# Additional settings in redis.conf syntax. Removing a line does not reset the setting: set it to its default instead.
 extraConfig: ""
 # extraConfig: |
 #   appendonly yes
 
 persistence:
-  # Volumes cannot be left out: a pod has there who it is, too.
+  # Persistence cannot be disabled, because each pod also stores its identity on its volume.
   enabled: true
   size: 8Gi
-  # Empty: the default class.
+  # If empty, the default storage class is used.
   storageClass: ""
   accessModes: [ReadWriteOnce]
   annotations: {}
@@ -45,59 +45,59 @@ persistence:
 
 auth:
   enabled: true
-  # Users with their rights. Who has no password here gets a random one, in the secret that is called as the release.
+  # ACL users and their permissions. A user without a password gets a random one, stored in the Secret named after the release.
   aclUsers:
     default:
       permissions: "~* &* +@all"
       # password: secret
-  # A secret of your own with the passwords; its keys are the names of the users, or their `passwordKey`.
+  # An existing Secret with the passwords. Each key is a user's name, or that user's `passwordKey`.
   usersExistingSecret: ""
-  # More users, as lines of an ACL file: user guest on nopass ~public:* +@read
+  # Additional users, as ACL file lines, for example: user guest on nopass ~public:* +@read
   # They are stored in a Secret.
   aclConfig: ""
 
 service:
   type: ClusterIP
-  # Where programs find one Redis server, whichever pod has the data.
+  # The port for standalone (non-cluster) Redis clients. It reaches the primary, whichever pod that runs on.
   port: 6379
   nodePort: null
   annotations: {}
   loadBalancerClass: ""
   loadBalancerSourceRanges: []
 
-# For clients of Redis Cluster: slots on several nodes, beside what is at service.port, with data of their own.
+# A sharded keyspace for Redis Cluster clients. It is separate from the data served at service.port.
 cluster:
   enabled: false
   port: 7000
-  # How many primaries share the slots at first. `pycluster add-node` adds others.
+  # The initial number of primaries. Add more later with `pycluster add-node`.
   shards: 3
 
 tls:
   enabled: false
-  # A secret with the certificate, or the one that cert-manager makes.
+  # An existing Secret with the certificate, or the name of the Secret that cert-manager should create.
   existingSecret: ""
   serverPublicKey: tls.crt
   serverKey: tls.key
   caPublicKey: ca.crt
-  # Whether clients need a certificate from the same authority.
+  # Require clients to present a certificate signed by the same CA.
   requireClientCertificate: false
   certManager:
     enabled: false
-    # The issuer that signs. Without a name, the release has an authority of its own.
+    # The issuer that signs the certificate. If the name is empty, the chart creates a self-signed CA for the release.
     issuerRef:
       name: ""
       kind: Issuer
       group: cert-manager.io
     duration: 2160h
 
-# Each pod serves /metrics at port 9121. These two are for the Prometheus Operator.
+# Each pod serves /metrics on port 9121. podMonitor and prometheusRule require the Prometheus Operator.
 metrics:
   podMonitor:
     enabled: false
     interval: 30s
     labels: {}
     annotations: {}
-    # The login of Prometheus. Empty: the default user. Set it if that user's password is only in auth.aclConfig.
+    # The credentials for Prometheus. If empty, the default user is used. Set them if its password is only in auth.aclConfig.
     basicAuth: {}
     # basicAuth:
     #   username: {name: my-secret, key: username}
@@ -110,33 +110,33 @@ metrics:
 backup:
   enabled: false
   schedule: "0 3 * * *"
-  # How many backups stay.
+  # The number of backups to retain.
   keep: 7
   size: 8Gi
   storageClass: ""
-  # A volume of your own instead.
+  # An existing PersistentVolumeClaim to use instead of creating one.
   existingClaim: ""
-  # The name of a backup: its keys that are missing are restored.
+  # The name of a backup to restore. Only missing keys are restored; existing keys are not overwritten.
   restore: ""
   resources: {}
 
 podDisruptionBudget:
   enabled: true
-  # More would be most of three pods, without which nobody may write.
+  # With three pods, a higher value would allow losing the quorum, which stops all writes.
   maxUnavailable: 1
 
-# `helm upgrade` is refused if it would stop a ready pod while another pod is down. True upgrades anyway, at the risk of an outage.
+# `helm upgrade` fails if it would stop a ready pod while another pod is down. Set to true to upgrade anyway and risk an outage.
 allowUpgradeWithUnreadyPods: false
 
 networkPolicy:
-  # Lets only pods of this release reach each other's other ports than those for clients and metrics.
+  # Restrict all ports except the client and metrics ports to the pods of this release.
   enabled: false
 
-# The secret by which the pods know each other: one of your own, with the key `secret`. It has to stay as it is.
+# An existing Secret, with the key `secret`, that pods use to authenticate to each other. Its value must never change.
 hosts:
   existingSecret: ""
 
-# How long a pod may take to hand over and save its data.
+# The time that a stopping pod has to switch over to a replica and save its data.
 terminationGracePeriodSeconds: 660
 podAnnotations: {}
 podLabels: {}
@@ -154,6 +154,6 @@ priorityClassName: ""
 nodeSelector: {}
 tolerations: []
 affinity: {}
-# Others than that for three machines, such as one for zones.
+# Constraints in addition to the built-in spread across nodes, for example to spread across zones.
 topologySpreadConstraints: []
 extraEnv: []

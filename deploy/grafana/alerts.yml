@@ -1,4 +1,4 @@
-# Alert rules for Prometheus (`rule_files`). What each one means, and what helps: docs/monitoring.md.
+# Prometheus alerting rules (`rule_files`). docs/monitoring.md explains each alert and how to resolve it.
 groups:
   - name: pycluster
     rules:
@@ -7,7 +7,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has not answered for a minute"
+          summary: "{{ $labels.instance }} has not responded for one minute"
       - alert: PyclusterHostDown
         # Reported by the remaining hosts, so it also covers witnesses and targets that left service discovery.
         expr: min by (job, host_id, address) (pycluster_host_up) == 0
@@ -33,7 +33,7 @@ groups:
         for: 10s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.data }} cannot be written to: waiting for {{ $labels.waits_for }}"
+          summary: "{{ $labels.data }} is unavailable for writes: waiting for {{ $labels.waits_for }}"
       - alert: PyclusterSlotsNotServed
         expr: min(redis_cluster_slots_ok) < 16384
         for: 10s
@@ -45,22 +45,22 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "the bus of {{ $labels.instance }} does not answer: nobody there takes over"
+          summary: "the cluster bus of {{ $labels.instance }} is not responding: replicas on that host cannot be promoted"
       - alert: PyclusterPrimaryAlone
-        # In a cluster that has replicas at all.
+        # Fires only if the cluster has at least one connected replica.
         expr: >
           (redis_connected_slaves == 0 and on (instance) pycluster_node_info{role="primary"})
           and on () (max(redis_connected_slaves) > 0)
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} leads without a replica"
+          summary: "primary {{ $labels.instance }} has no connected replica"
       - alert: PyclusterReplicaBehind
         expr: pycluster_replica_lag_seconds > 10
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.replica }} has lacked something for {{ $value }} s, and cannot take over"
+          summary: "replica {{ $labels.replica }} is lagging by {{ $value }} s and cannot be promoted"
       - alert: PyclusterMemoryFull
         # Replicas never evict, and a primary with an allkeys policy evicts as soon as a write needs memory.
         expr: >
@@ -70,17 +70,17 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its maxmemory in use, and evicts nothing"
+          summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its maxmemory and is not evicting keys"
       - alert: PyclusterManyFailovers
         expr: sum(increase(pycluster_failovers_total{reason!="handed over"}[15m])) > 3
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanize }} primaries have been replaced in 15 minutes"
+          summary: "{{ $value | humanize }} failovers in the last 15 minutes"
       - alert: PyclusterWritesLost
         expr: increase(pycluster_lost_bytes_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "about {{ $value | humanize1024 }}B of writes were lost when a primary was replaced"
+          summary: "about {{ $value | humanize1024 }}B of writes were lost in a failover"
       - alert: PyclusterDiskFails
         expr: redis_rdb_last_bgsave_status == 0 or redis_aof_last_write_status == 0
         for: 1m
@@ -91,4 +91,4 @@ groups:
         expr: 0 < redis_tls_server_cert_expires_in_seconds < 7 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "the certificate of {{ $labels.instance }} lasts {{ $value | humanizeDuration }}"
+          summary: "the TLS certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"

@@ -4,6 +4,6 @@ mkdir "$place.new"
 trap 'rm -rf "$place.new"' EXIT
 pycluster backup "$place.new/server" --from "$SERVER"
 [ -z "${CLUSTER:-}" ] || pycluster backup "$place.new/cluster" --from "$CLUSTER"
-# It has its name when it is whole.
+# Rename last, so that only complete backups have their final name.
 mv "$place.new" "$place"
 ls -d "$BACKUPS"/*Z | head -n "-$KEEP" | xargs -r rm -r

@@ -1,4 +1,4 @@
-{{/* The pod of a job that runs a `script` beside the backups. */}}
+{{/* The pod template of a Job that runs `script` with the backup volume mounted. */}}
 {{- define "pycluster.backupPod" -}}
 {{- $values := .root.Values -}}
 {{- $address := include "pycluster.address" .root -}}
@@ -37,7 +37,7 @@ spec:
         - {name: KEEP, value: {{ $values.backup.keep | quote }}}
         - {name: RESTORE, value: {{ $values.backup.restore | quote }}}
         - {name: TMPDIR, value: /tmp}
-        # Plain and cluster data are two servers to whom asks them: each has a folder of its own.
+        # The plain port and the cluster port serve separate keyspaces, so each is backed up to its own directory.
         - {name: SERVER, value: {{ printf "%s://%s:%v%s" (include "pycluster.scheme" .root) $address $values.service.port $options | quote }}}
         {{- if $values.cluster.enabled }}
         - {name: CLUSTER, value: {{ printf "%s://%s:%v%s" (include "pycluster.scheme" .root) $address $values.cluster.port $options | quote }}}

@@ -1,39 +1,39 @@
-{{/* What a schema cannot tell: each ends in one line that says what to do. */}}
+{{/* Validation that the values schema cannot express. Each failure message includes the fix. */}}
 {{- define "pycluster.check" -}}
 {{- $name := include "pycluster.fullname" . -}}
 {{- $ofKubernetes := dict "m" 1e-3 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "E" 1e18 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 "Pi" 1125899906842624 "Ei" 1152921504606846976 -}}
 {{- with .Values.auth -}}
   {{- if and .enabled (not (hasKey .aclUsers "default")) (not (include "pycluster.aclConfigHasDefault" $)) -}}
-    {{- fail "auth: without a user `default` in aclUsers or aclConfig, everybody could log in" -}}
+    {{- fail "auth: without a user `default`, anyone could connect: define it in aclUsers or aclConfig" -}}
   {{- end -}}
 {{- end -}}
 {{- if not .Values.persistence.enabled -}}
-  {{- fail "persistence: a pod needs a volume, as it has there who it is; for a cache, a small one does" -}}
+  {{- fail "persistence: a pod needs a volume to store its identity: keep persistence.enabled=true; for a cache, a small volume is enough" -}}
 {{- end -}}
 {{- if and .Values.tls.enabled (not .Values.tls.existingSecret) (not .Values.tls.certManager.enabled) -}}
-  {{- fail "tls: the certificate is missing: name a secret in tls.existingSecret, or set tls.certManager.enabled" -}}
+  {{- fail "tls: the certificate is missing: set tls.existingSecret or tls.certManager.enabled" -}}
 {{- end -}}
 {{- if and .Values.tls.certManager.enabled (not .Values.tls.enabled) -}}
-  {{- fail "tls.certManager needs tls.enabled" -}}
+  {{- fail "tls.certManager requires tls.enabled" -}}
 {{- end -}}
 {{- $limit := dig "limits" "memory" "" (.Values.resources | default dict) -}}
 {{- if and .Values.maxmemory $limit -}}
   {{- $ofRedis := dict "k" 1e3 "m" 1e6 "g" 1e9 "kb" 1024 "mb" 1048576 "gb" 1073741824 "ki" 1024 "mi" 1048576 "gi" 1073741824 "kib" 1024 "mib" 1048576 "gib" 1073741824 -}}
   {{- $wanted := include "pycluster.bytes" (list (lower .Values.maxmemory) $ofRedis) | float64 -}}
   {{- if ge $wanted (include "pycluster.bytes" (list (toString $limit) $ofKubernetes) | float64) -}}
-    {{- fail (printf "maxmemory: %s do not fit into resources.limits.memory, which is %v: raise that, or leave maxmemory empty" .Values.maxmemory $limit) -}}
+    {{- fail (printf "maxmemory: %s does not fit into resources.limits.memory, which is %v: raise the limit, or leave maxmemory empty" .Values.maxmemory $limit) -}}
   {{- end -}}
 {{- end -}}
 {{- $elsewhere := dict "maxmemory" "maxmemory" "maxmemory-policy" "maxmemoryPolicy" "user" "auth.aclConfig" "requirepass" "auth.aclUsers.default.password" "plain-port" "service.port" "nodes" "cluster.shards" "replicas" "replicas" -}}
 {{- range $setting, $value := $elsewhere -}}
   {{- if regexMatch (printf "(?mi)^\\s*%s\\s" $setting) $.Values.extraConfig -}}
-    {{- fail (printf "extraConfig: %s has a value of its own here: %s" $setting $value) -}}
+    {{- fail (printf "extraConfig: %s cannot be set here: use the chart value %s" $setting $value) -}}
   {{- end -}}
 {{- end -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
   {{- $before := int .spec.replicas -}}
   {{- if le (mul 2 $.Values.replicas) $before -}}
-    {{- fail (printf "replicas: more than half of the %d pods have to stay, or nobody may write any more" $before) -}}
+    {{- fail (printf "replicas: more than half of the current %d pods must remain, or the cluster loses its quorum and rejects writes" $before) -}}
   {{- end -}}
   {{- if not $.Values.allowUpgradeWithUnreadyPods -}}
     {{- include "pycluster.checkPodsReady" . -}}
@@ -41,16 +41,16 @@
   {{- $had := false -}}
   {{- range .spec.template.spec.volumes -}}{{- $had = or $had (eq .name "tls") -}}{{- end -}}
   {{- if and $had (not $.Values.tls.enabled) -}}
-    {{- fail "tls: a release that has certificates keeps them: pods without them would not hear the others" -}}
+    {{- fail "tls: a release that has certificates keeps them, because pods without TLS could not communicate with the others: leave tls.enabled=true" -}}
   {{- end -}}
   {{- if and $.Values.tls.enabled (not $had) (not (regexMatch "(?mi)^\\s*tls-required\\s+no\\s*$" $.Values.extraConfig)) -}}
-    {{- fail "tls: pods that run without it would not hear the others. It takes three upgrades, the first with extraConfig=\"tls-cluster no\\ntls-required no\" (docs/kubernetes.md)" -}}
+    {{- fail "tls: running pods without TLS could not communicate with the upgraded ones. It takes three upgrades to enable TLS, the first with extraConfig=\"tls-cluster no\\ntls-required no\" (docs/kubernetes.md)" -}}
   {{- end -}}
   {{- $size := (index .spec.volumeClaimTemplates 0).spec.resources.requests.storage -}}
   {{- /* The API server stores a canonical form: 1.5Gi as 1536Mi, and 1.1Gi in thousandths of a byte. */ -}}
   {{- $present := include "pycluster.bytes" (list $size $ofKubernetes) | float64 | ceil -}}
   {{- if ne $present (include "pycluster.bytes" (list $.Values.persistence.size $ofKubernetes) | float64 | ceil) -}}
-    {{- fail (printf "persistence.size: the volumes have %s, and Kubernetes changes them only like this, while the pods go on:\nfor n in $(seq 0 %d); do kubectl -n %s patch pvc data-%s-$n -p '{\"spec\":{\"resources\":{\"requests\":{\"storage\":\"%s\"}}}}'; done\nkubectl -n %s delete statefulset %s --cascade=orphan\nThen give this command again." $size (sub $before 1) $.Release.Namespace $name (toString $.Values.persistence.size) $.Release.Namespace $name) -}}
+    {{- fail (printf "persistence.size: the volumes are %s, and Helm cannot resize them. Run these commands, which keep the pods running:\nfor n in $(seq 0 %d); do kubectl -n %s patch pvc data-%s-$n -p '{\"spec\":{\"resources\":{\"requests\":{\"storage\":\"%s\"}}}}'; done\nkubectl -n %s delete statefulset %s --cascade=orphan\nThen repeat the upgrade." $size (sub $before 1) $.Release.Namespace $name (toString $.Values.persistence.size) $.Release.Namespace $name) -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}
@@ -71,12 +71,12 @@ ones. Unready pods at the top are replaced first, so the upgrade that repairs a 
   {{- if or (not $isReady) (dig "metadata" "deletionTimestamp" "" $pod) -}}
     {{- $unready = $name -}}
   {{- else if $unready -}}
-    {{- fail (printf "pod %s is not ready, and an upgrade would stop another pod, which may cost the quorum: wait until it is ready, or set allowUpgradeWithUnreadyPods=true" $unready) -}}
+    {{- fail (printf "pod %s is not ready, and an upgrade would stop another pod, which may lose the quorum: wait until it is ready, or set allowUpgradeWithUnreadyPods=true" $unready) -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}
 
-{{/* The bytes of a size; takes a list of its text, and of the bytes of each unit. */}}
+{{/* Converts a size to bytes. Takes a list of the size string and a dictionary of bytes per unit. */}}
 {{- define "pycluster.bytes" -}}
 {{- $unit := regexFind "[A-Za-z]*$" (first .) -}}
 {{- mulf (trimSuffix $unit (first .)) (get (last .) $unit | default 1) -}}

@@ -33,7 +33,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end -}}
 
-{{/* The secrets' names. */}}
+{{/* The names of the Secrets. */}}
 {{- define "pycluster.usersSecret" -}}
 {{ .Values.auth.usersExistingSecret | default (include "pycluster.fullname" .) }}
 {{- end -}}
@@ -58,7 +58,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end -}}
 {{- end -}}
 
-{{/* Where clients begin, without a password. */}}
+{{/* The hostname and URL scheme that clients connect to. */}}
 {{- define "pycluster.address" -}}
 {{ include "pycluster.fullname" . }}.{{ .Release.Namespace }}.svc
 {{- end -}}
@@ -66,8 +66,8 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{ ternary "rediss" "redis" .Values.tls.enabled }}
 {{- end -}}
 
-{{/* The content of the secret with passwords, as YAML. A random password stays what it was: it is read from the cluster,
-and made only once in a run, as the pods have a digest of it. */}}
+{{/* The data of the password Secret, as YAML. An existing random password is read back from Kubernetes, so it survives
+upgrades. The result is cached for the render, because the pods' checksum annotation must match it. */}}
 {{- define "pycluster.passwords" -}}
 {{- if not (hasKey .Values "_passwords") -}}
   {{- $found := (lookup "v1" "Secret" .Release.Namespace (include "pycluster.fullname" .)).data | default dict -}}
@@ -86,7 +86,7 @@ and made only once in a run, as the pods have a digest of it. */}}
 {{ .Values._passwords }}
 {{- end -}}
 
-{{/* What the pods read when they start. */}}
+{{/* The files that pods read at startup. */}}
 {{- define "pycluster.files" -}}
 start.py: |
   {{- .Files.Get "files/start.py" | nindent 2 }}

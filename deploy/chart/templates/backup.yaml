@@ -38,7 +38,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  # A job cannot be changed, so each backup has its own.
+  # Jobs are immutable, so the name depends on the backup being restored.
   name: {{ include "pycluster.limitedName" (list $ (printf "-restore-%s" (sha256sum . | trunc 8)) 63) }}
   labels: {{- include "pycluster.labels" $ | nindent 4 }}
 spec:

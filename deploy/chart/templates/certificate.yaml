@@ -3,7 +3,7 @@
 {{- $name := include "pycluster.fullname" . }}
 {{- $issuer := .Values.tls.certManager.issuerRef }}
 {{- if not $issuer.name }}
-{{- /* An authority of the release's own: one certificate that signs itself, and the issuer that it makes possible. */}}
+{{- /* A private CA for the release: a self-signed root certificate and an Issuer that signs with it. */}}
 apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
@@ -45,7 +45,7 @@ spec:
   secretName: {{ include "pycluster.tlsSecret" . }}
   duration: {{ .Values.tls.certManager.duration }}
   privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Always}
-  # Pods show it to each other as well.
+  # Pods also use it as their client certificate when they connect to each other.
   usages: [digital signature, server auth, client auth]
   dnsNames:
     - localhost

@@ -5,7 +5,7 @@ metadata:
   name: {{ include "pycluster.fullname" . }}
   labels: {{- include "pycluster.labels" . | nindent 4 }}
 data:
-  # Pods read it when they start for the first time, so those that run need not start again for another number.
+  # Pods read this only on their first start, so changing it does not restart running pods.
   replicas: {{ .Values.replicas | quote }}
   {{- $secret := include "pycluster.secretFiles" . | fromYaml }}
   {{- range $name, $text := include "pycluster.files" . | fromYaml }}

@@ -33,7 +33,7 @@ spec:
     - port: metrics
       path: /metrics
       interval: {{ .interval }}
-      # The label `instance` is a node's address, not that of the port.
+      # Keep the exported `instance` label, which is the node's address rather than the scrape target's.
       honorLabels: true
       {{- if and $.Values.auth.enabled $login }}
       basicAuth: {{- toYaml $login | nindent 8 }}

@@ -14,13 +14,13 @@ spec:
         - port: redis
         - port: metrics
         {{- if .Values.cluster.enabled }}
-        # Clients of a cluster talk to each node of a pod.
+        # Cluster clients connect directly to every node in a pod.
         - {port: 7000, endPort: 7999}
         {{- end }}
     - from:
         - podSelector:
             matchLabels: {{- include "pycluster.selector" . | nindent 14 }}
-        # Its backups read the data at the nodes' own ports.
+        # Backup jobs read the data directly from the nodes' ports.
         - podSelector:
             matchLabels:
               app.kubernetes.io/name: {{ include "pycluster.fullname" . }}-backup

@@ -7,7 +7,7 @@ metadata:
   name: {{ include "pycluster.fullname" . }}
   labels: {{- include "pycluster.labels" . | nindent 4 }}
   annotations:
-    # Who installs the release again has the same passwords.
+    # Keep the passwords when the release is reinstalled.
     helm.sh/resource-policy: keep
 stringData: {{- include "pycluster.passwords" . | nindent 2 }}
 {{- end }}
@@ -20,9 +20,9 @@ metadata:
   name: {{ include "pycluster.hostsSecret" . }}
   labels: {{- include "pycluster.labels" . | nindent 4 }}
   annotations:
-    # The volumes outlive the release, and what is on them belongs to this secret.
+    # The volumes outlive the release, and their data is tied to this secret.
     helm.sh/resource-policy: keep
-# Pods with another one would not find the others.
+# Pods with different secrets could not authenticate to each other.
 immutable: true
 data:
   secret: {{ get $found "secret" | default (randAlphaNum 64 | b64enc) }}

@@ -15,7 +15,7 @@ spec:
   {{- with .Values.service.loadBalancerSourceRanges }}
   loadBalancerSourceRanges: {{- toYaml . | nindent 4 }}
   {{- end }}
-  # Any pod that is ready: it brings clients to the one that has the data.
+  # Any ready pod will do, because it routes clients to the primary.
   selector: {{- include "pycluster.selector" . | nindent 4 }}
   ports:
     - name: redis
@@ -36,7 +36,7 @@ metadata:
   name: {{ include "pycluster.fullname" . }}-pods
   labels: {{- include "pycluster.labels" . | nindent 4 }}
 spec:
-  # The pods' names, also before they serve: they have to find each other for that.
+  # Publish DNS names for unready pods too, because pods must find each other to become ready.
   clusterIP: None
   publishNotReadyAddresses: true
   selector: {{- include "pycluster.selector" . | nindent 4 }}

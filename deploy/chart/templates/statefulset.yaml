@@ -14,9 +14,9 @@ metadata:
 spec:
   serviceName: {{ $name }}-pods
   replicas: {{ .Values.replicas }}
-  # After a stop of the whole cluster no pod serves before most of them are there.
+  # Start pods in parallel: after a full shutdown, no pod becomes ready until a majority is running.
   podManagementPolicy: Parallel
-  # In an update, the next pod stops when the one before has served for so long.
+  # During a rolling update, a pod must be ready for this long before the next one is stopped.
   minReadySeconds: 10
   selector:
     matchLabels: {{- include "pycluster.selector" . | nindent 6 }}
@@ -28,7 +28,7 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
       annotations:
-        # Pods start again, one after the other, when what they read at their start has changed.
+        # Trigger a rolling restart when the files or passwords that pods read at startup change.
         checksum/files: {{ include "pycluster.files" . | sha256sum }}
         checksum/passwords: {{ $passwords | sha256sum }}
         {{- with .Values.podAnnotations }}
@@ -36,7 +36,7 @@ spec:
         {{- end }}
     spec:
       automountServiceAccountToken: false
-      # They would be variables that begin with PYCLUSTER_.
+      # Service links would add environment variables that start with PYCLUSTER_.
       enableServiceLinks: false
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
@@ -44,15 +44,15 @@ spec:
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
-      # The end of a pod hands its data over to the others, and then saves.
+      # A stopping pod switches its primaries over to other pods and then saves its data.
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
       securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
       topologySpreadConstraints:
-        # Three machines for three pods. Where there are fewer machines at all, they share them.
+        # One pod per Kubernetes node. Pods share nodes only if there are fewer nodes than pods.
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
-          # A tainted machine, such as the control plane, must not count as an empty place for a pod.
+          # Ignore tainted nodes, such as the control plane, which would otherwise count as empty.
           nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: {{- include "pycluster.selector" . | nindent 14 }}
@@ -82,7 +82,7 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            # How the other pods and clients of a cluster reach this one: addresses change with each start.
+            # The stable DNS name for other pods and cluster clients. The pod's IP address changes on every start.
             - name: POD_HOST
               value: $(POD_NAME).{{ $name }}-pods.{{ .Release.Namespace }}.svc
             - name: MEMORY_MIB
@@ -91,7 +91,7 @@ spec:
             - {name: MAXMEMORY_POLICY, value: {{ .Values.maxmemoryPolicy | quote }}}
             - {name: CLUSTER_ENABLED, value: {{ .Values.cluster.enabled | quote }}}
             - {name: SHARDS, value: {{ ternary .Values.cluster.shards 1 .Values.cluster.enabled | quote }}}
-            # Where `pycluster status` finds it, too.
+            # This is also where `pycluster status` looks by default.
             - {name: DIRECTORY, value: /data/pycluster-data}
             - {name: CONFIG, value: /etc/pycluster}
             - {name: USERS, value: /secrets/users}
@@ -117,7 +117,7 @@ spec:
                 - bash
                 - -c
                 - |
-                  # It has the owner or a whole copy of all data, and is in touch with most of the others.
+                  # Ready means that the pod has the primary or a synced replica of all data, and can reach a quorum.
                   exec 3<>/dev/tcp/127.0.0.1/9121 || exit 1
                   printf 'GET /ready HTTP/1.0\r\n\r\n' >&3
                   read -r _ status _ <&3
@@ -126,7 +126,7 @@ spec:
           lifecycle:
             preStop:
               exec:
-                # Until no new clients are sent here. SIGTERM comes then, and has the pod hand over.
+                # Wait until the Service stops sending new clients here. SIGTERM then starts the switchover.
                 command: [sleep, "5"]
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
@@ -159,7 +159,7 @@ spec:
           secret: {secretName: {{ include "pycluster.usersSecret" . }}}
         {{- end }}
         {{- if .Values.tls.enabled }}
-        # Pods take another certificate by themselves.
+        # Pods reload a renewed certificate automatically.
         - name: tls
           secret: {secretName: {{ include "pycluster.tlsSecret" . }}}
         {{- end }}
