@@ -18,6 +18,7 @@ from pycluster.runtime.secret_settings import SecretFileError, hide_from_others
 from pycluster.supervisor.advice import program
 from pycluster.supervisor.completion import COMPLETE_VARIABLE
 from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.help_format import summary_of, write_groups
 from pycluster.supervisor.wording import suggest
 
 if TYPE_CHECKING:
@@ -27,7 +28,8 @@ STATUS_FAILED = 1
 STATUS_WRONG_INPUT = 2
 STATUS_INTERRUPTED = 130
 
-# Maps each command name to its module and attribute, in the order of `pycluster --help`.
+# Maps each command name to its module and function. A new command also needs an entry in `COMMAND_GROUPS`.
+# `scripts/pycluster` reads the names from these lines, so keep each entry on one line.
 COMMANDS = {
     "up": ("pycluster.supervisor.commands.up", "up"),
     "down": ("pycluster.supervisor.commands.down", "down"),
@@ -57,6 +59,17 @@ COMMANDS = {
     "completion": ("pycluster.supervisor.commands.completion", "completion"),
 }
 
+# The sections of `pycluster --help`.
+COMMAND_GROUPS = {
+    "Start and stop": ("up", "down", "restart", "node", "witness"),
+    "Monitor": ("status", "top", "hotkeys", "history", "logs"),
+    "Configure": ("config", "acl"),
+    "Scale": ("add-node", "remove-node", "rebalance", "move-slots"),
+    "Work with data": ("import", "backup", "restore"),
+    "Diagnose and repair": ("doctor", "check", "recover"),
+    "Test": ("bench", "chaos"),
+    "Set up": ("systemd", "completion"),
+}
 
 # Hints for users who type the name that another tool uses for one of our commands.
 MEANT = {
@@ -73,9 +86,7 @@ MEANT = {
 
 
 class LazyGroup(click.Group):
-    """A command group that imports a command's module only to run it. Listing the commands imports
-    nothing.
-    """
+    """A command group that imports a command's module only when that command is used."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         """Return the names of all commands."""
@@ -99,9 +110,10 @@ class LazyGroup(click.Group):
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the command list of the help page."""
-        width = formatter.width - 6 - max(map(len, COMMANDS))
-        with formatter.section("Commands"):
-            formatter.write_dl([(name, _described(name).get_short_help_str(width)) for name in COMMANDS])
+        # Padding aligns the summaries across sections.
+        width = max(map(len, COMMANDS))
+        rows = {name: (name.ljust(width), summary_of(_described(name))) for name in COMMANDS}
+        write_groups(formatter, rows, COMMAND_GROUPS, other_title="Other commands")
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> "list[CompletionItem]":
         """Return the commands and options that start with `incomplete`."""

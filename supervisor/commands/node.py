@@ -61,7 +61,9 @@ _FOREGROUND_VALUES = {
     type=click.Path(path_type=Path, file_okay=False),
     help="Data directory.  [default: the current directory]",
 )
-@click.option("--log-format", type=click.Choice(logs.LOG_FORMATS), default="text", show_default=True)
+@click.option(
+    "--log-format", type=click.Choice(logs.LOG_FORMATS), default="text", show_default=True, help="Log format."
+)
 @click.option("--only-check", "is_check", is_flag=True, hidden=True)
 @click.argument("options", nargs=-1, type=click.UNPROCESSED, metavar="[--NAME VALUE]...")
 def node(

@@ -132,7 +132,10 @@ def host_options(command: F) -> F:
             help="Address that this host advertises, if different from --bind.",
         ),
         click.option(
-            "--bind", callback=read_bind, help=f"Addresses to listen on.  [default: {BIND_DEFAULT}]"
+            "--bind",
+            metavar="ADDRESS...",
+            callback=read_bind,
+            help=f"Addresses to listen on.  [default: {BIND_DEFAULT}]",
         ),
         directory_option,
         click.option(

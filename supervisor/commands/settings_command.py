@@ -15,6 +15,7 @@ from pycluster.supervisor.commands.option_words import (
     stray_word,
 )
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.help_format import GroupedOptionsCommand
 from pycluster.supervisor.settings.settings import check_names, known_names
 
 if TYPE_CHECKING:
@@ -27,7 +28,7 @@ HAS_FILES = "pycluster.has_files"
 """Key in the click context's `meta` that is set if options were read from a config file."""
 
 
-class SettingsCommand(click.Command):
+class SettingsCommand(GroupedOptionsCommand):
     """A command that collects unknown options in its last argument, as `--name`, value pairs.
 
     If the command has a `--config` option, more options are read from those files; the command line overrides

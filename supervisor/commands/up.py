@@ -57,18 +57,36 @@ from pycluster.supervisor.settings.tls_settings import client_files, with_absolu
 from pycluster.supervisor.tree.audience import Audience
 from pycluster.supervisor.wording import few
 
+# The sections of `pycluster up --help`.
+OPTION_GROUPS = {
+    "General": ("--dir", "--detach", "--config", "--yes", "--help"),
+    "Topology": ("--nodes", "--replicas"),
+    "Network": ("--bind", "--port", "--plain-port", "--memcached-port"),
+    "Memory": ("--cache", "--maxmemory", "--maxmemory-policy"),
+    "Durability": ("--consistency", "--ack-replicas", "--appendonly", "--appendfsync"),
+    "Backups and recovery": ("--backup-dir", "--backup-every", "--backup-keep", "--rebuild-state"),
+    "Multiple hosts": ("--bus-port", "--join", "--secret-file", "--announce-host", "--primaries"),
+    "TLS": ("--tls", "--tls-name", "--tls-cert-file", "--tls-key-file", "--tls-ca-cert-file"),
+    "Monitoring": ("--metrics-port", "--console-port", "--log-format"),
+}
 
-@click.command(cls=SettingsCommand)
+
+@click.command(cls=SettingsCommand, option_groups=OPTION_GROUPS)
 @click.option(
     "--nodes",
+    metavar="N",
     type=click.IntRange(1, NODE_COUNT_MAX),
     help=f"Total number of nodes, including replicas.  [default: {NODES_DEFAULT}]",
 )
 @click.option(
-    "--replicas", type=click.IntRange(0), help=f"Replicas per primary.  [default: {REPLICAS_DEFAULT}]"
+    "--replicas",
+    metavar="N",
+    type=click.IntRange(0),
+    help=f"Replicas per primary.  [default: {REPLICAS_DEFAULT}]",
 )
 @click.option(
     "--port",
+    metavar="PORT",
     type=click.IntRange(1, PORT_MAX),
     help=f"Port of the first node; the rest use consecutive ports.  [default: {PORT_DEFAULT}]",
 )
@@ -90,12 +108,14 @@ from pycluster.supervisor.wording import few
 )
 @click.option(
     "--bus-port",
+    metavar="PORT",
     type=click.IntRange(0, PORT_MAX),
     help="Port for connections from other hosts; 0 disables it.  [default: 0; with --join, --port "
     "plus 10000]",
 )
 @click.option(
     "--metrics-port",
+    metavar="PORT",
     type=click.IntRange(0, PORT_MAX),
     help="Port that serves Prometheus /metrics for this host's nodes; 0 disables it.  [default: 0]",
 )
@@ -107,6 +127,7 @@ from pycluster.supervisor.wording import few
 @host_options
 @click.option(
     "--primaries",
+    metavar="N",
     type=click.IntRange(0, NODE_COUNT_MAX),
     default=0,
     help="With --join: how many of the new nodes become primaries without slots instead of replicas.",
@@ -149,6 +170,7 @@ from pycluster.supervisor.wording import few
 )
 @click.option(
     "--ack-replicas",
+    metavar="N",
     type=click.IntRange(1, ACK_REPLICAS_MAX),
     help="Replicas that must acknowledge each write in acknowledged mode.  [default: 1]",
 )
