@@ -89,8 +89,7 @@ def _json_of(happening: "Happening") -> str:
     """Format an event as JSON. A failover has the same format as without `--follow`."""
     if happening.passage is not None:
         return json.dumps(attrs.asdict(happening.passage), ensure_ascii=False)
-    fields = attrs.asdict(happening, filter=attrs.filters.exclude("passage"))
-    return json.dumps(fields, ensure_ascii=False)
+    return json.dumps(happening.to_plain(), ensure_ascii=False)
 
 
 def _text_of(happening: "Happening") -> str:

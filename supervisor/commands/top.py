@@ -108,10 +108,5 @@ def _print_text(seen: "Overview", events: "tuple[Happening, ...]") -> None:
 
 
 def _print_json(seen: "Overview", events: "tuple[Happening, ...]") -> None:
-    import attrs
-
-    plain = {
-        **seen.to_plain(),
-        "events": [attrs.asdict(each, filter=attrs.filters.exclude("passage")) for each in events],
-    }
+    plain = {**seen.to_plain(), "events": [each.to_plain() for each in events]}
     click.echo(json.dumps(plain, ensure_ascii=False))

@@ -1,8 +1,7 @@
 """Queries all nodes of a host concurrently over persistent connections, and the bus for the cluster state."""
 
-from collections.abc import Callable, Mapping, Sequence
-from functools import partial
-from typing import Any, Generic, NamedTuple, Protocol, TypeVar
+from collections.abc import Callable, Sequence
+from typing import Generic, NamedTuple, Protocol, TypeVar
 
 import attrs
 import trio
@@ -124,8 +123,8 @@ class NodeLinks:
         self, node: Endpoint, link: KeptLink, question: Question[F], answers: dict[str, NodeAnswer[F]]
     ) -> None:
         began_ms = clock.monotonic_ms()
-        answer: Callable[..., NodeAnswer[F]] = partial(NodeAnswer, plan=node.plan, host=node.host)
-        said: Mapping[str, Any]
+        value: F | None = None
+        problem = ""
         try:
             replies = await link.ask(
                 question.request,
@@ -133,12 +132,18 @@ class NodeLinks:
                 timeout_s=self._timeout_s,
                 text_errors=question.text_errors,
             )
-            said = {"figures": question.read(replies)}
+            value = question.read(replies)
         except ProbeError as exc:
-            said = {"problem": str(exc)}
+            problem = str(exc)
         except UNREADABLE as exc:
-            said = {"problem": f"malformed reply: {exc!r:.200}"}
-        answers[node.plan.node_id] = answer(took_s=(clock.monotonic_ms() - began_ms) / 1_000, **said)
+            problem = f"malformed reply: {exc!r:.200}"
+        answers[node.plan.node_id] = NodeAnswer(
+            plan=node.plan,
+            host=node.host,
+            figures=value,
+            problem=problem,
+            took_s=(clock.monotonic_ms() - began_ms) / 1_000,
+        )
 
 
 class Gatherer(Generic[F]):

@@ -37,6 +37,10 @@ class Happening:
         """The time of day in the local time zone."""
         return f"{datetime.fromtimestamp(self.unix_ms / 1_000):%H:%M:%S}"
 
+    def to_plain(self) -> dict[str, object]:
+        """Convert to JSON fields, without the failover record."""
+        return {"unix_ms": self.unix_ms, "kind": self.kind, "text": self.text, "reason": self.reason}
+
 
 def of_restart(restart: Restart, host: str = "") -> Happening:
     """Build the event for a process restart. `host` is its address if it is on another host."""
