@@ -1,1 +1,1 @@
-"""Connections to nodes: opening them, pools, and those that tasks share."""
+"""Connections to nodes: connection setup, pools, and multiplexed connections shared by tasks."""

@@ -1,4 +1,4 @@
-"""One connection to one node, for anyio: trio and asyncio."""
+"""An async connection to a single node, built on anyio (trio and asyncio)."""
 
 from __future__ import annotations
 
@@ -31,20 +31,22 @@ if TYPE_CHECKING:
 
 
 class AsyncConnection(Channel):
-    """A connection after its handshake. It belongs to one task at a time; deadlines are cancel scopes.
+    """An established connection, used by one task at a time. Deadlines are enforced with cancel scopes.
 
-    Waiting for the bare socket rather than using anyio's streams halves the work of a command.
+    It waits on the raw socket instead of using anyio's streams, which halves the overhead per command.
     """
 
     __slots__ = ()
 
     @classmethod
     async def open(cls, address: Address, options: ClientOptions) -> AsyncConnection:
-        """Connect and do the handshake, within ``connect_timeout_s`` and half of the time that is left: the
-        other half is for asking another node.
+        """Connect and perform the handshake.
+
+        The attempt is limited to ``connect_timeout_s`` and to half of the time until the caller's deadline,
+        which leaves time to try another node.
 
         Raises:
-            ConnectionFailedError: the node does not listen, answer in time, or accept us.
+            ConnectionFailedError: the node is not listening, timed out, or refused the connection.
             AuthenticationError, LoadingError: see :func:`~pycluster.client.connections.handshake.greet`.
         """
         left_s = anyio.current_effective_deadline() - anyio.current_time()
@@ -53,7 +55,7 @@ class AsyncConnection(Channel):
             if near := await cls._open_near(address, options):
                 return near
             connection = await cls._begin(await _connect(address), address, options)
-            # The node may have named its Unix socket just now.
+            # The handshake may have just revealed the node's Unix socket.
             if near := await cls._open_near(address, options):
                 connection.close()
                 return near
@@ -62,7 +64,7 @@ class AsyncConnection(Channel):
 
     @classmethod
     async def _open_near(cls, address: Address, options: ClientOptions) -> AsyncConnection | None:
-        """Connect over the node's Unix socket; None: only TCP leads there, as far as is known."""
+        """Connect over the node's Unix socket. Return None if no working Unix socket is known."""
         sock = options.known_sockets.connect(address)
         if sock is None:
             return None
@@ -74,7 +76,7 @@ class AsyncConnection(Channel):
 
     @classmethod
     async def _begin(cls, sock: socket.socket, address: Address, options: ClientOptions) -> AsyncConnection:
-        """Do the handshake on a connected socket, which is closed if that fails."""
+        """Perform the handshake on a connected socket. Close the socket on failure."""
         try:
             if options.ssl_context is not None:
                 sock = await _secure(sock, address, options.ssl_context)
@@ -101,21 +103,23 @@ class AsyncConnection(Channel):
                 return
 
     async def call(self, payload: bytes, *, binary: bool) -> Any:
-        """Send one packed command and wait for its reply; an error reply is returned, not raised.
+        """Send one encoded command and wait for its reply. An error reply is returned, not raised.
 
         Raises:
-            ConnectionFailedError: it broke before the command was sent whole.
-            ConnectionLostError: it broke afterwards.
-            ProtocolError: the answer is no valid reply.
+            ConnectionFailedError: the connection failed before the command was fully sent.
+            ConnectionLostError: the connection failed after the command was sent.
+            ProtocolError: the server sent an invalid reply.
         """
         await self.write(payload)
         return await self.read(binary=binary)
 
     async def exchange(self, payload: bytes, binary: Sequence[bool], replies: list[Any]) -> None:
-        """Send several commands and append the replies to ``replies``; raises as :meth:`call`.
+        """Send pipelined commands and append their replies to ``replies``. Raises the same errors as
+        :meth:`call`.
 
-        What the socket does not take at once is sent while replies are read: a server that holds back its
-        replies because nobody reads them would not read our commands either. Replies before an error stay.
+        If the payload does not fit in the socket buffer, the rest is sent while replies are read. This avoids
+        a deadlock: a server whose replies are not read stops reading commands. Replies received before an
+        error remain in the list.
         """
         try:
             sent = self.send_some(payload)
@@ -136,17 +140,17 @@ class AsyncConnection(Channel):
         except ConnectionFailedError as exc:
             if len(binary) == 1:
                 raise
-            # Of several commands, the first may have been sent completely.
+            # In a pipeline, the first commands may already have been sent in full.
             raise ConnectionLostError(exc.address, exc.reason) from exc
 
     async def _write_rest(self, payload: memoryview, failed: list[ClusterError]) -> None:
         try:
             await self.write(payload)
         except ConnectionFailedError as exc:
-            failed.append(exc)  # the reader finds the same end, after the replies that did come
+            failed.append(exc)  # the reader hits the same error after reading the remaining replies
 
     async def write(self, payload: bytes | memoryview) -> None:
-        """Send all of ``payload``; raises ConnectionFailedError."""
+        """Send all of ``payload``. Raises ConnectionFailedError."""
         sent = self.send_some(payload)
         view = memoryview(payload)
         while sent < len(view):
@@ -154,21 +158,25 @@ class AsyncConnection(Channel):
             sent += self.send_some(view[sent:])
 
     async def read(self, *, binary: bool) -> Any:
-        """The next reply; raises ConnectionLostError and ProtocolError."""
+        """Read the next reply. Raises ConnectionLostError or ProtocolError."""
         while (reply := self.next_reply(binary)) is INCOMPLETE:
             await anyio.wait_readable(self._socket)
             self.receive()
         return reply
 
     async def tell(self, payload: bytes, timeout_ms: int) -> None:
-        """Send all of ``payload``; raises ConnectionFailedError and DeadlineExceededError."""
+        """Send all of ``payload`` within the timeout. Raises ConnectionFailedError or
+        DeadlineExceededError.
+        """
         with anyio.move_on_after(timeout_ms / 1_000):
             return await self.write(payload)
         raise DeadlineExceededError("the command to be sent", self.address, maybe_executed=False)
 
     async def converse(self, commands: Sequence[Sequence[Argument]], timeout_ms: int) -> list[Any]:
-        """Send commands together and return their replies in order, with errors in their places; raises as
-        :meth:`call`, and DeadlineExceededError."""
+        """Pipeline ``commands`` and return their replies in order, including error replies.
+
+        Raises DeadlineExceededError and the same errors as :meth:`call`.
+        """
         end_s = anyio.current_time() + timeout_ms / 1_000
         await self.tell(b"".join(map(pack, commands)), timeout_ms)
         with anyio.CancelScope(deadline=end_s):
@@ -176,7 +184,7 @@ class AsyncConnection(Channel):
         raise DeadlineExceededError("the reply", self.address, maybe_executed=True)
 
     async def read_push(self, timeout_s: float) -> list[Any] | None:
-        """The next push message, None if none comes in time; raises ConnectionLostError and ProtocolError."""
+        """Return the next push message, or None on timeout. Raises ConnectionLostError or ProtocolError."""
         with anyio.move_on_after(timeout_s):
             while (message := self.next_push()) is None:
                 await anyio.wait_readable(self._socket)
@@ -192,9 +200,10 @@ class AsyncConnection(Channel):
 
 @contextlib.contextmanager
 def unwrapped() -> Iterator[None]:
-    """A context for a task group, whose error is raised as itself and not in a group.
+    """Unwrap a task group's exception group and raise its first exception instead.
 
-    Only an exception of a signal handler can end our groups, and callers catch that by its class.
+    Only an exception from a signal handler can escape the client's task groups, and callers catch that
+    exception by its type.
     """
     try:
         yield
@@ -206,8 +215,8 @@ def unwrapped() -> Iterator[None]:
 
 
 async def _secure(sock: socket.socket, address: Address, context: ssl.SSLContext) -> socket.socket:
-    """Begin TLS on the socket; raises TlsError and ConnectionFailedError."""
-    from pycluster.client.connections.tls import SSLError, TlsSocket  # as OpenSSL takes long to load
+    """Perform the TLS handshake on the socket. Raises TlsError or ConnectionFailedError."""
+    from pycluster.client.connections.tls import SSLError, TlsSocket  # lazy: OpenSSL is slow to load
 
     tls = TlsSocket(sock, context, address.host)
     try:
@@ -221,7 +230,7 @@ async def _secure(sock: socket.socket, address: Address, context: ssl.SSLContext
 
 
 async def _connect(address: Address) -> socket.socket:
-    """Open a connected, non-blocking socket; raises ConnectionFailedError."""
+    """Return a connected, non-blocking socket. Raises ConnectionFailedError."""
     try:
         found = numeric(address) or await anyio.getaddrinfo(
             address.host, address.port, type=socket.SOCK_STREAM

@@ -1,4 +1,4 @@
-"""The pool of connections to one node, shared by tasks."""
+"""A per-node connection pool shared by tasks."""
 
 from __future__ import annotations
 
@@ -19,20 +19,19 @@ from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.resp import Argument
 
 AsyncBorrowed = list[PoolEntry[AsyncConnection]]
-"""The pool's entry that a command uses: empty, or one."""
+"""Holds the pool entry that a command has borrowed. Contains at most one item."""
 
 
 @attrs.frozen(eq=False)
 class _Waiter:
-    """A task that waits for an entry of the pool."""
+    """A task waiting for a free pool entry."""
 
     borrowed: AsyncBorrowed
     served: anyio.Event = attrs.field(factory=anyio.Event)
 
 
 class AsyncConnectionPool:
-    """A pool of at most ``pool_size_max`` connections, of which the last used is reused first. For one event
-    loop."""
+    """A LIFO pool of at most ``pool_size_max`` connections. Use it from one event loop only."""
 
     def __init__(self, address: Address, options: ClientOptions) -> None:
         self.address = address
@@ -40,14 +39,16 @@ class AsyncConnectionPool:
         self._waiters: deque[_Waiter] = deque()
         self._entries: PoolEntries[AsyncConnection] = PoolEntries(options.pool_size_max, self._serve_waiters)
         self._closed = False
-        self._broken = False  # since the last new connection
+        self._broken = False  # a connection has failed since the last connect
 
     async def acquire(self, borrowed: AsyncBorrowed, *, now_ms: int) -> AsyncConnection:
-        """Take a connection for the caller alone; the caller limits the time. Whatever is in ``borrowed``
-        afterwards, even after an error, has to be given back by :meth:`release` or :meth:`discard`.
+        """Check out a connection for exclusive use. The caller is responsible for the timeout.
+
+        Any entry left in ``borrowed``, even after an error, must be returned with :meth:`release` or
+        :meth:`discard`.
 
         Raises:
-            ConnectionFailedError: no connection, or the pool is closed because its node has left the cluster.
+            ConnectionFailedError: connecting failed, or the pool is closed because its node left the cluster.
             AuthenticationError, LoadingError: see :meth:`AsyncConnection.open`.
         """
         if self._waiters or not self._entries.take(borrowed):
@@ -69,13 +70,12 @@ class AsyncConnectionPool:
         return connection
 
     async def converse(self, borrowed: AsyncBorrowed, commands: Sequence[Sequence[Argument]]) -> list[Any]:
-        """Send commands together, and return their replies within a command's time, with errors in their
-        places.
+        """Pipeline ``commands`` within the command timeout and return their replies, including error replies.
 
-        The connection in ``borrowed`` is used, and stays there. If there is none, one is taken first.
+        Uses the connection in ``borrowed``, acquiring one first if necessary, and leaves it there.
 
         Raises:
-            ClusterError: as :meth:`acquire` and :meth:`AsyncConnection.converse`.
+            ClusterError: see :meth:`acquire` and :meth:`AsyncConnection.converse`.
         """
         start_s = anyio.current_time()
         if not borrowed:
@@ -89,7 +89,7 @@ class AsyncConnectionPool:
         return await connection.converse(commands, self._options.timeout_ms - spent_ms)
 
     async def _wait(self, borrowed: AsyncBorrowed) -> None:
-        """Wait for an entry; the first task to wait gets the first one."""
+        """Wait for a free entry. Waiters are served in FIFO order."""
         waiter = _Waiter(borrowed)
         self._waiters.append(waiter)
         try:
@@ -103,28 +103,29 @@ class AsyncConnectionPool:
             self._waiters.popleft().served.set()
 
     def release(self, borrowed: AsyncBorrowed) -> None:
-        """Give back a connection whose replies have all been read."""
+        """Return a connection to the pool. All of its replies must have been read."""
         if self._closed:
             self._entries.clear(borrowed)
         else:
             self._entries.give_back(borrowed)
 
     def discard(self, borrowed: AsyncBorrowed) -> None:
-        """Close a connection that must not be used again; does nothing if there is none."""
+        """Close the borrowed connection, if any, so that it is not reused."""
         self._entries.clear(borrowed)
 
     def drop_idle(self) -> None:
-        """Close idle connections: one connection to the node broke, so the others probably did too."""
+        """Close idle connections. Called when one connection fails, because the rest have probably failed
+        too.
+        """
         self._broken = True
         self._entries.close_free()
 
     def close(self) -> None:
-        """Close idle connections now, and the others when they are given back; waiting callers get an
-        error."""
+        """Close idle connections now and borrowed ones on release. Waiting callers get an error."""
         self._closed = True
         self.drop_idle()
 
     def abandon(self) -> None:
-        """In a forked child, or after the end of the event loop: close our copies of the sockets."""
+        """Close this process's socket descriptors, in a forked child or after the event loop has stopped."""
         self._closed = True
         self._entries.abandon()

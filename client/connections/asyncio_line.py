@@ -1,4 +1,4 @@
-"""A shared connection on asyncio, where callbacks of the event loop send and receive for all tasks."""
+"""A multiplexed connection for asyncio. Event loop callbacks send and receive on behalf of all tasks."""
 
 from __future__ import annotations
 
@@ -12,7 +12,9 @@ from pycluster.client.errors import ClusterError
 
 
 class AsyncioLine(Line):
-    """See :class:`~pycluster.client.connections.line.Line`. The waiter of a call is a future."""
+    """The asyncio implementation of :class:`~pycluster.client.connections.line.Line`. Each call waits on a
+    future.
+    """
 
     def __init__(self, connection: AsyncConnection, timeout_ms: int) -> None:
         self._loop = asyncio.get_running_loop()
@@ -36,7 +38,7 @@ class AsyncioLine(Line):
         if self._sending:
             return
         if self._waiting:
-            # Other commands are under way, so more may come before the loop's next turn: they leave together.
+            # Commands are in flight, so more may be queued in this loop iteration. Batch them in one write.
             self._loop.call_soon(self._send_all)
             self._sending = True
         else:
@@ -49,7 +51,7 @@ class AsyncioLine(Line):
     def forget(self, call: Call) -> None:
         future: asyncio.Future[Any] = call.waiter
         if not future.cancel() and not future.cancelled():
-            future.exception()  # otherwise asyncio logs that nobody has retrieved the exception
+            future.exception()  # suppresses asyncio's "exception was never retrieved" warning
 
     def _is_awaited(self, call: Call) -> bool:
         return not call.waiter.done()
@@ -71,7 +73,7 @@ class AsyncioLine(Line):
         try:
             self._receive()
             self._resume_all()
-        except BaseException:  # of a signal handler; tasks whose replies have come go on all the same
+        except BaseException:  # raised by a signal handler; still resume tasks that have a reply
             self._loop.call_soon(self._resume_all)
             raise
 
@@ -79,7 +81,7 @@ class AsyncioLine(Line):
         self._answered.append((call.waiter, reply))
 
     def _resume_all(self) -> None:
-        """Resume the tasks whose replies have come, and send their next commands together."""
+        """Resume the tasks whose replies have arrived, then send their next commands in one write."""
         answered = self._answered
         if not answered:
             return
@@ -100,10 +102,10 @@ class AsyncioLine(Line):
             call.waiter.set_exception(error)
 
     def _watch(self) -> None:
-        if not self.ended or self._waiting:  # until the last reply
+        if not self.ended or self._waiting:  # keep checking until the last reply arrives
             self._timer = self._loop.call_later(self._look() / 1_000, self._watch)
         if self._queue and not self._unsent:
-            self._send_all()  # a signal handler has raised an exception in the callback that was to do it
+            self._send_all()  # a signal handler's exception interrupted the send callback
 
     def _hang_up(self) -> None:
         self._timer.cancel()
@@ -114,11 +116,11 @@ class AsyncioLine(Line):
 
 
 def _resume(future: asyncio.Future[Any], reply: Any) -> None:
-    """Set the result, and run the task that waits for it right here.
+    """Set the future's result and resume the waiting task synchronously.
 
-    By itself, a future has the loop run the task in its next turn, which costs as much as sending a command.
+    Normally the task would run in the next event loop iteration, which costs as much as sending a command.
     """
-    # Not every version of Python has to say who waits.
+    # `_callbacks` is private and may be missing in some Python versions.
     callbacks = getattr(future, "_callbacks", None)
     if not callbacks or len(callbacks) > 1:
         future.set_result(reply)
@@ -129,7 +131,7 @@ def _resume(future: asyncio.Future[Any], reply: Any) -> None:
         future.set_result(reply)
         context.run(wake, future)
     except BaseException:
-        # A signal handler raised. If that was before the task ran, the loop has to run it.
+        # A signal handler raised. If the task has not been resumed yet, schedule it on the loop.
         if getattr(getattr(wake, "__self__", None), "_fut_waiter", None) is future:
             if not future.done():
                 future.set_result(reply)

@@ -1,4 +1,4 @@
-"""The part of a connection that does not wait: a socket, a parser and a buffer."""
+"""The non-blocking core of a connection: the socket, the reply parser and its buffer."""
 
 from __future__ import annotations
 
@@ -19,32 +19,35 @@ from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.resp import INCOMPLETE, ReplyParser
 
 RECEIVE_BYTES: Final = 65_536
-"""How much is received at a time."""
+"""Maximum number of bytes per `recv` call."""
 
 KEEPALIVE_IDLE_S: Final = 60
-"""How often an idle connection is probed: firewalls forget silent ones, some after four minutes."""
+"""Idle time before a TCP keepalive probe. Firewalls drop idle connections, some after four minutes."""
 KEEPALIVE_INTERVAL_S: Final = 15
 KEEPALIVE_PROBES: Final = 3
-"""After this many unanswered probes, one for each interval, the connection is broken."""
+"""Number of unanswered keepalive probes, one per interval, after which the connection is dropped."""
 
 PUSHES_MAX: Final = 100_000
-"""How many push messages are kept for a caller who does not take them; after that the connection ends."""
+"""Maximum number of buffered, unread push messages. Exceeding it closes the connection."""
 
 LATE_RECEIVES_MAX: Final = 32
-"""How often a reader receives after its deadline. That takes replies that arrived in time from the socket's
-buffer, but does not follow a peer that never stops sending."""
+"""Maximum number of `recv` calls after the deadline.
+
+This drains replies that reached the socket buffer in time, without waiting on a peer that never stops
+sending.
+"""
 
 _PARSER_ERRORS: Final = (hiredis.ProtocolError, MemoryError)
 _PUSH: Final = hiredis.PushNotification
 
 
 class Channel:
-    """A connected socket, and the replies that come from it. No method waits, unless ``receive`` is told to.
+    """A connected socket with its reply parser. No method blocks, except ``receive`` with ``flags=0``.
 
     Attributes:
-        address: The node.
-        protocol: The version of RESP, 2 or 3; set after the handshake.
-        used_at_ms: When it was last taken from its pool.
+        address: The node's address.
+        protocol: The RESP version, 2 or 3. Set after the handshake.
+        used_at_ms: When the connection was last checked out of its pool.
     """
 
     __slots__ = ("_parser", "_pushes", "_socket", "address", "protocol", "used_at_ms")
@@ -60,8 +63,7 @@ class Channel:
             _set_tcp_options(sock)
 
     def send_some(self, payload: bytes | memoryview) -> int:
-        """Send as much as the socket accepts now; returns the number of bytes. Raises
-        ConnectionFailedError."""
+        """Send without blocking and return the number of bytes sent. Raises ConnectionFailedError."""
         try:
             return self._socket.send(payload, socket.MSG_DONTWAIT)
         except BlockingIOError:
@@ -70,17 +72,17 @@ class Channel:
             raise ConnectionFailedError(self.address, exc.strerror or str(exc)) from exc
 
     def receive(self, flags: int = socket.MSG_DONTWAIT) -> None:
-        """Receive what has come, which may be nothing; :meth:`next_reply` then reads it.
+        """Feed any available data to the parser. Call :meth:`next_reply` to read the replies.
 
         Args:
-            flags: 0: wait for data, as long as the socket's own timeout allows.
+            flags: Pass 0 to block until data arrives or the socket's receive timeout expires.
 
         Raises:
-            ConnectionLostError: the connection broke, or the server closed it.
+            ConnectionLostError: the connection failed or the server closed it.
             ProtocolError: a reply exceeds a limit.
         """
         try:
-            # A buffer of its own would cost every connection more memory than all the rest of it.
+            # No per-connection receive buffer: it would use more memory than the rest of the connection.
             data = self._socket.recv(RECEIVE_BYTES, flags)
         except BlockingIOError:
             return
@@ -94,11 +96,12 @@ class Channel:
             raise self._protocol_error(exc) from exc
 
     def next_reply(self, binary: bool) -> Any:
-        """The next reply among the received data, or ``resp.INCOMPLETE``; push messages are dropped or kept.
+        """Return the next buffered reply, or ``resp.INCOMPLETE``. Push messages are queued if enabled, else
+        dropped.
 
         Raises:
-            ProtocolError: the data is not RESP.
-            ConnectionLostError: too many push messages are kept.
+            ProtocolError: the data is not valid RESP.
+            ConnectionLostError: the push message queue is full.
         """
         try:
             reply = self._parser.next_reply(binary)
@@ -117,14 +120,15 @@ class Channel:
         return ProtocolError(self.address, reason)
 
     def next_replies(self, binary: Sequence[bool], replies: list[Any]) -> bool:
-        """Append received replies, until there is one for each of ``binary``.
+        """Append buffered replies to ``replies`` until it has one per item of ``binary``.
 
         Args:
-            binary: As for :meth:`next_reply`, for each reply.
-            replies: The list to append to; it may have the first ones already.
+            binary: The ``binary`` flag of :meth:`next_reply` for each reply.
+            replies: The output list, which may already contain the first replies.
 
         Returns:
-            Whether all are there. Raises as :meth:`next_reply`; earlier replies stay in the list.
+            True once all replies have been read. Raises the same errors as :meth:`next_reply`, leaving
+            earlier replies in the list.
         """
         if any(binary):
             for position in range(len(replies), len(binary)):
@@ -132,7 +136,7 @@ class Channel:
                     return False
                 replies.append(reply)
             return True
-        # Thousands may come at once, and only a push message needs more than the parser's call.
+        # Fast path: thousands of replies may arrive at once, and only push messages need extra handling.
         whole = self._parser.whole_replies()
         while missing := len(binary) - len(replies):
             received: list[Any] = []
@@ -147,7 +151,7 @@ class Channel:
         return True
 
     def _sort_out(self, received: list[Any], replies: list[Any]) -> None:
-        """Append the replies among what was received; push messages are dropped or kept."""
+        """Append the ordinary replies in ``received`` to ``replies``, and queue or drop the push messages."""
         if _PUSH not in set(map(type, received)):
             replies += received
             return
@@ -158,7 +162,7 @@ class Channel:
                 self._keep(self._pushes, reply)
 
     def keep_pushes(self) -> None:
-        """Keep push messages for :meth:`next_push` from now on."""
+        """Start queueing push messages for :meth:`next_push` instead of dropping them."""
         self._pushes = deque()
 
     def _keep(self, pushes: deque[list[Any]], message: list[Any]) -> None:
@@ -168,9 +172,11 @@ class Channel:
         pushes.append(message)
 
     def next_push(self) -> list[Any] | None:
-        """The next push message among the received data. In RESP2, where messages look like replies, any
-        reply counts as one, so call it only while no command is under way. Raises ResponseError if a
-        subscription is refused."""
+        """Return the next buffered push message, or None.
+
+        In RESP2, push messages are indistinguishable from replies, so call this only when no command is in
+        flight. Raises ResponseError if the server rejects a subscription.
+        """
         while not self._pushes and (reply := self.next_reply(False)) is not INCOMPLETE:
             if isinstance(reply, ResponseError):
                 raise reply
@@ -179,26 +185,25 @@ class Channel:
         return self._pushes.popleft() if self._pushes else None
 
     def has_data(self) -> bool:
-        """Whether something has been received that :meth:`next_reply` has not returned yet."""
+        """Return whether the parser holds data that :meth:`next_reply` has not returned yet."""
         return self._parser.has_data()
 
     def is_usable(self) -> bool:
-        """Whether an idle connection is still intact: nothing has come on it, not even its end."""
+        """Return whether an idle connection is still healthy: it has received neither data nor EOF."""
         poller = system_select("poll")()
         poller.register(self._socket, select.POLLIN)
         return not self._parser.has_data() and not poller.poll(0)
 
     def fileno(self) -> int:
-        """The socket's descriptor."""
+        """Return the socket's file descriptor."""
         return self._socket.fileno()
 
     def hang_up(self) -> None:
-        """Shut the connection down, so that a waiting thread or task notices it."""
+        """Shut down the socket, which wakes any thread or task waiting on it."""
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:
-        """Close the socket."""
         with contextlib.suppress(OSError):
             self._socket.close()
 

@@ -1,4 +1,4 @@
-"""One connection to one node, blocking."""
+"""A blocking connection to a single node."""
 
 from __future__ import annotations
 
@@ -32,31 +32,34 @@ if TYPE_CHECKING:
     import ssl
 
 LATE_MS_MAX: Final = 10
-"""How much later than its time limit a pipeline may end: preparing it takes some of that time, and the kernel
-only knows the whole limit."""
+"""How far a pipeline may overrun its deadline.
+
+Preparing the pipeline uses part of the timeout, but the kernel always waits for the full ``SO_RCVTIMEO``.
+"""
 
 
 KERNEL_MS_MAX: Final = 1_000
-"""How long the kernel waits at most. If there is time left then, the rest is waited for by polling, which
-costs little in comparison."""
+"""Upper bound for ``SO_RCVTIMEO``. Longer waits continue with `poll`, whose overhead is negligible by
+then.
+"""
 
 POLL_MS_MAX: Final = 2**31 - 1
-"""The longest timeout that `poll` accepts. The deadline of a command that blocks without limit is later."""
+"""The longest timeout that `poll` accepts. A command that blocks indefinitely has a later deadline."""
 
 
 class Connection(Channel):
-    """A connection after its handshake. It belongs to one thread at a time.
+    """An established connection, used by one thread at a time.
 
-    The socket blocks, and the kernel ends a receive that lasts too long (SO_RCVTIMEO).
-    Python's own time-outs would put a poll before each send and each receive, which costs a fifth of a
-    command's time.
+    The socket is in blocking mode, and the kernel enforces the receive timeout (``SO_RCVTIMEO``). Python's
+    socket timeouts would add a `poll` before every send and receive, which costs a fifth of a command's
+    latency.
     """
 
     __slots__ = ("_patience_ms",)
 
     def __init__(self, sock: socket.socket, address: Address, options: ClientOptions) -> None:
         super().__init__(sock, address, options)
-        if is_green():  # sockets of gevent wait for ever, whatever the kernel is told
+        if is_green():  # gevent sockets ignore SO_RCVTIMEO and would block forever
             self._patience_ms = FOREVER_MS
             sock.settimeout(0.0)
             return
@@ -67,11 +70,13 @@ class Connection(Channel):
 
     @classmethod
     def open(cls, address: Address, options: ClientOptions, *, deadline_ms: int) -> Connection:
-        """Connect and do the handshake, within ``connect_timeout_s`` and half of the time that is left: the
-        other half is for asking another node.
+        """Connect and perform the handshake.
+
+        The attempt is limited to ``connect_timeout_s`` and to half of the time until the deadline, which
+        leaves time to try another node.
 
         Raises:
-            ConnectionFailedError: the node does not listen, answer in time, or accept us.
+            ConnectionFailedError: the node is not listening, timed out, or refused the connection.
             AuthenticationError, LoadingError: see :func:`~pycluster.client.connections.handshake.greet`.
         """
         now_ms = clock.monotonic_ms()
@@ -79,7 +84,7 @@ class Connection(Channel):
         if near := cls._open_near(address, options, deadline_ms):
             return near
         connection = cls._begin(_connect(address, deadline_ms), address, options, deadline_ms)
-        # The node may have named its Unix socket just now.
+        # The handshake may have just revealed the node's Unix socket.
         if near := cls._open_near(address, options, deadline_ms):
             connection.close()
             return near
@@ -87,7 +92,7 @@ class Connection(Channel):
 
     @classmethod
     def _open_near(cls, address: Address, options: ClientOptions, deadline_ms: int) -> Connection | None:
-        """Connect over the node's Unix socket; None: only TCP leads there, as far as is known."""
+        """Connect over the node's Unix socket. Return None if no working Unix socket is known."""
         sock = options.known_sockets.connect(address)
         if sock is None:
             return None
@@ -101,7 +106,7 @@ class Connection(Channel):
     def _begin(
         cls, sock: socket.socket, address: Address, options: ClientOptions, deadline_ms: int
     ) -> Connection:
-        """Do the handshake on a connected socket, which is closed if that fails."""
+        """Perform the handshake on a connected socket. Close the socket on failure."""
         try:
             if options.ssl_context is not None:
                 sock = _secure(sock, address, options.ssl_context, deadline_ms)
@@ -128,24 +133,24 @@ class Connection(Channel):
                 return
 
     def call(self, payload: bytes, *, binary: bool, now_ms: int, deadline_ms: int) -> Any:
-        """Send one packed command and wait for its reply; an error reply is returned, not raised.
+        """Send one encoded command and wait for its reply. An error reply is returned, not raised.
 
         Raises:
-            ConnectionFailedError: it broke before the command was sent whole.
-            ConnectionLostError: it broke afterwards.
-            DeadlineExceededError: the reply did not come in time.
-            ProtocolError: the answer is no valid reply.
+            ConnectionFailedError: the connection failed before the command was fully sent.
+            ConnectionLostError: the connection failed after the command was sent.
+            DeadlineExceededError: the reply did not arrive in time.
+            ProtocolError: the server sent an invalid reply.
         """
         sent = self.send_some(payload)
         if sent != len(payload):
             self._write_rest(payload, sent, deadline_ms)
         if deadline_ms - now_ms >= self._patience_ms:
-            self.receive(0)  # with all of a command's time left, the kernel watches the deadline
+            self.receive(0)  # safe to block: SO_RCVTIMEO expires no later than the deadline
         reply = self.next_reply(binary)
         return self.read(binary=binary, deadline_ms=deadline_ms) if reply is INCOMPLETE else reply
 
     def write(self, payload: bytes, *, deadline_ms: int) -> None:
-        """Send all of ``payload``; raises ConnectionFailedError and DeadlineExceededError."""
+        """Send all of ``payload``. Raises ConnectionFailedError or DeadlineExceededError."""
         sent = self.send_some(payload)
         if sent != len(payload):
             self._write_rest(payload, sent, deadline_ms)
@@ -158,25 +163,29 @@ class Connection(Channel):
             sent += self.send_some(view[sent:])
 
     def read(self, *, binary: bool, deadline_ms: int) -> Any:
-        """The next reply; raises as :meth:`call`."""
+        """Read the next reply. Raises the same errors as :meth:`call`."""
         late_count = 0
         while (reply := self.next_reply(binary)) is INCOMPLETE:
             late_count = self._receive_by(deadline_ms, late_count)
         return reply
 
     def tell(self, payload: bytes, timeout_ms: int) -> None:
-        """Send all of ``payload``; raises ConnectionFailedError and DeadlineExceededError."""
+        """Send all of ``payload`` within the timeout. Raises ConnectionFailedError or
+        DeadlineExceededError.
+        """
         self.write(payload, deadline_ms=clock.monotonic_ms() + timeout_ms)
 
     def converse(self, commands: Sequence[Sequence[Argument]], timeout_ms: int) -> list[Any]:
-        """Send commands together and return their replies in order, with errors in their places; raises as
-        :meth:`call`."""
+        """Pipeline ``commands`` and return their replies in order, including error replies.
+
+        Raises the same errors as :meth:`call`.
+        """
         deadline_ms = clock.monotonic_ms() + timeout_ms
         self.write(b"".join(map(pack, commands)), deadline_ms=deadline_ms)
         return [self.read(binary=False, deadline_ms=deadline_ms) for _ in commands]
 
     def read_push(self, timeout_s: float) -> list[Any] | None:
-        """The next push message, None if none comes in time; raises ConnectionLostError and ProtocolError."""
+        """Return the next push message, or None on timeout. Raises ConnectionLostError or ProtocolError."""
         deadline_ms = clock.monotonic_ms() + round(timeout_s * 1_000)
         late_count = 0
         while (message := self.next_push()) is None:
@@ -187,20 +196,22 @@ class Connection(Channel):
         return message
 
     def read_replies(self, binary: Sequence[bool], replies: list[Any], *, deadline_ms: int) -> None:
-        """Append one reply for each of ``binary`` to ``replies``; raises as :meth:`call`, and then earlier
-        replies stay in the list."""
+        """Append one reply per item of ``binary`` to ``replies``.
+
+        Raises the same errors as :meth:`call`, leaving earlier replies in the list.
+        """
         if self.next_replies(binary, replies):
             return
         if deadline_ms - clock.monotonic_ms() >= self._patience_ms - LATE_MS_MAX:
-            self.receive(0)  # as in `call`: a poll before it would double the cost of waiting
+            self.receive(0)  # as in `call`: polling first would double the cost of waiting
         late_count = 0
         while not self.next_replies(binary, replies):
             late_count = self._receive_by(deadline_ms, late_count)
 
     def _receive_by(self, deadline_ms: int, late_count: int) -> int:
-        """Wait for data and receive it; raises as :meth:`call`.
+        """Wait for data and receive it. Raises the same errors as :meth:`call`.
 
-        `late_count` is the number of receives after the deadline so far; returns its new value.
+        `late_count` is the number of receives made after the deadline. Returns the updated count.
         """
         if late_count >= LATE_RECEIVES_MAX or not self._wait(select.POLLIN, deadline_ms):
             raise DeadlineExceededError("the reply", self.address, maybe_executed=True)
@@ -208,7 +219,7 @@ class Connection(Channel):
         return late_count + (clock.monotonic_ms() >= deadline_ms)
 
     def _wait(self, events: int, deadline_ms: int) -> bool:
-        """Wait for the socket; returns whether it became ready before the deadline."""
+        """Wait for ``events`` on the socket. Return whether it became ready before the deadline."""
         poller = select.poll()
         poller.register(self._socket, events)
         while (left_ms := deadline_ms - clock.monotonic_ms()) > POLL_MS_MAX:
@@ -220,8 +231,8 @@ class Connection(Channel):
 def _secure(
     sock: socket.socket, address: Address, context: ssl.SSLContext, deadline_ms: int
 ) -> socket.socket:
-    """Begin TLS on the socket; raises TlsError and ConnectionFailedError."""
-    from pycluster.client.connections.tls import SSLError, TlsSocket  # as OpenSSL takes long to load
+    """Perform the TLS handshake on the socket. Raises TlsError or ConnectionFailedError."""
+    from pycluster.client.connections.tls import SSLError, TlsSocket  # lazy: OpenSSL is slow to load
 
     tls = TlsSocket(sock, context, address.host)
     poller = select.poll()
@@ -238,7 +249,7 @@ def _secure(
 
 
 def _connect(address: Address, deadline_ms: int) -> socket.socket:
-    """Open a connected socket; raises ConnectionFailedError."""
+    """Return a connected socket. Raises ConnectionFailedError."""
     try:
         found = socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError) as exc:

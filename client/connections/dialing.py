@@ -1,4 +1,7 @@
-"""Connects to a name with several addresses, some of which may be silent. The caller does the waiting."""
+"""Happy Eyeballs: connects to a host with several addresses, some of which may be unreachable.
+
+Nothing here blocks. The caller waits for readiness.
+"""
 
 from __future__ import annotations
 
@@ -16,14 +19,14 @@ from pycluster.client.connections.green import system_select
 from pycluster.client.errors import ConnectionFailedError
 
 ATTEMPT_DELAY_MS: Final = 250
-"""How long an address has to answer before the next one is tried as well (RFC 8305, section 5)."""
+"""Delay before starting a parallel attempt on the next address (RFC 8305, section 5)."""
 
 AddressInfo = tuple[int, int, int, str, Any]
-"""An entry of the list that ``getaddrinfo`` returns."""
+"""One item of the list that ``getaddrinfo`` returns."""
 
 
 def in_turns(found: Iterable[AddressInfo]) -> list[AddressInfo]:
-    """The addresses, with IPv4 and IPv6 alternating, so that a family without a route costs one attempt."""
+    """Interleave IPv4 and IPv6 addresses, so that an unroutable address family costs only one attempt."""
     by_family: dict[int, list[AddressInfo]] = {}
     for info in found:
         by_family.setdefault(info[0], []).append(info)
@@ -32,9 +35,9 @@ def in_turns(found: Iterable[AddressInfo]) -> list[AddressInfo]:
 
 
 def numeric(address: Address) -> Sequence[AddressInfo]:
-    """The result of ``getaddrinfo`` for a numeric address, without calling it; empty for a name.
+    """Resolve a literal IP address without a DNS lookup. Return an empty list for a host name.
 
-    Servers list their nodes like this. An event loop resolves names in a thread, which takes long when many
+    Servers list their nodes by IP address. Event loops resolve names in a thread, which is slow when many
     connections are opened at once.
     """
     try:
@@ -46,10 +49,10 @@ def numeric(address: Address) -> Sequence[AddressInfo]:
 
 
 class Dialer:
-    """Attempts to connect to the addresses of one node; the first success counts.
+    """Races connection attempts to the addresses of one node. The first to succeed wins.
 
-    It is a context manager, which closes the remaining attempts. The caller repeats: :meth:`advance`, then
-    wait until :meth:`fileno` is readable, or for :meth:`wait_ms`.
+    Use it as a context manager, which closes the remaining attempts. Call :meth:`advance` in a loop. Between
+    calls, wait until :meth:`fileno` is readable or :meth:`wait_ms` has elapsed.
     """
 
     def __init__(self, address: Address, found: Sequence[AddressInfo]) -> None:
@@ -69,18 +72,19 @@ class Dialer:
             attempt.close()
 
     def fileno(self) -> int:
-        """A descriptor that is readable when an attempt has ended."""
+        """Return a file descriptor that becomes readable when an attempt completes."""
         return self._poller.fileno()
 
     def wait_ms(self, now_ms: int) -> int | None:
-        """Time until the next attempt is due; None if none is left."""
+        """Return the time until the next attempt is due, or None if all attempts have been started."""
         return max(self._next_ms - now_ms, 0) if self._left else None
 
     def advance(self, now_ms: int) -> socket.socket | None:
-        """Begin the attempts that are due. Returns the connected, non-blocking socket once there is one.
+        """Start any attempts that are due. Return the connected, non-blocking socket, or None if still
+        connecting.
 
         Raises:
-            ConnectionFailedError: every address has failed.
+            ConnectionFailedError: all addresses failed.
         """
         for descriptor, _ in self._poller.poll(0):
             code = self._attempts[descriptor].getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
@@ -94,7 +98,7 @@ class Dialer:
             family, kind, protocol, _, target = self._left.popleft()
             try:
                 attempt = socket.socket(family, kind, protocol)
-            except OSError as exc:  # no IPv6 here, or no descriptors left
+            except OSError as exc:  # IPv6 is unavailable, or out of file descriptors
                 self._fail(exc.errno or 0, now_ms)
                 continue
             self._attempts[attempt.fileno()] = attempt
@@ -113,10 +117,10 @@ class Dialer:
 
     def _fail(self, code: int, now_ms: int) -> None:
         self._reason = os.strerror(code)
-        self._next_ms = now_ms  # no need to wait for it any longer
+        self._next_ms = now_ms  # try the next address immediately
 
 
 def resolve_error(address: Address, exc: OSError | UnicodeError) -> ConnectionFailedError:
-    """The error for a name that cannot be resolved, or is not valid."""
+    """Build the error for an invalid or unresolvable host name."""
     reason = exc.strerror if isinstance(exc, OSError) else None
     return ConnectionFailedError(address, reason or str(exc))

@@ -1,9 +1,10 @@
-"""The entries of a connection pool. No I/O.
+"""Connection pool entries. This module does no I/O.
 
-A signal handler may raise an exception between any two steps of a command: the time limits of job queues do,
-and so does Ctrl-C. Counters and locks could stay wrong for ever after that, so there are none. An entry is an
-object, and always in one of two containers: the pool's, or the list ``borrowed`` of the command that uses it.
-A single expression moves it, ``there.append(here.pop())``, and one that is dropped on the way is replaced.
+A signal handler can raise between any two steps of a command, as job queue time limits and Ctrl-C do. That
+could leave a counter or lock permanently inconsistent, so the pool uses neither. Instead, each entry is an
+object that lives in one of two containers: the pool's free list, or the ``borrowed`` list of the command
+using it. A single expression, ``there.append(here.pop())``, moves an entry, and an entry that is lost in
+transit is replaced.
 """
 
 from __future__ import annotations
@@ -19,13 +20,13 @@ C = TypeVar("C", bound=Channel)
 
 
 class PoolEntry(Generic[C]):
-    """Room for one connection.
+    """A pool entry that can hold one connection.
 
     Attributes:
-        connection: The open connection, if there is one.
+        connection: The open connection, if any.
     """
 
-    # On the class, so that an object whose construction was interrupted has them too.
+    # Class-level defaults, so that `__del__` works even if `__init__` was interrupted.
     connection: C | None = None
     _home: weakref.ref[PoolEntries[C]] | None = None
 
@@ -33,7 +34,7 @@ class PoolEntry(Generic[C]):
         self._home = home
 
     def close(self) -> None:
-        """Close the connection in it."""
+        """Close the entry's connection, if any."""
         if self.connection is not None:
             self.connection.close()
             self.connection = None
@@ -46,31 +47,31 @@ class PoolEntry(Generic[C]):
 
 
 class PoolEntries(Generic[C]):
-    """A fixed number of entries, of which the last used is taken first. Thread-safe.
+    """A thread-safe LIFO stack with a fixed number of pool entries.
 
     Args:
-        count: How many there are.
-        on_free: Called when one has become free.
+        count: The number of entries.
+        on_free: Called when an entry becomes free.
     """
 
     __slots__ = ("__weakref__", "_free", "_on_free")
 
     def __init__(self, count: int, on_free: Callable[[], None]) -> None:
         self._on_free: Final = on_free
-        # Entries with an open connection are to the right of those without.
+        # Entries with an open connection are on the right, empty entries on the left.
         self._free: deque[PoolEntry[C]] = deque()
         self._free.extend(PoolEntry(weakref.ref(self)) for _ in range(count))
 
     def take(self, borrowed: list[PoolEntry[C]]) -> bool:
-        """Move a free entry to ``borrowed``; False if there is none."""
+        """Move a free entry to ``borrowed``. Return False if none is free."""
         try:
             borrowed.append(self._free.pop())
-        except IndexError:  # asking first would be a race
+        except IndexError:  # checking for emptiness first would be racy
             return False
         return True
 
     def give_back(self, borrowed: list[PoolEntry[C]]) -> None:
-        """Take back an entry whose connection, if any, can be used again."""
+        """Return the borrowed entry to the pool. Its connection, if any, must be reusable."""
         try:
             if borrowed[0].connection is None:
                 self._free.appendleft(borrowed.pop())
@@ -80,7 +81,7 @@ class PoolEntries(Generic[C]):
             self._on_free()
 
     def clear(self, borrowed: list[PoolEntry[C]]) -> None:
-        """Take back an entry, if ``borrowed`` has one, and close its connection."""
+        """Close the connection of the borrowed entry, if there is one, and return the entry to the pool."""
         if borrowed:
             borrowed[0].close()
             self.give_back(borrowed)
@@ -97,15 +98,14 @@ class PoolEntries(Generic[C]):
                 return
 
     def abandon(self) -> None:
-        """In a forked child: close our copies of the sockets."""
+        """Close the inherited socket descriptors in a forked child."""
         for entry in tuple(self._free):
             entry.close()
 
     def has_free(self) -> bool:
-        """Whether an entry is free."""
         return bool(self._free)
 
     def replace_lost(self) -> None:
-        """An entry was dropped on its way: make a new one."""
+        """Replace an entry that was garbage-collected instead of being returned."""
         self._free.appendleft(PoolEntry(weakref.ref(self)))
         self._on_free()

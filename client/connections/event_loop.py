@@ -1,5 +1,7 @@
-"""The running event loop, asyncio's or trio's, and its clock. anyio's functions do the same, and take longer
-than all the rest of a command's way to the socket."""
+"""Fast access to the running event loop (asyncio or trio) and its clock.
+
+The anyio equivalents take longer than all the other work of sending a command.
+"""
 
 from __future__ import annotations
 
@@ -8,12 +10,13 @@ from collections.abc import Callable
 from threading import get_ident
 from typing import Any
 
-# The C function behind asyncio.get_running_loop, which raises where there is none.
+# The C function underlying `asyncio.get_running_loop`. It returns None instead of raising if no loop is
+# running.
 asyncio_loop = asyncio._get_running_loop
 
 
 def running_loop() -> Any:
-    """An object that identifies the running event loop."""
+    """Return an object that identifies the running event loop."""
     loop = asyncio_loop()
     if loop is not None:
         return loop
@@ -23,14 +26,14 @@ def running_loop() -> Any:
 
 
 def nowhere() -> bool:
-    """As :func:`recognizer`, before there is an event loop."""
+    """Return False. Stands in for the result of :func:`recognizer` until there is an event loop."""
     return False
 
 
 def recognizer() -> Callable[[], bool]:
-    """Make a function that says whether the event loop that runs now is the caller's.
+    """Return a predicate that checks whether it is being called from the event loop that is running now.
 
-    Asking for the running loop costs a system call in Python 3.11, and this does not.
+    Getting the running loop costs a system call in Python 3.11. The predicate avoids that call.
     """
     loop = asyncio_loop()
     if loop is not None:
@@ -43,14 +46,14 @@ def recognizer() -> Callable[[], bool]:
     def is_same_run() -> bool:
         try:
             return current() is token
-        except RuntimeError:  # outside of trio
+        except RuntimeError:  # not running under trio
             return False
 
     return is_same_run
 
 
 def now_ms() -> int:
-    """The clock that cancel scopes use."""
+    """Return the current time on the clock that cancel scopes use."""
     loop = asyncio_loop()
     if loop is not None:
         return int(loop.time() * 1_000)

@@ -1,7 +1,7 @@
-"""Support for gevent, which replaces sockets and ``select`` so that a waiting greenlet lets the others run.
+"""Support for gevent, which monkey-patches sockets and ``select`` to yield to other greenlets.
 
-Its sockets wait where the system's return at once, and ignore timeouts that the kernel watches. Its
-``select`` has no epoll, and its ``poll`` finds nothing without waiting.
+gevent sockets block where native sockets return immediately, and they ignore kernel timeouts. gevent's
+``select`` has no epoll, and its ``poll`` reports no events with a zero timeout.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from typing import Any
 
 
 def is_green() -> bool:
-    """Whether sockets are gevent's."""
+    """Return whether gevent has monkey-patched the socket module."""
     return socket.socket.recv_into is not _socket.socket.recv_into
 
 
 def system_select(name: str) -> Any:
-    """``select.poll`` or ``select.epoll`` of the system, for checks that do not wait."""
+    """Return the unpatched ``select.poll`` or ``select.epoll``, for non-blocking checks."""
     monkey = sys.modules.get("gevent.monkey")
     return getattr(select, name) if monkey is None else monkey.get_original("select", name)

@@ -1,4 +1,4 @@
-"""The handshake of a new connection: protocol, login and name."""
+"""The connection handshake: protocol negotiation, authentication and client name."""
 
 from __future__ import annotations
 
@@ -12,22 +12,22 @@ from pycluster.client.unix_sockets import QUESTION
 from pycluster.runtime.member_login import INTERNAL_USER, new_login
 
 Greeting: TypeAlias = Generator[list[tuple[str | int, ...]], list[Any], int]
-"""Yields commands to send together, gets their replies, and returns the protocol version."""
+"""A generator that yields batches of commands, receives their replies, and returns the protocol version."""
 
 LIBRARY_NAME = "pycluster"
 
 
 def greet(options: ClientOptions, address: Address, own_address: str = "") -> Greeting:
-    """Choose a protocol and log in.
+    """Negotiate the protocol and authenticate.
 
-    RESP3 is offered first; a server that does not know HELLO or version 3 is spoken to in RESP2.
-    A node on this machine is asked for its Unix socket; ``own_address`` is ours, as
-    :func:`~pycluster.client.unix_sockets.own_address` has it.
+    Tries RESP3 first and falls back to RESP2 if the server does not support HELLO or version 3. A node on the
+    same machine is queried for its Unix socket. ``own_address`` is the client's local address, as returned by
+    :func:`~pycluster.client.unix_sockets.own_address`.
 
     Raises:
-        AuthenticationError: user name or password are missing or wrong.
-        LoadingError: the server will serve later.
-        ConnectionFailedError: it refuses us for another reason, such as too many clients.
+        AuthenticationError: the user name or password is missing or wrong.
+        LoadingError: the server is not ready to serve requests yet.
+        ConnectionFailedError: the server refused the connection for another reason, such as too many clients.
     """
     login: tuple[str, ...] = ()
     if options.password is not None:
@@ -44,13 +44,14 @@ def greet(options: ClientOptions, address: Address, own_address: str = "") -> Gr
             raise _refusal(reply, address)
     needed: list[tuple[str | int, ...]] = []
     if protocol == 2 and login:
-        # Servers older than ACLs also understand a password without a user.
+        # Use the password-only form where possible, because servers that predate ACLs support it too.
         needed.append(login if options.username else ("AUTH", login[-1]))
     if options.database:
         needed.append(("SELECT", options.database))
     if options.client_name:
         needed.append(("CLIENT", "SETNAME", options.client_name))
-    # Commands that some servers do not know, and that are optional; READONLY fails where there is no cluster.
+    # Optional commands whose errors are ignored. Some servers lack them, and READONLY fails outside cluster
+    # mode.
     welcome: list[tuple[str | int, ...]] = [("CLIENT", "SETINFO", "LIB-NAME", LIBRARY_NAME)]
     if options.read_from is not ReadFrom.PRIMARY:
         welcome.append(("READONLY",))
@@ -66,13 +67,12 @@ def greet(options: ClientOptions, address: Address, own_address: str = "") -> Gr
 
 
 def _log_in_as_member(secret: str) -> Generator[list[tuple[str | int, ...]], list[Any], None]:
-    """Log in as one of the cluster's own tools, which may do everything; the secret does not leave the
-    process."""
+    """Authenticate as an internal cluster tool, with full permissions. The secret itself is never sent."""
     login = new_login(secret)
     words: tuple[str, ...] | None = login.question
     while words is not None:
         (reply,) = yield [words]
-        # The parser returns bytes or str, as the user of the client wants it.
+        # The parser returns bytes or str, depending on `decode_responses`.
         reply = reply.decode("utf-8", "replace") if isinstance(reply, bytes) else reply
         words = login.feed(reply if isinstance(reply, str) else "")
     if not login.is_let_in:

@@ -1,8 +1,8 @@
-"""A connection that many tasks share: their commands are sent together, and replies come in the same order.
+"""A multiplexed connection: commands from many tasks are pipelined, and replies arrive in the same order.
 
-This module has what is the same for every event loop; ``asyncio_line`` and ``trio_line`` do the waiting. A
-signal handler may raise an exception anywhere, after which it would be unclear to whom the next reply
-belongs. So whatever interrupts a step ends the connection.
+This module holds the logic common to all event loops. ``asyncio_line`` and ``trio_line`` implement the
+waiting. A signal handler can raise at any point, after which replies could no longer be matched to their
+callers. Any interrupted step therefore closes the connection.
 """
 
 from __future__ import annotations
@@ -24,32 +24,32 @@ from pycluster.client.errors import (
 from pycluster.client.protocol.resp import INCOMPLETE
 
 PAYLOAD_BYTES_MAX: Final = 65_536
-"""Larger commands get a connection of their own, so that small ones need not wait for them."""
+"""Larger commands use a pooled connection, to avoid head-of-line blocking of small commands."""
 
 LOOK_MS: Final = 500
-"""How often a line checks, at most, whether a task has waited for too long."""
+"""Maximum interval between checks for timed-out calls."""
 
 ABANDONED_RECEIVES_MAX: Final = 1_024
-"""How many chunks of an overdue reply that nobody awaits are skipped before the connection is closed."""
+"""Maximum number of chunks of an overdue, abandoned reply to discard before closing the connection."""
 
 
 class Call:
-    """One command under way.
+    """An in-flight command.
 
     Attributes:
-        payload: Its bytes.
-        binary: Whether strings in the reply stay bytes.
-        repeatable: Whether it may be sent again although it may have been executed.
-        limit_ms: How long its caller waits for a silent node; 0: as long as the line does.
-        sent_ms: When it was sent; -1: not yet.
-        received: How often the line had received something by then.
-        waiter: What the caller's task waits with; the line sets it.
+        payload: The encoded command.
+        binary: Whether strings in the reply are left as bytes.
+        repeatable: Whether the command is safe to retry even if it may have been executed.
+        limit_ms: How long the caller waits for an unresponsive node, or 0 for the connection's timeout.
+        sent_ms: When the command was sent, or -1 if it has not been sent.
+        received: The connection's receive count when the command was sent.
+        waiter: The object that the calling task waits on. Set by the connection.
     """
 
     __slots__ = ("binary", "limit_ms", "payload", "received", "repeatable", "sent_ms", "waiter")
 
     several = False
-    """Whether there are more commands in it."""
+    """Whether the payload contains more than one command."""
 
     def __init__(self, payload: bytes, binary: bool, repeatable: bool, limit_ms: int = 0) -> None:
         self.payload = payload
@@ -62,28 +62,30 @@ class Call:
 
     @property
     def was_sent(self) -> bool:
-        """Whether it may have reached the node."""
+        """Whether the command may have reached the node."""
         return self.sent_ms >= 0
 
     def read(self, connection: AsyncConnection) -> Any:
-        """The reply, or ``INCOMPLETE``; raises as :meth:`AsyncConnection.next_reply`."""
+        """Return the reply, or ``INCOMPLETE``. Raises the same errors as
+        :meth:`AsyncConnection.next_reply`.
+        """
         return connection.next_reply(self.binary)
 
     def is_repeatable(self) -> bool:
-        """Whether it may be sent again although it may have been executed."""
+        """Return whether the command is safe to retry even if it may have been executed."""
         return self.repeatable
 
 
 class Line(ABC):
-    """One shared connection.
+    """A multiplexed connection to one node.
 
-    If the node is silent, one task loses its time limit, and not all. When nothing has come for half of it,
-    repeatable commands try another node. When the first command's time is over, the others learn that the
-    connection is lost.
+    If the node stops responding, only one task waits for its full timeout. After half the timeout without
+    data, retryable commands fail so that they can try another node. When the oldest command times out, the
+    remaining commands fail with ConnectionLostError.
 
     Attributes:
-        ended: Whether it takes no more commands.
-        silent: Whether nothing has come for half of the time limit.
+        ended: Whether the connection has stopped accepting commands.
+        silent: Whether no data has arrived since the oldest awaited command was sent, as of the last check.
     """
 
     def __init__(self, connection: AsyncConnection, timeout_ms: int) -> None:
@@ -103,27 +105,26 @@ class Line(ABC):
 
     @property
     def address(self) -> Address:
-        """The node."""
+        """The address of the connected node."""
         return self._connection.address
 
     @abstractmethod
     def ask(self, call: Call) -> Awaitable[Any]:
-        """Send a command and wait for its reply; an error reply is returned, not raised.
+        """Send a command and wait for its reply. An error reply is returned, not raised.
 
         Raises:
-            ConnectionFailedError: it was not sent whole.
-            ConnectionLostError: the connection broke afterwards, or the node is silent.
-            DeadlineExceededError: its time is over.
+            ConnectionFailedError: the command was not fully sent.
+            ConnectionLostError: the connection failed after sending, or the node is not responding.
+            DeadlineExceededError: the command timed out.
         """
 
     @abstractmethod
     def begin(self, call: Call) -> None:
-        """Send it, as far as that is possible without waiting. Then pass it to :meth:`finish` or to
-        :meth:`forget`."""
+        """Start sending ``call`` without blocking. Follow up with :meth:`finish` or :meth:`forget`."""
 
     @abstractmethod
     def finish(self, call: Call) -> Awaitable[Any]:
-        """Wait for the reply to a command that was begun; as :meth:`ask`."""
+        """Wait for the reply to a call started with :meth:`begin`. Returns and raises like :meth:`ask`."""
 
     @abstractmethod
     def forget(self, call: Call) -> None:
@@ -131,23 +132,25 @@ class Line(ABC):
 
     @abstractmethod
     def _is_awaited(self, call: Call) -> bool:
-        """Whether a task waits for the reply."""
+        """Return whether a task is still waiting for the reply."""
 
     @abstractmethod
     def _now_ms(self) -> int:
-        """The event loop's clock."""
+        """Return the current time on the event loop's clock."""
 
     @abstractmethod
     def _settle(self, call: Call, reply: Any) -> None:
-        """Wake the task of a call, if it still waits, with the reply."""
+        """Deliver ``reply`` to the calling task, if it is still waiting."""
 
     @abstractmethod
     def _fail(self, call: Call, error: ClusterError) -> None:
-        """Wake the task of a call, if it still waits, with an error to raise."""
+        """Raise ``error`` in the calling task, if it is still waiting."""
 
     def is_usable(self) -> bool:
-        """Whether a command can be sent, as the caller does next. An idle connection that the server has
-        closed ends here."""
+        """Return whether a command can be sent now, and mark the connection as used.
+
+        Closes an idle connection if the server has closed its end.
+        """
         used_ms, self._used_ms = self._used_ms, self._now_ms()
         if self.ended or self._waiting:
             return not self.ended
@@ -160,7 +163,7 @@ class Line(ABC):
         self._queue.append(call)
 
     def _send(self) -> bool:
-        """Send what is queued; False: wait until the socket accepts more, and call it again."""
+        """Send the queued commands. If this returns False, call it again when the socket is writable."""
         try:
             if self._queue:
                 calls, self._queue = self._queue, []
@@ -172,7 +175,7 @@ class Line(ABC):
                 sent = self._connection.send_some(self._unsent)
                 self._unsent = self._unsent[sent:] if sent < len(self._unsent) else b""
         except ConnectionFailedError as exc:
-            # A single command has not been sent completely. Of several, the first may have been.
+            # A single command was not fully sent. With several, the first ones may have been executed.
             several = len(self._waiting) > 1 or any(call.several for call in self._waiting)
             self.end(ConnectionLostError(exc.address, exc.reason) if several else exc)
         except BaseException:
@@ -181,7 +184,7 @@ class Line(ABC):
         return not self._unsent
 
     def _receive(self) -> None:
-        """Receive what has come, and wake the tasks that it is for."""
+        """Read the available data and deliver complete replies to their tasks."""
         try:
             connection, waiting = self._connection, self._waiting
             connection.receive()
@@ -205,7 +208,9 @@ class Line(ABC):
             raise
 
     def _limit_abandoned(self, call: Call) -> None:
-        """End the connection if the reply to a timed-out call does not stop: it blocks all later replies."""
+        """Close the connection if the reply to a timed-out call keeps streaming, as it blocks all later
+        replies.
+        """
         if self._is_awaited(call) or self._now_ms() - call.sent_ms < self._timeout_ms:
             return
         self._abandoned_receives = self._abandoned_receives + 1 if call is self._abandoned else 1
@@ -214,7 +219,7 @@ class Line(ABC):
             self.end(self._lost("the reply to an earlier command does not end"))
 
     def _look(self) -> int:
-        """Check whether a task has waited for too long; returns after how many ms to check again."""
+        """Fail the calls that have timed out. Return the number of milliseconds until the next check."""
         limit_ms = self._timeout_ms
         half_ms = limit_ms // 2
         first = next((call for call in self._waiting if self._is_awaited(call)), None)
@@ -247,16 +252,18 @@ class Line(ABC):
         return ConnectionLostError(self._connection.address, reason)
 
     def close(self) -> None:
-        """Take no more commands, and end when the present ones have their replies."""
+        """Stop accepting commands, and close the connection once the in-flight commands have their
+        replies.
+        """
         self._closing = True
         if not self._waiting and not self._queue:
             self.end(self._lost("closed"))
         self.ended = True
 
     def end(self, error: ClusterError) -> None:
-        """Close the connection; waiting tasks get the error."""
+        """Close the connection immediately and fail all waiting tasks with ``error``."""
         self.ended = True
-        if self._open:  # only once: another connection may have the descriptor by now
+        if self._open:  # close only once: the descriptor may have been reused
             self._open = False
             self._hang_up()
         sent, unsent = tuple(self._waiting), self._queue
@@ -271,6 +278,6 @@ class Line(ABC):
         self._connection.close()
 
     def abandon(self) -> None:
-        """In a forked child, or after the end of the event loop: close our copy of the socket."""
+        """Close this process's socket descriptor, in a forked child or after the event loop has stopped."""
         self.ended, self._open = True, False
         self._connection.close()

@@ -1,4 +1,4 @@
-"""The shared connections of an async client, one for each node."""
+"""The async client's multiplexed connections, one per node."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from pycluster.client.options import ClientOptions
 
 @attrs.define(eq=False)
 class _Opening:
-    """A connection that one task opens for all.
+    """A connection attempt that one task makes on behalf of all waiting tasks.
 
     Attributes:
-        over: Set when the attempt has ended.
-        error: The error; None if it has succeeded, or if the task was cancelled.
+        over: Set when the attempt finishes.
+        error: The connection error, or None if the attempt succeeded or was cancelled.
     """
 
     over: anyio.Event = attrs.field(factory=anyio.Event)
@@ -30,7 +30,7 @@ class _Opening:
 
 
 class Lines:
-    """Opens connections when they are needed. For one event loop at a time."""
+    """Opens multiplexed connections on demand. Use it from one event loop at a time."""
 
     def __init__(self, options: ClientOptions) -> None:
         self._options = options
@@ -38,12 +38,12 @@ class Lines:
         self._openings: dict[Address, _Opening] = {}
 
     def get(self, address: Address) -> Line | None:
-        """The connection to a node, if there is a usable one."""
+        """Return the connection to a node, or None if there is no usable connection."""
         line = self._lines.get(address)
         return line if line is not None and line.is_usable() else None
 
     def get_all(self, addresses: Iterable[Address]) -> list[Line] | None:
-        """The connections to several nodes, if there is a usable one to each."""
+        """Return the connections to all ``addresses``, or None if any node has no usable connection."""
         lines = []
         for address in addresses:
             line = self.get(address)
@@ -53,7 +53,7 @@ class Lines:
         return lines
 
     async def open(self, address: Address) -> Line:
-        """Connect, or wait until another task has; the caller limits the time.
+        """Connect, or wait for another task's attempt. The caller is responsible for the timeout.
 
         Raises:
             ConnectionFailedError, AuthenticationError, LoadingError: see :meth:`AsyncConnection.open`.
@@ -86,12 +86,12 @@ class Lines:
             opening.over.set()
 
     def replace(self, address: Address) -> None:
-        """Have the next command open a new connection; commands under way still get their replies."""
+        """Make the next command open a new connection. In-flight commands still get their replies."""
         if line := self._lines.get(address):
             line.close()
 
     def is_silent(self, address: Address) -> bool:
-        """Whether a node has answered nothing for half of the time limit."""
+        """Return whether the node's connection has been marked as unresponsive."""
         line = self._lines.get(address)
         return line is not None and line.silent
 
@@ -101,11 +101,11 @@ class Lines:
             self._lines.pop(address).close()
 
     def close(self) -> None:
-        """Close all, each when its commands have their replies."""
+        """Close each connection once its in-flight commands have their replies."""
         self.keep(())
 
     def abandon(self) -> None:
-        """In a forked child, or after the end of the event loop: close our copies of the sockets."""
+        """Close this process's socket descriptors, in a forked child or after the event loop has stopped."""
         for line in self._lines.values():
             line.abandon()
         self._lines, self._openings = {}, {}

@@ -1,4 +1,4 @@
-"""The pool of connections to one node, shared by threads."""
+"""A per-node connection pool shared by threads."""
 
 from __future__ import annotations
 
@@ -16,15 +16,14 @@ from pycluster.client.protocol.resp import Argument
 from pycluster.runtime import clock
 
 IDLE_TRUSTED_MS: Final = 50
-"""A connection that was idle for longer is checked before it is used again."""
+"""A connection that has been idle for longer than this is health-checked before reuse."""
 
 Borrowed = list[PoolEntry[Connection]]
-"""The pool's entry that a command uses: empty, or one."""
+"""Holds the pool entry that a command has borrowed. Contains at most one item."""
 
 
 class ConnectionPool:
-    """A pool of at most ``pool_size_max`` connections, of which the last used is reused first.
-    Thread-safe."""
+    """A thread-safe LIFO pool of at most ``pool_size_max`` connections."""
 
     def __init__(self, address: Address, options: ClientOptions) -> None:
         self.address = address
@@ -32,15 +31,17 @@ class ConnectionPool:
         self._freed = Wakeup()
         self._entries: PoolEntries[Connection] = PoolEntries(options.pool_size_max, self._freed.set)
         self._closed = False
-        self._broken = False  # since the last new connection
+        self._broken = False  # a connection has failed since the last connect
 
     def acquire(self, borrowed: Borrowed, *, now_ms: int, deadline_ms: int) -> Connection:
-        """Take a connection for the caller alone. Whatever is in ``borrowed`` afterwards, even after an
-        error, has to be given back by :meth:`release` or :meth:`discard`.
+        """Check out a connection for exclusive use.
+
+        Any entry left in ``borrowed``, even after an error, must be returned with :meth:`release` or
+        :meth:`discard`.
 
         Raises:
-            DeadlineExceededError: all are in use and none was given back in time.
-            ConnectionFailedError: no connection, or the pool is closed because its node has left the cluster.
+            DeadlineExceededError: all connections were in use until the deadline.
+            ConnectionFailedError: connecting failed, or the pool is closed because its node left the cluster.
             AuthenticationError, LoadingError: see :meth:`Connection.open`.
         """
         if not self._entries.take(borrowed):
@@ -64,13 +65,12 @@ class ConnectionPool:
         return connection
 
     def converse(self, borrowed: Borrowed, commands: Sequence[Sequence[Argument]]) -> list[Any]:
-        """Send commands together, and return their replies within a command's time, with errors in their
-        places.
+        """Pipeline ``commands`` within the command timeout and return their replies, including error replies.
 
-        The connection in ``borrowed`` is used, and stays there. If there is none, one is taken first.
+        Uses the connection in ``borrowed``, acquiring one first if necessary, and leaves it there.
 
         Raises:
-            ClusterError: as :meth:`acquire` and :meth:`Connection.converse`.
+            ClusterError: see :meth:`acquire` and :meth:`Connection.converse`.
         """
         now_ms = clock.monotonic_ms()
         deadline_ms = now_ms + self._options.timeout_ms
@@ -87,32 +87,31 @@ class ConnectionPool:
                     raise DeadlineExceededError(FREE_CONNECTION, self.address, maybe_executed=False)
         finally:
             if self._entries.has_free():
-                self._freed.set()  # several may have been given back, and have woken only this thread
+                self._freed.set()  # several releases may have been coalesced into this one wakeup
 
     def release(self, borrowed: Borrowed) -> None:
-        """Give back a connection whose replies have all been read."""
+        """Return a connection to the pool. All of its replies must have been read."""
         self._entries.give_back(borrowed)
-        if (
-            self._closed
-        ):  # the pool may have been closed a moment ago, and then nobody else would close this one
+        if self._closed:  # if the pool was closed concurrently, nothing else would close this connection
             self._entries.close_free()
 
     def discard(self, borrowed: Borrowed) -> None:
-        """Close a connection that must not be used again; does nothing if there is none."""
+        """Close the borrowed connection, if any, so that it is not reused."""
         self._entries.clear(borrowed)
 
     def drop_idle(self) -> None:
-        """Close idle connections: one connection to the node broke, so the others probably did too."""
+        """Close idle connections. Called when one connection fails, because the rest have probably failed
+        too.
+        """
         self._broken = True
         self._entries.close_free()
 
     def close(self) -> None:
-        """Close idle connections now, and the others when they are given back; waiting callers get an
-        error."""
+        """Close idle connections now and borrowed ones on release. Waiting callers get an error."""
         self._closed = True
         self._entries.close_free()
         self._freed.set()
 
     def abandon(self) -> None:
-        """In a forked child: close our copies of the sockets."""
+        """Close the inherited socket descriptors in a forked child."""
         self._entries.abandon()

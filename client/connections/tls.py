@@ -1,4 +1,4 @@
-"""TLS. The protocol runs in memory, so both clients wait for plain sockets, as without TLS."""
+"""TLS over memory BIOs, so that both clients wait on plain sockets, with or without TLS."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from typing import Final
 from pycluster.client.errors import UsageError
 
 PIECE_BYTES: Final = 32_768
-"""How much of a handshake is read from the socket at a time."""
+"""Maximum number of bytes per `recv` call during the handshake."""
 RECORD_BYTES: Final = 16_384
-"""The size of the largest TLS record."""
+"""The maximum size of a TLS record."""
 PEM_BYTES_CHECKED: Final = 1 << 20
 _HIDDEN_BLOCK: Final = re.compile(rb"(?<=.)(?<!-----\n)(?<!-----\r\n)\xef\xbb\xbf-----BEGIN", re.DOTALL)
 
@@ -26,10 +26,11 @@ _MODES: Final = {
 
 
 def verify_mode(given: str | int | None) -> ssl.VerifyMode:
-    """The mode for ``ssl_cert_reqs``: None and 0 are ``none``, and names may be those of the module ``ssl``.
+    """Parse ``ssl_cert_reqs``. None and 0 mean ``none``, and the ``ssl`` module's constant names are
+    accepted.
 
     Raises:
-        UsageError: the value is not valid.
+        UsageError: the value is invalid.
     """
     try:
         if given is None or isinstance(given, str):
@@ -52,10 +53,10 @@ def make_context(
     min_version: ssl.TLSVersion | None = None,
     ciphers: str | None = None,
 ) -> ssl.SSLContext:
-    """Make a context from redis-py's ``ssl_*`` arguments. Without any, the system's authorities are trusted.
+    """Build an SSL context from redis-py's ``ssl_*`` arguments. By default, the system's CAs are trusted.
 
     Raises:
-        OSError, ValueError: a file is missing or no certificate.
+        OSError, ValueError: a file is missing or is not a valid certificate.
     """
     for path in (ca_certs, certfile, keyfile):
         if path:
@@ -82,7 +83,7 @@ def _check_encoding(path: str) -> None:
         data = file.read(PEM_BYTES_CHECKED)
     if "-----BEGIN".encode("utf-16-le") in data or "-----BEGIN".encode("utf-16-be") in data:
         raise UsageError(f"{path} is encoded in UTF-16, which OpenSSL cannot read; save it as ASCII")
-    # OpenSSL skips a mark at the start of a file or directly after a PEM block, and no other.
+    # OpenSSL skips a byte-order mark only at the start of a file or directly after a PEM block.
     if _HIDDEN_BLOCK.search(data):
         raise UsageError(
             f"{path} has a byte-order mark that hides a PEM block from OpenSSL; save it as ASCII"
@@ -90,15 +91,17 @@ def _check_encoding(path: str) -> None:
 
 
 class TlsSocket:
-    """A connected socket with TLS. It has the methods of a socket that a connection uses; none waits but
-    ``recv`` without flags."""
+    """A TLS wrapper with the subset of the socket API that a connection uses.
+
+    No method blocks, except ``recv`` without flags.
+    """
 
     def __init__(self, sock: socket.socket, context: ssl.SSLContext, host: str) -> None:
         self._socket = sock
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
         self._unsent = b""
-        self._promised = 0  # the plain bytes that ``_unsent`` was made from
+        self._promised = 0  # number of plaintext bytes encrypted into ``_unsent``
         self.setsockopt = sock.setsockopt
         self.settimeout = sock.settimeout
         self.fileno = sock.fileno
@@ -108,10 +111,10 @@ class TlsSocket:
         self.close = sock.close
 
     def shake_hands(self) -> bool:
-        """Continue the handshake; False: wait until the socket is readable, and call it again.
+        """Advance the handshake. If this returns False, call it again when the socket is readable.
 
         Raises:
-            OSError: the server's certificate is not accepted, or it does not speak TLS.
+            OSError: the server's certificate was rejected, or the server does not support TLS.
         """
         while True:
             try:
@@ -134,7 +137,7 @@ class TlsSocket:
             self._incoming.write_eof()
 
     def _flush(self) -> bool:
-        """Send encrypted bytes; returns whether all have been sent."""
+        """Send pending ciphertext. Return whether all of it has been sent."""
         self._unsent += self._outgoing.read()
         if self._unsent:
             try:
@@ -144,8 +147,11 @@ class TlsSocket:
         return not self._unsent
 
     def send(self, payload: bytes | memoryview, flags: int = 0) -> int:
-        """Send as much as the socket accepts now. A piece counts only when all of it was sent, encrypted:
-        until then the caller has to pass it again."""
+        """Send without blocking and return the number of plaintext bytes sent.
+
+        A record is counted only once all of its ciphertext has been sent. Until then, the caller must pass
+        the same bytes again.
+        """
         sent = 0
         view = memoryview(payload)
         while self._flush():
@@ -157,8 +163,10 @@ class TlsSocket:
         return sent
 
     def recv(self, size: int, flags: int = 0) -> bytes:
-        """Receive what has come, up to ``size`` encrypted bytes; empty: the server closed the connection.
-        Raises BlockingIOError."""
+        """Receive up to ``size`` bytes of ciphertext and return the plaintext, or ``b""`` at EOF.
+
+        Raises BlockingIOError if no plaintext is available yet.
+        """
         self._take(size, flags)
         pieces = []
         try:
@@ -168,5 +176,5 @@ class TlsSocket:
             if not pieces and not self._incoming.eof:
                 raise BlockingIOError from None
         except (ssl.SSLZeroReturnError, ssl.SSLEOFError):
-            pass  # closed, perhaps after some data
+            pass  # EOF, possibly after some data
         return b"".join(pieces)

@@ -1,4 +1,4 @@
-"""A shared connection on trio, where one of the waiting tasks at a time reads for all."""
+"""A multiplexed connection for trio. The waiting tasks take turns reading replies for all of them."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from pycluster.client.errors import ClusterError
 
 
 class _Waiter:
-    """A task that waits for its reply.
+    """A task waiting for its reply.
 
     Attributes:
-        task: The task while it is parked.
-        answer: What has come for it.
+        task: The task, while it is parked.
+        answer: The reply or error, once available.
     """
 
     __slots__ = ("answer", "task")
@@ -28,8 +28,10 @@ class _Waiter:
 
 
 class TrioLine(Line):
-    """See :class:`~pycluster.client.connections.line.Line`. A call has a waiter until its task has the
-    reply."""
+    """The trio implementation of :class:`~pycluster.client.connections.line.Line`.
+
+    A call has a waiter until its task has received the reply.
+    """
 
     _sending = False
     _reading = False
@@ -71,15 +73,16 @@ class TrioLine(Line):
         return call.waiter is not None and call.waiter.answer is None
 
     async def _send_all(self) -> None:
-        """Send what is queued, including commands of tasks that are about to run."""
+        """Send the queued commands, including those of tasks that are about to run."""
         self._sending = True
         try:
             if self._waiting:
                 await trio.lowlevel.cancel_shielded_checkpoint()
             while not self._send() and not self.ended:
-                # Other tasks' commands are partly sent: a task that is cancelled finishes that first.
+                # Shield from cancellation: other tasks' commands are partly sent and must be completed.
                 with trio.CancelScope(shield=True, deadline=trio.current_time() + self._timeout_ms / 1_000):
-                    with contextlib.suppress(trio.ClosedResourceError):  # the connection has ended meanwhile
+                    # the connection was closed in the meantime
+                    with contextlib.suppress(trio.ClosedResourceError):
                         await trio.lowlevel.wait_writable(self._connection)
                     continue
                 self.end(self._lost("the node reads nothing"))
@@ -87,7 +90,7 @@ class TrioLine(Line):
             self._sending = False
 
     async def _park(self, waiter: _Waiter) -> None:
-        """Wait until the reply has come, or until it is this task's turn to read."""
+        """Wait until the reply arrives or this task becomes the reader."""
 
         def abort(_: Any) -> trio.lowlevel.Abort:
             waiter.task = None
@@ -97,7 +100,7 @@ class TrioLine(Line):
         await trio.lowlevel.wait_task_rescheduled(abort)
 
     async def _read(self, waiter: _Waiter) -> None:
-        """Receive what comes next, for all tasks."""
+        """Read the next chunk of data on behalf of all tasks."""
         patience_s = self._look() / 1_000
         if waiter.answer is not None:
             return

@@ -1,4 +1,4 @@
-"""Waits for another thread in a way that survives exceptions of signal handlers."""
+"""A thread wakeup primitive that is safe against exceptions from signal handlers."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ import queue
 
 
 class Wakeup:
-    """Wakes one waiting thread, or the next one to wait.
+    """Wakes one waiting thread, or the next thread that waits.
 
-    The conditions and events of ``threading`` can stay locked for ever if a signal handler raises just when
-    their lock is taken. The methods of a SimpleQueue are single steps.
+    ``threading.Condition`` and ``threading.Event`` can stay locked forever if a signal handler raises just as
+    their lock is acquired. SimpleQueue's methods are atomic.
     """
 
     __slots__ = ("_tokens",)
@@ -18,17 +18,19 @@ class Wakeup:
         self._tokens: queue.SimpleQueue[None] = queue.SimpleQueue()
 
     def set(self) -> None:
-        """Wake one thread. A thread that finds more than it needs has to wake the next one."""
+        """Wake one thread. Wakeups are coalesced, so a woken thread must wake the next if resources
+        remain.
+        """
         if self._tokens.empty():
             self._tokens.put(None)
 
     def wait(self, timeout_s: float) -> bool:
-        """Wait until woken; False when the time was over before."""
+        """Wait for a wakeup. Return False on timeout."""
         try:
             self._tokens.get(timeout=max(timeout_s, 0))
         except queue.Empty:
             return False
         except BaseException:
-            self.set()  # the token may have been taken, and another thread may need it
+            self.set()  # the token may have been consumed, and another thread may need it
             raise
         return True

@@ -1,1 +1,1 @@
-"""Executors, which carry commands out with connections and routing."""
+"""Executors, which route commands to nodes and run them over connections."""

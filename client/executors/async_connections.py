@@ -1,4 +1,4 @@
-"""All connections of an async client: to each node some that tasks share, and a pool of others."""
+"""All connections of an async client: per node, two multiplexed connections and a pool."""
 
 from __future__ import annotations
 
@@ -16,21 +16,21 @@ from pycluster.client.options import ClientOptions
 
 
 def late(address: Address, *, was_sent: bool) -> DeadlineExceededError:
-    """The error of a command whose time is over; before it was sent, it waited for a connection."""
+    """Build the timeout error for a command. A command that was never sent was waiting for a connection."""
     return DeadlineExceededError(
         "the reply" if was_sent else FREE_CONNECTION, address, maybe_executed=was_sent
     )
 
 
 class AsyncConnections:
-    """The connections of one client, for one event loop at a time.
+    """The connections of one client. Use them from one event loop at a time.
 
     Attributes:
         options: The client's settings.
-        lines: One connection to each node, for single commands.
-        batch_lines: One more, for small batches: their replies may be long, and single commands need not wait
-            for them.
-        closed: Whether the client was closed.
+        lines: One multiplexed connection per node, for single commands.
+        batch_lines: A second one per node, for small batches, so that long batch replies do not delay single
+            commands.
+        closed: Whether the client has been closed.
     """
 
     def __init__(self, options: ClientOptions) -> None:
@@ -41,7 +41,7 @@ class AsyncConnections:
         self._pools: dict[Address, AsyncConnectionPool] = {}
 
     def pool_of(self, address: Address) -> AsyncConnectionPool:
-        """The connections to a node that belong to one task at a time; raises ClosedError."""
+        """Return the node's pool of exclusive (not multiplexed) connections. Raises ClosedError."""
         return self._pools.get(address) or self._make_pool(address)
 
     def _make_pool(self, address: Address) -> AsyncConnectionPool:
@@ -51,9 +51,10 @@ class AsyncConnections:
         return pool
 
     async def ask_on_new_line(self, lines: Lines, address: Address, call: Call) -> Any:
-        """Connect to a node, and ask there as :meth:`Line.ask` does.
+        """Open a multiplexed connection if necessary, then send ``call`` as :meth:`Line.ask` does.
 
-        A line counts a command's time from when it is sent, so the caller limits the time for both.
+        The connection's own timeout starts only when the command is sent, so the caller must apply a deadline
+        that covers both steps.
         """
         if self.closed:
             raise ClosedError("the client is closed")
@@ -67,7 +68,7 @@ class AsyncConnections:
     async def ask_alone(
         self, address: Address, payload: bytes, binary: bool, *, start_ms: int, deadline_ms: int
     ) -> Any:
-        """Send one command on a connection from the pool and wait for its reply."""
+        """Send one command on a pooled connection and wait for its reply."""
         pool = self.pool_of(address)
         borrowed: AsyncBorrowed = []
         was_sent = False
@@ -79,8 +80,8 @@ class AsyncConnections:
                 pool.release(borrowed)
             except ClusterError:
                 if borrowed:
-                    # The other idle connections probably broke with it, and each would cost a command an
-                    # attempt.
+                    # The idle connections have probably failed too, and each would waste one attempt of a
+                    # later command.
                     pool.drop_idle()
                 raise
             finally:
@@ -90,12 +91,14 @@ class AsyncConnections:
         raise late(address, was_sent=was_sent)
 
     def drop_idle(self, address: Address) -> None:
-        """A shared connection to a node broke, so the idle ones probably did too: close them."""
+        """Close a node's idle pooled connections, which have probably failed along with its multiplexed
+        one.
+        """
         if pool := self._pools.get(address):
             pool.drop_idle()
 
     def is_silent(self, address: Address) -> bool:
-        """Whether a node has answered nothing for half of the time limit."""
+        """Return whether either multiplexed connection to the node has been marked as unresponsive."""
         return self.lines.is_silent(address) or self.batch_lines.is_silent(address)
 
     def keep(self, known: Container[Address]) -> None:
@@ -106,12 +109,12 @@ class AsyncConnections:
         self.batch_lines.keep(known)
 
     def close(self) -> None:
-        """Close all connections; commands that tasks have begun still finish."""
+        """Close all connections. In-flight commands still complete."""
         self.closed = True
         self.keep(())
 
     def abandon(self) -> None:
-        """In a forked child, or after the end of the event loop: close our copies of the sockets."""
+        """Close this process's socket descriptors, in a forked child or after the event loop has stopped."""
         for pool in self._pools.values():
             pool.abandon()
         self._pools = {}

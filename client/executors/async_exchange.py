@@ -1,4 +1,4 @@
-"""One round of a batch: its commands go to all their nodes at once, and the replies come back."""
+"""One round of a batch: sends its commands to all nodes concurrently and collects the replies."""
 
 from __future__ import annotations
 
@@ -18,19 +18,21 @@ from pycluster.client.protocol.resp import INCOMPLETE
 from pycluster.client.routing.batch import Share, VolleyShare
 
 LATE_MS_MAX: Final = 10
-"""How much later than its time limit a batch may end: preparing it takes some of that time, and a shared
-connection only knows the whole limit."""
+"""How far a batch may overrun its deadline.
+
+Preparing the batch uses part of the timeout, but a multiplexed connection always applies the full timeout.
+"""
 
 
 class AsyncRoundTrip(Call):
-    """One node's part of a batch on its way there and back.
+    """The round trip for one node's part of a batch.
 
     Attributes:
-        share: The commands.
-        replies: What has come so far.
-        error: Why no more will come.
-        can_share: Whether tasks may share a connection for it, as it is short. Other batches than volleys may
-            have commands that wait in the server.
+        share: The commands for this node.
+        replies: The replies received so far.
+        error: The error that ended the round trip, if any.
+        can_share: Whether it is small enough for a multiplexed connection. Only fan-outs qualify, because
+            other batches may contain blocking commands.
     """
 
     __slots__ = ("_binary", "can_share", "error", "replies", "share")
@@ -52,19 +54,19 @@ class AsyncRoundTrip(Call):
         return self.repeatable or Access.WRITE not in self.share.accesses()
 
     def is_over(self) -> bool:
-        """Whether there are all replies, or an error."""
+        """Return whether all replies have arrived or an error has occurred."""
         return self.error is not None or len(self.replies) == len(self.share.payloads)
 
 
 async def exchange(
     trips: Sequence[AsyncRoundTrip], connections: AsyncConnections, *, deadline_ms: int
 ) -> None:
-    """Make all trips; afterwards each has all its replies, or an error. Nothing is raised."""
+    """Run all round trips. Afterwards each has all its replies or an error. Errors are not raised."""
     left_ms, usual_ms = deadline_ms - now_ms(), connections.options.timeout_ms
     shared = left_ms <= usual_ms and all(trip.can_share for trip in trips)
     lines = connections.batch_lines.get_all(trip.share.address for trip in trips) if shared else None
     if lines is not None and left_ms >= usual_ms - LATE_MS_MAX:
-        # The lines watch the time, too, and a cancel scope costs as much as twenty commands.
+        # The connections enforce the timeout themselves, and a cancel scope costs as much as twenty commands.
         return await _ask_all(trips, lines)
     with anyio.CancelScope(deadline=deadline_ms / 1_000):
         if lines is not None:
@@ -84,7 +86,7 @@ async def exchange(
 
 
 async def _ask_all(trips: Sequence[AsyncRoundTrip], lines: Sequence[Line]) -> None:
-    """Send everything before the first reply is waited for, which costs less than a task for each node."""
+    """Send to all nodes before waiting for the first reply, which is cheaper than one task per node."""
     begun: list[tuple[Line, AsyncRoundTrip]] = []
     finished = 0
     try:
@@ -103,7 +105,7 @@ async def _ask_all(trips: Sequence[AsyncRoundTrip], lines: Sequence[Line]) -> No
 
 
 async def _make_trip(trip: AsyncRoundTrip, connections: AsyncConnections, shared: bool) -> None:
-    """Make one trip on a connection that there may not be yet."""
+    """Run one round trip, opening a connection if necessary."""
     address = trip.share.address
     try:
         if shared:

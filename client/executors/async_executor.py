@@ -1,5 +1,4 @@
-"""Executes commands for the async client: finds connections, loads the slot table, and carries batches
-through."""
+"""Command execution for the async client: picks connections, loads the slot table and runs batches."""
 
 from __future__ import annotations
 
@@ -41,25 +40,27 @@ from pycluster.runtime import clock
 class AsyncExecutor:
     """Executes requests: a single command directly, several as a :class:`Batch`.
 
-    It belongs to the event loop that uses it; for the next one, or one in a forked child, it starts again.
+    The executor is bound to the event loop that uses it. It resets its connections when used from a new event
+    loop or in a forked child.
 
     Attributes:
         options: The client's settings.
-        router: Slot table, command table and choices.
+        router: The slot table, the command table and node selection.
     """
 
     def __init__(self, seeds: tuple[Address, ...], options: ClientOptions) -> None:
         self.options = options
         self.router = Router(seeds, options, clock.new_rng())
         self.connections = AsyncConnections(options)
-        self._refresh_lock: anyio.Lock | None = None  # made in the event loop that will use it
+        self._refresh_lock: anyio.Lock | None = None  # created lazily, in the event loop that uses it
         self._loop: object = None
         self._is_here = nowhere
         _executors.add(self)
 
     def reset_after_fork(self) -> None:
-        """In a forked child: drop the connections, which the parent still uses, and whose event loop does not
-        exist here."""
+        """Drop the connections in a forked child. The parent still uses them, and their event loop is
+        gone.
+        """
         self._forget_connections()
         self._loop, self._is_here = None, nowhere
 
@@ -68,7 +69,7 @@ class AsyncExecutor:
         self._refresh_lock = None
 
     def _enter_loop(self) -> None:
-        """Start to serve another event loop than before."""
+        """Bind the executor to the running event loop, replacing the previous loop."""
         loop = running_loop()
         if isinstance(self._loop, asyncio.AbstractEventLoop) and self._loop.is_running():
             raise UsageError("the client is in use in another event loop: each needs a client of its own")
@@ -76,7 +77,7 @@ class AsyncExecutor:
         self._loop, self._is_here = loop, recognizer()
 
     def close(self) -> None:
-        """Close all connections; commands that other tasks have begun still finish."""
+        """Close all connections. In-flight commands of other tasks still complete."""
         self.connections.close()
 
     def reopen(self) -> None:
@@ -87,12 +88,12 @@ class AsyncExecutor:
                 self._loop, self._is_here = None, nowhere
 
     async def call(self, request: Request[Any], timeout_ms: int, retries_max: int | None = None) -> Any:
-        """The reply to one command; raises the error it ended with.
+        """Execute one command and return its reply, or raise its final error.
 
         Args:
-            request: the command.
-            timeout_ms: the time for it.
-            retries_max: further tries; None: as the options say.
+            request: The command.
+            timeout_ms: The total time allowed for the command.
+            retries_max: The maximum number of retries, or None for the client's default.
         """
         payload = pack(request.args)
         is_usual = timeout_ms == self.options.timeout_ms or retries_max is not None
@@ -113,7 +114,7 @@ class AsyncExecutor:
         return await self._repeat(request, trouble, line.address, call.sent_ms + timeout_ms, retries_max)
 
     def _line_for(self, request: Request[Any], payload: bytes) -> Line | None:
-        """The shared connection that a command can be sent on right away, if there is one."""
+        """Return a multiplexed connection that can send the command immediately, or None."""
         if request.block_ms or len(payload) > PAYLOAD_BYTES_MAX or not self._is_here():
             return None
         router = self.router
@@ -125,7 +126,7 @@ class AsyncExecutor:
     async def _call_anew(
         self, request: Request[Any], payload: bytes, timeout_ms: int, retries_max: int | None
     ) -> Any:
-        """As :meth:`call`, where the slot table or a connection may be missing."""
+        """The slow path of :meth:`call`, which may need to load the slot table or open a connection."""
         if not self._is_here():
             self._enter_loop()
         start_ms = now_ms()
@@ -162,7 +163,7 @@ class AsyncExecutor:
         deadline_ms: int,
         retries_max: int | None,
     ) -> Any:
-        """Only here does a command become a batch: redirects are too rare for every call to pay for them."""
+        """Retry a command as a one-item batch. Redirects are too rare to justify a batch for every call."""
         batch = Batch(self.router, deadline_ms, retries_max)
         (item,) = batch.add([Part(request)])
         if trouble is not None:
@@ -175,9 +176,10 @@ class AsyncExecutor:
     async def call_each(
         self, requests: Sequence[Request[Any]], timeout_ms: int, retries_max: int | None = None
     ) -> list[Any]:
-        """The replies to a few repeatable commands, in any order, with errors in their places.
+        """Execute a few retryable commands in any order and return their replies, including errors.
 
-        All are sent before the first reply is waited for, which costs less than a task for each, or a batch.
+        All commands are sent before the first reply is awaited, which is cheaper than a batch or one task per
+        command.
         """
         deadline_ms = now_ms() + timeout_ms
         begun: list[tuple[Line, Call] | None] = []
@@ -195,7 +197,7 @@ class AsyncExecutor:
         return replies
 
     def _begin(self, request: Request[Any], limit_ms: int) -> tuple[Line, Call] | None:
-        """Send a command on a shared connection, if there is one to its node."""
+        """Send a command on its node's multiplexed connection. Return None if there is no such connection."""
         payload = pack(request.args)
         line = self._line_for(request, payload)
         if line is None:
@@ -211,8 +213,7 @@ class AsyncExecutor:
         deadline_ms: int,
         retries_max: int | None,
     ) -> Any:
-        """Wait for the reply. A command that was not sent, or was not answered, is executed in the ordinary
-        way."""
+        """Wait for the reply. Fall back to :meth:`call` if the command was not sent or did not succeed."""
         timeout_ms = self.options.timeout_ms
         try:
             if flying is not None:
@@ -234,20 +235,22 @@ class AsyncExecutor:
         raise late(address, was_sent=call.was_sent)
 
     def _drop_connections(self, address: Address) -> None:
-        """A shared connection to a node broke, so the idle ones probably did too: close them."""
+        """Handle a failed connection: close the node's idle connections, which have probably failed too."""
         if self.connections.is_silent(address):
             self.router.refresh.request(silent=address)
         self.connections.drop_idle(address)
 
     async def replies(self, parts: Sequence[Part], timeout_ms: int) -> list[Any]:
-        """The replies to several commands, with errors in their places."""
+        """Execute several commands and return their replies, including errors."""
         batch = await self.new_batch(timeout_ms)
         replies = batch.take(parts)
         await self.drive(batch)
         return replies()
 
     async def new_batch(self, timeout_ms: int) -> Batch:
-        """Make an empty batch whose time starts now, and load the slot table first; raises ClosedError."""
+        """Create an empty batch, start its timeout and ensure the slot table is loaded. Raises
+        ClosedError.
+        """
         if self.connections.closed:
             raise ClosedError("the client is closed")
         if not self._is_here():
@@ -257,19 +260,21 @@ class AsyncExecutor:
         return Batch(self.router, deadline_ms)
 
     async def run_queued(self, batch: Batch) -> None:
-        """Carry a pipeline's batch through."""
+        """Run a pipeline's batch to completion."""
         await self.drive(batch)
 
     def transaction(self) -> AbstractContextManager[Any]:
-        """A context around all attempts of a transaction, for telemetry."""
+        """Return a telemetry context that spans all attempts of a transaction."""
         return nullcontext()
 
     def conversation(self, commands: Sequence[Sequence[Argument]]) -> AbstractContextManager[list[Exception]]:
-        """Around commands on a connection of one's own; errors among the replies go into the list."""
+        """Return a telemetry context for commands on an exclusive connection. Append error replies to its
+        list.
+        """
         return nullcontext([])
 
     async def drive(self, batch: Batch) -> None:
-        """Carry a batch through to its end."""
+        """Run a batch to completion, including redirects and retries."""
         while batch.is_more():
             await self.refresh(batch.deadline_ms)
             if batch.pending and (wait_ms := batch.wait_ms(now_ms())):
@@ -286,22 +291,22 @@ class AsyncExecutor:
     async def open(
         self, key: Argument | None, node: tuple[str, int] | None, options: ClientOptions | None = None
     ) -> AsyncConnection:
-        """Open a connection outside the pools; raises as :meth:`AsyncConnection.open`."""
+        """Open a connection outside the pools. Raises the same errors as :meth:`AsyncConnection.open`."""
         return await AsyncConnection.open(self.router.node_for(key, node), options or self.options)
 
     def pool_of(self, address: Address) -> AsyncConnectionPool:
-        """The connections to a node that belong to one task at a time; raises ClosedError."""
+        """Return the node's pool of exclusive (not multiplexed) connections. Raises ClosedError."""
         return self.connections.pool_of(address)
 
     def router_at_hand(self) -> Router:
-        """The router as it is, for callers who cannot await the slot table."""
+        """Return the router without loading the slot table, for callers that cannot await."""
         return self.router
 
     async def ensure_loaded(self, deadline_ms: int | None = None) -> None:
-        """Load the slot table if there is none yet; by default that may take as long as a command.
+        """Load the slot table if it is not loaded yet. The deadline defaults to the command timeout.
 
         Raises:
-            NoNodeReachableError, DeadlineExceededError: there is none.
+            NoNodeReachableError, DeadlineExceededError: the slot table could not be loaded.
         """
         if not self._is_here():
             self._enter_loop()
@@ -328,14 +333,14 @@ class AsyncExecutor:
             raise
 
     async def refresh(self, deadline_ms: int) -> None:
-        """Fetch the slot table again if that is due; a failure is no error yet."""
+        """Refresh the slot table if a refresh is due. Failures are not raised."""
         if self.router.refresh.due(now_ms()):
             await self._refresh(deadline_ms)
 
     async def _refresh(self, deadline_ms: int) -> None:
-        """Fetch the slot table again, within half of the time that is left; a failure is no error yet.
+        """Refresh the slot table, using at most half of the remaining time. Failures are not raised.
 
-        While another task does it, only tasks that know of a silent node wait for the table.
+        If another task is already refreshing, wait for it only if a node is known to be unresponsive.
         """
         refresh, lock = self.router.refresh, self._refresh_lock
         if lock is None or (lock.locked() and not refresh.silent):
@@ -376,10 +381,10 @@ class AsyncExecutor:
     async def request_for(
         self, args: tuple[Argument, ...], *, access: Access | None = None, binary: bool = False
     ) -> Request[Any]:
-        """Make the request for a command from its words; a server is asked about an unknown command.
+        """Build a request from a command's args. An unknown command is looked up on a server.
 
         Raises:
-            UnsupportedCommandError: it would change the state of a pooled connection.
+            UnsupportedCommandError: the command would change the state of a pooled connection.
         """
         request = self.router.request_for(args, access=access, binary=binary)
         if request is not None:
@@ -407,5 +412,5 @@ def _reset_all() -> None:
         executor.reset_after_fork()
 
 
-# A server that forks its workers after the first command would otherwise have them share sockets.
+# Without this, workers that a server forks after its first command would share sockets.
 os.register_at_fork(after_in_child=_reset_all)

@@ -1,4 +1,4 @@
-"""Executors of async clients that report to OpenTelemetry."""
+"""OpenTelemetry instrumentation for the executor of async clients."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from pycluster.client.routing.batch import Batch
 
 
 class AsyncObservedExecutor(AsyncExecutor):
-    """An executor that makes a span for each command."""
+    """An executor that records a span for each command."""
 
     def __init__(self, seeds: tuple[Address, ...], options: ClientOptions, telemetry: Telemetry) -> None:
         super().__init__(seeds, told_too(options, telemetry))
@@ -47,7 +47,7 @@ class AsyncObservedExecutor(AsyncExecutor):
     async def replies(self, parts: Sequence[Part], timeout_ms: int) -> list[Any]:
         if not parts or not self._telemetry.has_listener():
             return await super().replies(parts, timeout_ms)
-        # One command for its caller, however many nodes have a part in it.
+        # The caller sees a single command, however many nodes it is split across.
         with self._telemetry.operation(command_name(parts[0].request.args)) as errors:
             replies = await super().replies(parts, timeout_ms)
             errors += [reply for reply in replies if isinstance(reply, Exception)]
@@ -71,7 +71,7 @@ class AsyncObservedExecutor(AsyncExecutor):
 
 
 def make_async_executor(seeds: tuple[Address, ...], options: ClientOptions) -> AsyncExecutor:
-    """Make an executor for the async client, which reports to OpenTelemetry if that is installed."""
+    """Create the executor for the async client, instrumented if OpenTelemetry is installed."""
     telemetry = Telemetry.find(seeds, options.database)
     if telemetry is None:
         return AsyncExecutor(seeds, options)

@@ -1,4 +1,4 @@
-"""Sends to several nodes at once, then reads from all of them, in one thread."""
+"""Scatter-gather in a single thread: sends to several nodes, then reads all their replies."""
 
 from __future__ import annotations
 
@@ -24,15 +24,15 @@ from pycluster.runtime import clock
 
 @attrs.define(eq=False)
 class RoundTrip:
-    """One node's part of a batch on its way there and back.
+    """The round trip for one node's part of a batch.
 
     Attributes:
-        share: The commands.
-        pool: The pool of the connection.
-        borrowed: The connection's entry in the pool, until it is given back.
-        connection: The connection; None if there is none.
-        replies: What has come so far.
-        error: Why no more will come.
+        share: The commands for this node.
+        pool: The pool that the connection came from.
+        borrowed: The connection's pool entry, until it is released.
+        connection: The connection, or None if none could be acquired.
+        replies: The replies received so far.
+        error: The error that ended the round trip, if any.
     """
 
     share: Share
@@ -45,7 +45,7 @@ class RoundTrip:
     _binary: Sequence[bool] = attrs.field(default=(), init=False)
 
     def start(self) -> None:
-        """Send what the socket accepts at once."""
+        """Send as much as possible without blocking."""
         self._unsent = memoryview(b"".join(self.share.payloads))
         self._send_some()
 
@@ -56,23 +56,23 @@ class RoundTrip:
         try:
             self._unsent = self._unsent[connection.send_some(self._unsent) :]
         except ConnectionFailedError as exc:
-            # Of several commands, the first may have been sent completely.
+            # In a pipeline, the first commands may already have been sent in full.
             several = len(self.share.payloads) > 1
             self.error = ConnectionLostError(exc.address, exc.reason) if several else exc
 
     @property
     def is_sending(self) -> bool:
-        """Whether something remains to be sent."""
+        """Whether there is unsent data."""
         return bool(self._unsent) and self.error is None
 
     def advance(self, events: int) -> None:
-        """Continue after ``poll`` has reported ``events``."""
+        """Handle the ``events`` that ``poll`` reported."""
         if self.connection is None or self.error is not None:
             return
         if events & ~select.POLLOUT:
             try:
                 self.connection.receive()
-                # Parse at once: the limits on replies apply to the input that is still unparsed.
+                # Parse immediately, because the reply size limits apply to unparsed input.
                 self._binary = self._binary or self.share.binary()
                 self.connection.next_replies(self._binary, self.replies)
             except ClusterError as exc:
@@ -86,7 +86,7 @@ class RoundTrip:
         if self.connection is None:
             return
         if self.error is not None:
-            # Replies that came before the connection broke are valid.
+            # Replies received before the connection failed are still valid.
             with contextlib.suppress(ClusterError):
                 self.connection.read_replies(self.share.binary(), self.replies, deadline_ms=0)
             return
@@ -96,7 +96,7 @@ class RoundTrip:
             self.error = exc
 
     def give_back(self) -> None:
-        """Give the connection back; it is closed if replies were left unread."""
+        """Return the connection to its pool, or close it if replies are outstanding."""
         if self.pool is None or not self.borrowed:
             return
         if len(self.replies) == len(self.share.payloads):
@@ -106,16 +106,18 @@ class RoundTrip:
             self.pool.drop_idle()
 
     def abort(self) -> None:
-        """Close the connection, unless it was given back: an exception has interrupted the exchange."""
+        """Close the connection if it is still borrowed, which means that an exception interrupted the
+        exchange.
+        """
         if self.pool is not None and self.borrowed:
             self.pool.discard(self.borrowed)
 
 
 def exchange(trips: Sequence[RoundTrip], *, deadline_ms: int) -> None:
-    """Send all and read all replies; afterwards each node's part has all its replies or an error.
+    """Run all round trips. Afterwards each has all its replies or an error. Errors are not raised.
 
-    Nothing is raised. While a socket accepts no more, replies are read from all: a server that waits for its
-    replies to be read would not read our commands either.
+    While any send buffer is full, replies are read from all nodes. This avoids a deadlock: a server whose
+    replies are not read stops reading commands.
     """
     for trip in trips:
         trip.start()

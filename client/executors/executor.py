@@ -1,5 +1,4 @@
-"""Executes commands for the blocking client: finds connections, loads the slot table, and carries batches
-through."""
+"""Command execution for the blocking client: picks connections, loads the slot table and runs batches."""
 
 from __future__ import annotations
 
@@ -34,12 +33,11 @@ from pycluster.runtime import clock
 class Executor:
     """Executes requests: a single command directly, several as a :class:`Batch`. Thread-safe.
 
-    A signal handler may raise an exception anywhere in here; see
-    :mod:`~pycluster.client.connections.entries`.
+    A signal handler may raise an exception at any point. See :mod:`~pycluster.client.connections.entries`.
 
     Attributes:
-        options: the client's settings.
-        router: slot table, command table and choices.
+        options: The client's settings.
+        router: The slot table, the command table and node selection.
     """
 
     def __init__(self, seeds: tuple[Address, ...], options: ClientOptions) -> None:
@@ -52,13 +50,12 @@ class Executor:
         _executors.add(self)
 
     def _renew_refreshing(self) -> None:
-        # One thread at a time fetches the slot table: the one that has taken this entry.
+        # This one-entry pool acts as a lock: only the thread that holds the entry fetches the slot table.
         self._refresh_over = Wakeup()
         self._refresher: PoolEntries[Connection] = PoolEntries(1, self._refresh_over.set)
 
     def reset_after_fork(self) -> None:
-        """In a forked child: drop the connections, which the parent still uses, and whose threads do not
-        exist here."""
+        """Drop the connections in a forked child. The parent still uses them, and their threads are gone."""
         for pool in self._pools.values():
             pool.abandon()
         self._pools = {}
@@ -66,7 +63,7 @@ class Executor:
         self._renew_refreshing()
 
     def close(self) -> None:
-        """Close all connections; commands that other threads have begun still finish."""
+        """Close all connections. In-flight commands of other threads still complete."""
         self._closed = True
         self._closing.set()
         for address in list(self._pools):
@@ -80,12 +77,12 @@ class Executor:
             self._closed = False
 
     def call(self, request: Request[Any], timeout_ms: int, retries_max: int | None = None) -> Any:
-        """The reply to one command; raises the error it ended with.
+        """Execute one command and return its reply, or raise its final error.
 
         Args:
-            request: the command.
-            timeout_ms: the time for it.
-            retries_max: further tries; None: as the options say.
+            request: The command.
+            timeout_ms: The total time allowed for the command.
+            retries_max: The maximum number of retries, or None for the client's default.
         """
         payload = pack(request.args)
         now_ms = clock.monotonic_ms()
@@ -103,7 +100,7 @@ class Executor:
                 trouble = reply
             except ClusterError as exc:
                 trouble = exc
-        # Only here does the command become a batch: redirects are too rare for every call to pay for them.
+        # Retry as a one-item batch. Redirects are too rare to justify a batch for every call.
         batch = Batch(router, deadline_ms, retries_max)
         (item,) = batch.add([Part(request)])
         if trouble is not None:
@@ -114,14 +111,16 @@ class Executor:
         return item.reply
 
     def replies(self, parts: Sequence[Part], timeout_ms: int) -> list[Any]:
-        """The replies to several commands, with errors in their places."""
+        """Execute several commands and return their replies, including errors."""
         batch = self.new_batch(timeout_ms)
         replies = batch.take(parts)
         self.drive(batch)
         return replies()
 
     def new_batch(self, timeout_ms: int) -> Batch:
-        """Make an empty batch whose time starts now, and load the slot table first; raises ClosedError."""
+        """Create an empty batch, start its timeout and ensure the slot table is loaded. Raises
+        ClosedError.
+        """
         if self._closed:
             raise ClosedError("the client is closed")
         deadline_ms = clock.monotonic_ms() + timeout_ms
@@ -129,25 +128,27 @@ class Executor:
         return Batch(self.router, deadline_ms)
 
     def run_queued(self, batch: Batch) -> None:
-        """Carry a pipeline's batch through."""
+        """Run a pipeline's batch to completion."""
         self.drive(batch)
 
     def transaction(self) -> AbstractContextManager[Any]:
-        """Around all tries of a transaction, for those who want to know."""
+        """Return a telemetry context that spans all attempts of a transaction."""
         return nullcontext()
 
     def conversation(self, commands: Sequence[Sequence[Argument]]) -> AbstractContextManager[list[Exception]]:
-        """Around commands on a connection of one's own; errors among the replies go into the list."""
+        """Return a telemetry context for commands on an exclusive connection. Append error replies to its
+        list.
+        """
         return nullcontext([])
 
     def drive(self, batch: Batch) -> None:
-        """Carry a batch through to its end."""
+        """Run a batch to completion, including redirects and retries."""
         while batch.is_more():
             self.refresh(batch.deadline_ms)
             wait_ms = batch.wait_ms(clock.monotonic_ms())
             if wait_ms and self._closing.wait(wait_ms / 1_000):
-                self._closing.set()  # for the other threads
-                batch.skip_waits()  # each command then learns that the client is closed
+                self._closing.set()  # wake the next waiting thread
+                batch.skip_waits()  # each command then fails with ClosedError
             trips = [RoundTrip(share) for share in batch.shares(clock.monotonic_ms())]
             try:
                 for trip in trips:
@@ -174,7 +175,7 @@ class Executor:
     def _round_trip(
         self, address: Address, payload: bytes, binary: bool, now_ms: int, deadline_ms: int
     ) -> Any:
-        """One command there, one reply back."""
+        """Send one command on a pooled connection and return its reply."""
         pool = self._pools.get(address) or self.pool_of(address)
         borrowed: Borrowed = []
         try:
@@ -183,7 +184,8 @@ class Executor:
             pool.release(borrowed)
         except ClusterError:
             if borrowed:
-                # The other idle connections probably broke with it, and each would cost a command a try.
+                # The idle connections have probably failed too, and each would waste one attempt of a later
+                # command.
                 pool.drop_idle()
             raise
         finally:
@@ -194,39 +196,41 @@ class Executor:
     def open(
         self, key: Argument | None, node: tuple[str, int] | None, options: ClientOptions | None = None
     ) -> Connection:
-        """A connection outside the pools; raises as :meth:`Connection.open`."""
+        """Open a connection outside the pools. Raises the same errors as :meth:`Connection.open`."""
         deadline_ms = clock.monotonic_ms() + 2 * self.options.connect_timeout_ms
         return Connection.open(
             self.router.node_for(key, node), options or self.options, deadline_ms=deadline_ms
         )
 
     def pool_of(self, address: Address) -> ConnectionPool:
-        """The connections to a node; raises ClosedError."""
+        """Return the node's connection pool. Raises ClosedError."""
         pool = self._pools.get(address)
         if pool is None:
             pool = self._pools.setdefault(address, ConnectionPool(address, self.options))
-        if self._closed:  # perhaps since a moment ago, and then nobody else would close this one
+        if self._closed:  # after a concurrent close(), nothing else would close this pool
             self._pools.pop(address, None)
             pool.close()
             raise ClosedError("the client is closed")
         return pool
 
     def router_at_hand(self) -> Router:
-        """The router with its slot table loaded; raises as :meth:`ensure_loaded`."""
+        """Return the router, loading the slot table first. Raises the same errors as
+        :meth:`ensure_loaded`.
+        """
         self.ensure_loaded()
         return self.router
 
     def ensure_loaded(self, deadline_ms: int | None = None) -> None:
-        """Fetch the slot table if there is none yet; by default it may take as long as a command.
+        """Load the slot table if it is not loaded yet. The deadline defaults to the command timeout.
 
         Raises:
-            NoNodeReachableError, DeadlineExceededError: there is none.
+            NoNodeReachableError, DeadlineExceededError: the slot table could not be loaded.
         """
         if not self.router.slots.loaded:
             self._load(clock.monotonic_ms() + self.options.timeout_ms if deadline_ms is None else deadline_ms)
 
     def _load(self, deadline_ms: int) -> None:
-        """Fetch the first slot table; one thread does that, and the others wait for it."""
+        """Fetch the initial slot table. One thread fetches it while the remaining threads wait."""
         if self._closed:
             raise ClosedError("the client is closed")
         borrowed: Borrowed = []
@@ -243,14 +247,14 @@ class Executor:
             self._refresher.clear(borrowed)
 
     def refresh(self, deadline_ms: int) -> None:
-        """Fetch the slot table again if that is due; a failure is no error yet."""
+        """Refresh the slot table if a refresh is due. Failures are not raised."""
         if self.router.refresh.due(clock.monotonic_ms()):
             self._refresh(deadline_ms)
 
     def _refresh(self, deadline_ms: int) -> None:
-        """Fetch the slot table again, within half of the time that is left; a failure is no error yet.
+        """Refresh the slot table, using at most half of the remaining time. Failures are not raised.
 
-        While another thread does it, only threads that know of a silent node wait for the table.
+        If another thread is already refreshing, wait for it only if a node is known to be unresponsive.
         """
         start_ms = clock.monotonic_ms()
         deadline_ms = start_ms + (deadline_ms - start_ms) // 2
@@ -297,10 +301,10 @@ class Executor:
     def request_for(
         self, args: tuple[Argument, ...], *, access: Access | None = None, binary: bool = False
     ) -> Request[Any]:
-        """Make the request for a command from its words; a server is asked about an unknown command.
+        """Build a request from a command's args. An unknown command is looked up on a server.
 
         Raises:
-            UnsupportedCommandError: it would change the state of a pooled connection.
+            UnsupportedCommandError: the command would change the state of a pooled connection.
         """
         request = self.router.request_for(args, access=access, binary=binary)
         if request is not None:
@@ -328,5 +332,5 @@ def _reset_all() -> None:
         executor.reset_after_fork()
 
 
-# A server that forks its workers after the first command would otherwise have them share sockets.
+# Without this, workers that a server forks after its first command would share sockets.
 os.register_at_fork(after_in_child=_reset_all)

@@ -1,4 +1,4 @@
-"""Spans and metrics for OpenTelemetry, by its conventions for database clients."""
+"""OpenTelemetry spans and metrics, following the semantic conventions for database clients."""
 
 from __future__ import annotations
 
@@ -20,17 +20,17 @@ if TYPE_CHECKING:
 
 SCOPE: Final = "pycluster.client"
 DURATIONS_S: Final = (0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10)
-"""The boundaries of the histogram, as in the conventions."""
+"""The histogram bucket boundaries that the semantic conventions recommend."""
 
 
 @attrs.define
 class Telemetry:
-    """The instruments of OpenTelemetry for one client.
+    """The OpenTelemetry instruments of one client.
 
     Attributes:
-        tracer: Makes spans.
-        durations: The durations of commands in seconds.
-        events: Counts redirects, repeated commands and new connections.
+        tracer: Creates spans.
+        durations: Histogram of command durations, in seconds.
+        events: Counter of redirects, retries and reconnects.
         target: Attributes that identify the database.
     """
 
@@ -43,7 +43,7 @@ class Telemetry:
 
     @classmethod
     def find(cls, seeds: Sequence[Address], database: int) -> Telemetry | None:
-        """The instruments; None if OpenTelemetry is not installed."""
+        """Create the instruments, or return None if OpenTelemetry is not installed."""
         try:
             from opentelemetry import metrics, trace
         except ImportError:
@@ -61,10 +61,10 @@ class Telemetry:
         )
 
     def has_listener(self) -> bool:
-        """Whether the program has set up a receiver for spans or metrics; until then commands cost next to
-        nothing.
+        """Return whether the application has configured a tracer or meter provider.
 
-        Checking takes a tenth of a command's time, so it is done for one command in 256.
+        Until it has, instrumentation costs almost nothing. The check costs a tenth of a command's latency, so
+        it runs only once every 256 commands.
         """
         self._asked += 1
         if not self._listened and self._asked & 0xFF == 1:
@@ -76,8 +76,10 @@ class Telemetry:
 
     @contextlib.contextmanager
     def operation(self, name: str, *, batch_size: int = 1) -> Iterator[list[Exception]]:
-        """A context for one command, or a pipeline of so many; errors that are not raised are put into the
-        list."""
+        """Trace one command, or a pipeline of ``batch_size`` commands.
+
+        Append errors that are returned rather than raised to the yielded list.
+        """
         from opentelemetry.trace import SpanKind, StatusCode
 
         attributes: dict[str, Any] = {**self.target, "db.operation.name": name}
@@ -101,7 +103,7 @@ class Telemetry:
             self.durations.record(time.perf_counter() - start_s, attributes)
 
     def note(self, event: Event) -> None:
-        """Count an event, and add it to the span of its command."""
+        """Count an event and add it to the current command's span."""
         from opentelemetry import trace
 
         kind = type(event).__name__.lower()
@@ -113,7 +115,7 @@ def _durations(meter: Meter) -> Histogram:
     name, about = "db.client.operation.duration", "Duration of database client operations."
     try:
         return meter.create_histogram(name, "s", about, explicit_bucket_boundaries_advisory=DURATIONS_S)
-    except TypeError:  # before OpenTelemetry 1.30 only the program can set them
+    except TypeError:  # before OpenTelemetry 1.30, only the application can set bucket boundaries
         return meter.create_histogram(name, "s", about)
 
 
@@ -138,7 +140,7 @@ def _details(event: Event) -> dict[str, Any]:
 
 
 def told_too(options: ClientOptions, telemetry: Telemetry) -> ClientOptions:
-    """The options, with ``telemetry`` as another listener for events."""
+    """Return a copy of ``options`` whose ``on_event`` callback also reports to ``telemetry``."""
     listener: Callable[[Event], Any] | None = options.on_event
 
     def tell(event: Event) -> None:

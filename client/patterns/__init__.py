@@ -1,5 +1,4 @@
-"""Caches, locks, rate limits and more: what teams otherwise write around a cache by hand. Each class works
-alone."""
+"""Caches, locks, rate limiters and other common patterns. Each class can be used on its own."""
 
 import sys
 
@@ -85,6 +84,6 @@ __all__ = [
     "WriteThrough",
 ]
 
-# A pickled object names the module of its class, and these are where earlier versions had some.
+# Pickles refer to classes by module path, so the module paths of earlier versions must stay importable.
 _EARLIER = {"journal": journal, "locking": locking, "ring": ring}
 sys.modules.update({f"{__name__}.{name}": module for name, module in _EARLIER.items()})

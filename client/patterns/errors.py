@@ -1,20 +1,20 @@
-"""The errors of the patterns, in addition to those of commands.
+"""Errors that the patterns raise, in addition to command errors.
 
 ::
 
     ClusterError
     └── PatternError
-        ├── SerializationError      a value that would not come back as it is; nothing was stored
-        ├── UnreadableValueError    the cache has no value of ours there, or one that we may not read
-        ├── LoadTimeoutError        somebody else is loading the value, and it took too long (a TimeoutError)
-        ├── LoadFailedError         somebody else's loader failed; one's own is called then
-        ├── StaleCacheError         the database has a change that the cache could not be told of
+        ├── SerializationError      the value would not round-trip unchanged; nothing was stored
+        ├── UnreadableValueError    the key holds foreign data, or data that this cache may not read
+        ├── LoadTimeoutError        another caller's load took too long (a TimeoutError)
+        ├── LoadFailedError         another caller's loader failed; the caller's own loader is used
+        ├── StaleCacheError         the database was updated, but the cache could not be
         ├── LockError
-        │   ├── LockTimeoutError    another has the lock (a TimeoutError)
-        │   └── LockLostError       the lock ran out while it was held: others may have had it
-        ├── RateLimitedError        too many; says after how long it is worth another try
-        ├── WriteBehindError        changes that are not written yet, and where they are
-        └── JournalFullError        too many of them wait; this one was not accepted
+        │   ├── LockTimeoutError    another caller holds the lock (a TimeoutError)
+        │   └── LockLostError       the lock expired while held; another caller may have acquired it
+        ├── RateLimitedError        the rate limit was exceeded; includes the retry delay
+        ├── WriteBehindError        changes could not be written and remain in the journal
+        └── JournalFullError        too many changes are pending; this change was rejected
 """
 
 from __future__ import annotations
@@ -26,15 +26,15 @@ from pycluster.client.errors import ClusterError
 
 
 class PatternError(ClusterError):
-    """Base of the errors of the patterns."""
+    """Base class of all pattern errors."""
 
 
 class SerializationError(PatternError):
-    """A value would not come back from the cache as it is; it was not stored.
+    """A value would not survive a round trip through the cache unchanged, so it was not stored.
 
     Attributes:
-        value: The value, so that a loader's work is not lost.
-        reason: Which part of it, and what to do.
+        value: The value, so that the loader's work is not lost.
+        reason: The offending part of the value, and how to fix it.
     """
 
     def __init__(self, value: object, reason: str) -> None:
@@ -43,10 +43,10 @@ class SerializationError(PatternError):
 
 
 class UnreadableValueError(PatternError):
-    """The cache has something that this program cannot read. ``@cached`` loads the value again instead.
+    """The cache holds data that this program cannot read. ``@cached`` reloads the value instead of raising.
 
     Attributes:
-        reason: What it is.
+        reason: Why the data is unreadable.
     """
 
     def __init__(self, reason: str) -> None:
@@ -55,11 +55,11 @@ class UnreadableValueError(PatternError):
 
 
 class LoadTimeoutError(PatternError, TimeoutError):
-    """The value is missing, and the process that loads it has not finished; its result may still be stored.
+    """Timed out waiting for another caller to load a missing value. That load may still store its result.
 
     Attributes:
-        key: The key that was waited for.
-        waited_s: How long.
+        key: The key that was being loaded.
+        waited_s: How long the caller waited, in seconds.
     """
 
     def __init__(self, key: str, waited_s: float) -> None:
@@ -68,13 +68,13 @@ class LoadTimeoutError(PatternError, TimeoutError):
 
 
 class LoadFailedError(PatternError):
-    """The loader of another process raised an exception that could not be passed on.
+    """The loader in another process raised an exception that could not be transferred to this process.
 
-    Callers never see it: their own loaders are called then.
+    Callers never see this error: their own loader is called instead.
 
     Attributes:
-        kind: The class's name.
-        text: Its text.
+        kind: The exception's class name.
+        text: The exception's message.
     """
 
     def __init__(self, kind: str, text: str) -> None:
@@ -83,11 +83,11 @@ class LoadFailedError(PatternError):
 
 
 class StaleCacheError(PatternError):
-    """The database was changed, and the cache could not be: it may return old values until they expire.
+    """The database was updated but the cache was not, so it may serve stale values until they expire.
 
     Attributes:
-        names: The keys and tags of these values.
-        cause: What went wrong.
+        names: The affected keys and tags.
+        cause: The underlying error.
     """
 
     def __init__(self, names: Sequence[str], cause: Exception) -> None:
@@ -96,7 +96,7 @@ class StaleCacheError(PatternError):
 
 
 class LockError(PatternError):
-    """Base of the errors of locks.
+    """Base class of lock errors.
 
     Attributes:
         name: The lock's name.
@@ -108,22 +108,22 @@ class LockError(PatternError):
 
 
 class LockTimeoutError(LockError, TimeoutError):
-    """Another caller has the lock, and has not released it in time. Nothing was done."""
+    """Timed out waiting for another caller to release the lock. The lock was not acquired."""
 
 
 class LockLostError(LockError):
-    """The lock expired, or its data was lost, while it was held: another caller may have had it meanwhile.
+    """The lock expired or its key was lost while it was held, so another caller may have acquired it.
 
-    Whatever is protected by the fencing token is safe; anything else may have been done twice.
+    Work protected by the fencing token is safe. Any other work may have been done twice.
     """
 
 
 class RateLimitedError(PatternError):
-    """The rate limit was reached; this attempt does not count.
+    """The rate limit was exceeded. The rejected attempt does not count against the limit.
 
     Attributes:
         name: The limit's name.
-        retry_after_s: How long to wait before it is worth trying again.
+        retry_after_s: How many seconds to wait before retrying.
     """
 
     def __init__(self, name: str, retry_after_s: float) -> None:
@@ -132,10 +132,10 @@ class RateLimitedError(PatternError):
 
 
 class WriteBehindError(PatternError):
-    """Changes could not be written to the database; they are kept in the journal, and tried again.
+    """Changes could not be written to the database. They remain in the journal and will be retried.
 
     Attributes:
-        pending: How many.
+        pending: The number of unwritten changes.
         cause: The writer's error.
     """
 
@@ -145,11 +145,11 @@ class WriteBehindError(PatternError):
 
 
 class JournalFullError(PatternError):
-    """Too many changes wait to be written; this one was not accepted, and nothing was changed.
+    """The write-behind journal is full. The change was rejected and had no effect.
 
     Attributes:
-        pending: How many wait.
-        cause: Why they are not written, if this process knows.
+        pending: The number of changes waiting to be written.
+        cause: The error that is preventing writes, if known to this process.
     """
 
     def __init__(self, pending: int, cause: Exception | None) -> None:

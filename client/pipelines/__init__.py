@@ -1,1 +1,1 @@
-"""Commands that are queued and sent together: pipelines and transactions."""
+"""Pipelines and transactions, which queue commands and send them together."""

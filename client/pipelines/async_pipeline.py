@@ -1,4 +1,4 @@
-"""Pipelines of the async client."""
+"""Pipelines for the async client."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ R = TypeVar("R")
 
 
 class AsyncPipeline(QueuedCommands[V], Target, Generic[V]):
-    """A queue of commands that are sent to all their nodes at once. Belongs to one task.
+    """A queue of commands that are sent to all their nodes at once. Use it from one task only.
 
-    It saves round trips, and promises no more: the commands of one slot are executed in their order, unless
-    the slot moves meanwhile, and other clients' commands may come between them.
+    A pipeline saves round trips but is not atomic: other clients' commands may be interleaved. Commands for
+    the same slot run in order, unless the slot migrates in the meantime.
 
-    Typed commands return a handle whose ``result()`` has the command's type once :meth:`execute` has run.
+    Typed commands return a handle whose ``result()`` returns the typed reply after :meth:`execute`.
     """
 
     def __init__(self, executor: AsyncExecutor, *, raise_on_error: bool) -> None:
@@ -42,36 +42,37 @@ class AsyncPipeline(QueuedCommands[V], Target, Generic[V]):
         self._unresolved: list[tuple[Queued[Any], tuple[Argument, ...]]] = []
 
     def run(self, operation: Operation[R]) -> Queued[R]:
-        """Queue an operation; raises PipelineFullError."""
+        """Queue an operation. Raises PipelineFullError."""
         return self._queue.add(operation)
 
     def queue(self, *args: Argument) -> Queued[Any]:
-        """Queue any command; its result is the reply as it comes.
+        """Queue an arbitrary command. Its result is the raw reply.
 
         Raises:
-            PipelineFullError: ``pipeline_depth_max`` commands are queued already.
-            UnsupportedCommandError: it would change the state of a pooled connection.
+            PipelineFullError: ``pipeline_depth_max`` commands are already queued.
+            UnsupportedCommandError: the command would change the state of a pooled connection.
         """
         request = self._executor.router.request_for(args)
         if request is not None:
             return self._queue.add_any(request)
-        # Only a server knows where its keys are. It is asked in `execute`, as queueing sends nothing.
+        # Only a server knows this command's key positions. Queueing does no I/O, so `execute` looks them up.
         queued = self._queue.add(Request[Any](args, None, Access.WRITE))
         self._unresolved.append((queued, args))
         return queued
 
     def execute_command(self, *args: Argument) -> Queued[Any]:
-        """The same as :meth:`queue`, by redis-py's name; ``"CONFIG GET"`` may be one argument, as there."""
+        """redis-py's name for :meth:`queue`. As in redis-py, ``"CONFIG GET"`` may be a single argument."""
         return self.queue(*one_by_one(args))
 
     async def execute(
         self, *, raise_on_error: bool | None = None, timeout_s: float | None = None
     ) -> list[Any]:
-        """Execute what is queued; the queue is empty afterwards.
+        """Execute the queued commands and clear the queue.
 
         Args:
-            raise_on_error: raise PipelineError if a command failed, rather than put its error in its place.
-            timeout_s: for all commands together; default: the client's.
+            raise_on_error: If True, raise PipelineError when a command fails. If False, return the error as
+                that command's result.
+            timeout_s: The timeout for the whole pipeline. Defaults to the client's timeout.
 
         Returns:
             The results, in the order of the commands.
@@ -94,7 +95,7 @@ class AsyncPipeline(QueuedCommands[V], Target, Generic[V]):
         )
 
     def reset(self) -> Awaitable[None]:
-        """Drop the queued commands; may be awaited, as in redis-py."""
+        """Discard the queued commands; may be awaited, as in redis-py."""
         self._queue.take()
         self._unresolved.clear()
         return DONE  # async only
@@ -106,6 +107,6 @@ class AsyncPipeline(QueuedCommands[V], Target, Generic[V]):
         return self
 
     async def __aexit__(self, *exc_info: object) -> None:
-        """Drop the commands that were not executed."""
+        """Discard any commands that were not executed."""
         self._queue.take()
         self._unresolved.clear()

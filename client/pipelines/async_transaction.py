@@ -1,4 +1,4 @@
-"""Transactions of the async client."""
+"""Transactions for the async client."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from pycluster.client.protocol.request import V
 
 
 class AsyncTransaction(AsyncCommands[V], TransactionSteps, Generic[V]):
-    """Commands on keys of one slot that are executed together, or not at all. Belongs to one task.
+    """A MULTI/EXEC transaction on the keys of a single slot. Use it from one task only.
 
-    It works like redis-py's pipelines with ``transaction=True``: commands are queued until :meth:`execute`;
-    between :meth:`watch` and :meth:`multi` they are executed at once and return their results.
+    It works like a redis-py pipeline with ``transaction=True``: commands are queued until :meth:`execute`.
+    Between :meth:`watch` and :meth:`multi`, they run immediately and return their results.
     Queued commands may be awaited, too.
     """
 
@@ -29,7 +29,7 @@ class AsyncTransaction(AsyncCommands[V], TransactionSteps, Generic[V]):
         self._borrowed: AsyncBorrowed = []
 
     async def watch(self, *names: str | bytes) -> bool:
-        """Watch these keys: :meth:`execute` raises WatchError if one of them is changed before."""
+        """Watch keys, so that :meth:`execute` raises WatchError if any of them changes in the meantime."""
         await self._drive(self._watching(names))
         return True
 
@@ -39,17 +39,17 @@ class AsyncTransaction(AsyncCommands[V], TransactionSteps, Generic[V]):
         return True
 
     async def execute(self) -> list[Any]:
-        """Execute what is queued; returns the results in their order.
+        """Execute the queued commands atomically and return their results in order.
 
         Raises:
-            WatchError: a watched key was changed; nothing was executed.
-            PipelineError: a command failed; the others were executed all the same.
+            WatchError: a watched key changed, and nothing was executed.
+            PipelineError: a command failed. The remaining commands were still executed.
         """
         results: list[Any] = await self._drive(self._executing())
         return results
 
     def reset(self) -> Awaitable[None]:
-        """Drop queued commands and watched keys; may be awaited, as in redis-py."""
+        """Discard queued commands and stop watching keys; may be awaited, as in redis-py."""
         self._queue, self._slot, self._watched_at = self._new_queue(), None, None
         if self._pool is not None:
             self._pool.discard(self._borrowed)

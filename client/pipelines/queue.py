@@ -1,4 +1,4 @@
-"""Queued commands: the handles to their results, and the queue of a pipeline."""
+"""A pipeline's command queue, and the handles to the results of queued commands."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ R = TypeVar("R")
 
 
 class _Done:
-    """Can be awaited, and returns at once."""
+    """An awaitable that completes immediately."""
 
     def __await__(self) -> Generator[Any, None, None]:
         return
@@ -38,12 +38,12 @@ DONE: Final[Awaitable[None]] = _Done()
 
 @attrs.define(eq=False, repr=False)
 class Queued(Generic[R]):
-    """A command in a pipeline, which will have its result.
+    """A handle to the future result of a queued command.
 
-    Further commands can be called on it, and on what they return: it passes them on to its pipeline.
+    Commands can be chained: calling a command on a handle forwards it to the pipeline.
 
     Attributes:
-        outcome: The result, or the exception, as in a pipeline's list of results.
+        outcome: The result or exception, as it appears in the pipeline's results.
     """
 
     operation: Operation[R]
@@ -51,7 +51,9 @@ class Queued(Generic[R]):
     outcome: Any = UNANSWERED
 
     def result(self) -> R:
-        """The result; raises the command's error, or NotExecutedError before the pipeline was executed."""
+        """Return the result or raise the command's error. Raises NotExecutedError before the pipeline has
+        run.
+        """
         if self.outcome is UNANSWERED:
             raise NotExecutedError("the pipeline has not been executed")
         if isinstance(self.outcome, Exception):
@@ -64,18 +66,19 @@ class Queued(Generic[R]):
         return getattr(self._pipeline, name)
 
     def __await__(self) -> Generator[Any, None, Self]:
-        """Returns at once, so that queued and executed commands of an async transaction can be used in the
-        same way."""
+        """Complete immediately, so that an async transaction's queued and immediate commands can both be
+        awaited.
+        """
         return self
         yield
 
     def settle(self, outcome: Any) -> None:
-        """Set the result, or the exception."""
+        """Set the result or exception."""
         self.outcome = outcome
 
     @property
     def name(self) -> str:
-        """The command's name, for messages."""
+        """The command's name, for error messages."""
         operation = self.operation
         if isinstance(operation, Request | BroadcastRequest):
             return str(operation.args[0])
@@ -87,10 +90,10 @@ class Queued(Generic[R]):
 
 @attrs.define
 class PendingBatch:
-    """A batch, and the queued operations that it carries out.
+    """A batch and the queued operations that it executes.
 
     Attributes:
-        batch: Driven by the executor between :meth:`add` and :meth:`finish`.
+        batch: Run by the executor between :meth:`add` and :meth:`finish`.
     """
 
     batch: Batch
@@ -100,7 +103,7 @@ class PendingBatch:
     )
 
     def add(self, queued: Iterable[Queued[Any]]) -> None:
-        """Add operations; one that cannot be encoded ends with its error at once."""
+        """Add operations to the batch. An operation that cannot be encoded fails immediately."""
         batch = self.batch
         for one in queued:
             operation = one.operation
@@ -114,10 +117,10 @@ class PendingBatch:
                 one.settle(exc)
 
     def finish(self) -> None:
-        """Make the results, after all replies have come."""
+        """Decode the replies and set the results. Call this after the batch has completed."""
         for one, request, item in self._simple:
             reply = item.reply
-            # Nearly all commands of a pipeline are plain requests, for which this loop has a shorter way.
+            # Fast path for simple requests, which make up nearly all pipelined commands.
             if request.decode is not None and not isinstance(reply, Exception):
                 reply = _result(request, (), (reply,))
             one.settle(reply)
@@ -130,12 +133,12 @@ def _result(operation: Operation[R], parts: Sequence[Part], replies: Sequence[An
         return operation.merge(parts, replies)
     except UnexpectedReplyError as exc:  # one bad reply must not affect the results of other commands
         return exc
-    except (TypeError, ValueError) as exc:  # from combining the parts of one command
+    except (TypeError, ValueError) as exc:  # raised while merging the parts of one command
         return UnexpectedReplyError(type(operation).__name__, str(exc))
 
 
 def merged(operation: Operation[R], parts: Sequence[Part], replies: Sequence[Any]) -> R | Exception:
-    """The result of an operation, or the first error among its replies."""
+    """Merge an operation's replies into its result, or return the first error among them."""
     failed = [reply for reply in replies if isinstance(reply, Exception)]
     if failed:
         if len(parts) > 1:
@@ -148,10 +151,10 @@ def merged(operation: Operation[R], parts: Sequence[Part], replies: Sequence[Any
 
 @attrs.define
 class PendingVolley:
-    """Queued commands with one request each, which a batch carries out as plain lists.
+    """The fan-out fast path: queued commands with one request each, which a batch executes as flat lists.
 
     Attributes:
-        batch: Driven by the executor between :meth:`begin` and :meth:`finish`.
+        batch: Run by the executor between :meth:`begin` and :meth:`finish`.
     """
 
     batch: Batch
@@ -163,7 +166,7 @@ class PendingVolley:
     def begin(
         cls, queued: Sequence[Queued[Any]], requests: Sequence[Request[Any]], batch: Batch
     ) -> PendingVolley | None:
-        """Take commands with their plain requests; None if one cannot be encoded."""
+        """Add the commands' simple requests to ``batch``. Return None if any of them cannot be encoded."""
         try:
             payloads = pack_all([request.args for request in requests])
             slots = batch.router.slots_of(requests)
@@ -175,7 +178,7 @@ class PendingVolley:
         return cls(batch, queued, requests, batch.take_volley(volley))
 
     def finish(self) -> None:
-        """Make the results, after all replies have come."""
+        """Decode the replies and set the results. Call this after the batch has completed."""
         for one, request, reply in zip(self._queued, self._requests, self._replies(), strict=True):
             if request.decode is not None and not isinstance(reply, Exception):
                 reply = _result(request, (), (reply,))
@@ -183,7 +186,9 @@ class PendingVolley:
 
 
 def plain_requests(queued: Sequence[Queued[Any]]) -> list[Request[Any]] | None:
-    """The commands' requests, if each has a single one that does not wait in the server; otherwise None."""
+    """Return the commands' requests if each is a single, simple, non-blocking request. Otherwise return
+    None.
+    """
     requests: list[Any] = [one.operation for one in queued]
     for request in requests:
         if (
@@ -199,7 +204,7 @@ def plain_requests(queued: Sequence[Queued[Any]]) -> list[Request[Any]] | None:
 def begin(
     queued: Sequence[Queued[Any]], plain: Sequence[Request[Any]] | None, batch: Batch
 ) -> PendingVolley | PendingBatch:
-    """Have a batch carry out queued commands; ``plain`` is what :func:`plain_requests` says of them."""
+    """Add queued commands to ``batch``. ``plain`` is the result of :func:`plain_requests` for them."""
     if plain is not None and (volley := PendingVolley.begin(queued, plain, batch)) is not None:
         return volley
     pending = PendingBatch(batch)
@@ -209,10 +214,10 @@ def begin(
 
 @attrs.define
 class CommandQueue:
-    """A bounded list of commands.
+    """A bounded queue of commands.
 
     Attributes:
-        depth_max: How many it may have.
+        depth_max: The maximum number of commands.
         pipeline: The pipeline that the commands belong to.
     """
 
@@ -221,7 +226,7 @@ class CommandQueue:
     _queued: list[Queued[Any]] = attrs.field(factory=list, init=False)
 
     def add(self, operation: Operation[R]) -> Queued[R]:
-        """Queue an operation; raises PipelineFullError."""
+        """Queue an operation. Raises PipelineFullError."""
         if len(self._queued) >= self.depth_max:
             raise PipelineFullError(self.depth_max)
         queued = Queued(operation, self.pipeline)
@@ -229,13 +234,13 @@ class CommandQueue:
         return queued
 
     def add_any(self, request: Request[R]) -> Queued[R]:
-        """Queue a command that was given by its words; raises PipelineFullError."""
+        """Queue a command that was given as raw args. Raises PipelineFullError."""
         return self.add(
             follow(request, [one.operation for one in self._queued]) if request.block_ms else request
         )
 
     def take(self) -> list[Queued[Any]]:
-        """Take everything that is queued; the queue is empty afterwards."""
+        """Remove and return all queued commands."""
         queued, self._queued = self._queued, []
         return queued
 
@@ -244,22 +249,23 @@ class CommandQueue:
 
 
 def block_ms(queued: Iterable[Queued[Any]]) -> int:
-    """How long servers may block, for all commands together."""
+    """Return the total time that the commands may block on the servers."""
     return min(sum([getattr(one.operation, "block_ms", 0) for one in queued]), FOREVER_MS)
 
 
 def leave_unanswered(queued: Iterable[Queued[Any]]) -> None:
-    """Let commands that were sent, or were about to be, say so in place of a result."""
+    """Set UnansweredError on each command that has no result, because it may have been sent."""
     for one in queued:
         if one.outcome is UNANSWERED:
             one.settle(UnansweredError("execute() ended before the reply came: it may have been executed"))
 
 
 def results_of(queued: Sequence[Queued[Any]], *, raise_on_error: bool) -> list[Any]:
-    """The results in the commands' order, with errors in their places; or raises PipelineError if asked
-    to."""
+    """Return the results in command order, including errors. With ``raise_on_error``, raise PipelineError
+    instead.
+    """
     results = [one.outcome for one in queued]
-    # Checking each result would take longer than collecting all of them.
+    # Check the set of result types first, which is faster than checking each result.
     if raise_on_error and any(issubclass(kind, Exception) for kind in set(map(type, results))):
         for index, outcome in enumerate(results):
             if isinstance(outcome, Exception):

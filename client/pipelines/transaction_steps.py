@@ -1,4 +1,4 @@
-"""Transactions on one slot: WATCH, MULTI, EXEC. No I/O: both clients carry out the steps."""
+"""Sans-I/O steps for single-slot transactions (WATCH, MULTI, EXEC), shared by both clients."""
 
 from __future__ import annotations
 
@@ -37,12 +37,12 @@ R = TypeVar("R")
 
 @attrs.frozen
 class Talk:
-    """Send these commands on the transaction's own connection; the answer is their replies.
+    """Send commands on the transaction's exclusive connection. The result is the list of replies.
 
     Attributes:
-        node: The node.
-        commands: Their words.
-        harmless: Whether they change nothing.
+        node: The node's address.
+        commands: The args of each command.
+        harmless: Whether the commands are free of side effects on data.
     """
 
     node: Address
@@ -51,14 +51,14 @@ class Talk:
 
 
 Steps: TypeAlias = Generator[Talk | Part, Any, R]
-"""Yields what to send, and gets the replies: a list for a Talk, and one reply for a Part."""
+"""Yields commands to send and receives the replies: a list for a `Talk`, or a single reply for a `Part`."""
 
 REPEATED: Final = (WatchError, MovedError, AskError, TryAgainError, ConnectionFailedError)
-"""Errors after which nothing was executed, so that ``transaction`` starts again."""
+"""Errors that guarantee nothing was executed, so ``transaction`` can retry."""
 
 
 class Repetition:
-    """How often a transaction is repeated: until a command's time is over."""
+    """The retry policy of a transaction: retry with backoff until the command timeout expires."""
 
     def __init__(self, options: ClientOptions) -> None:
         self._end_ms = clock.monotonic_ms() + options.timeout_ms
@@ -66,7 +66,7 @@ class Repetition:
         self._rng = clock.new_rng()
 
     def pause_s(self, error: Exception, watch_delay_s: float | None) -> float:
-        """The pause before the next attempt; raises the error if there is none."""
+        """Return the delay before the next attempt, or raise ``error`` if the timeout has expired."""
         if clock.monotonic_ms() >= self._end_ms:
             error.add_note(f"given up after {self._count + 1} tries")
             raise error
@@ -75,9 +75,9 @@ class Repetition:
 
 
 class TransactionSteps(Target):
-    """The queued commands of a transaction, and the node where it watches keys.
+    """The state of a transaction: its queued commands and the node on which it watches keys.
 
-    Commands are queued. After :meth:`watch` they are executed at once, until :meth:`multi`.
+    Commands are queued, except between :meth:`watch` and :meth:`multi`, when they run immediately.
     """
 
     def __init__(self, router: Router, *, raise_on_error: bool) -> None:
@@ -93,13 +93,13 @@ class TransactionSteps(Target):
 
     @abstractmethod
     def _drive(self, steps: Steps[Any]) -> Any:
-        """Carry steps out; returns what they return, or an awaitable of it."""
+        """Run ``steps`` and return their result, or an awaitable of it."""
 
     def run(self, operation: Operation[Any]) -> Any:
-        """Queue an operation; or execute it, while keys are watched.
+        """Queue an operation, or execute it immediately between :meth:`watch` and :meth:`multi`.
 
         Raises:
-            UsageError: its keys are in another slot than those before.
+            UsageError: its keys are in a different slot from the transaction's earlier keys.
         """
         request = self._single(operation)
         if self._queue is not None:
@@ -107,24 +107,24 @@ class TransactionSteps(Target):
         return self._drive(self._asking(request))
 
     def queue(self, *args: Argument) -> Any:
-        """Queue any command, or execute it while keys are watched."""
+        """Queue an arbitrary command, or execute it immediately between :meth:`watch` and :meth:`multi`."""
         request = self._router.request_for(args)
         if request is None:
             raise UsageError(f"where the keys of {args[0]!r} are is not known")
         return self.run(request)
 
     def execute_command(self, *args: Argument) -> Any:
-        """The same as :meth:`queue`, by redis-py's name; ``"CONFIG GET"`` may be one argument, as there."""
+        """redis-py's name for :meth:`queue`. As in redis-py, ``"CONFIG GET"`` may be a single argument."""
         return self.queue(*one_by_one(args))
 
     def multi(self) -> None:
-        """Queue commands from now on; :meth:`execute` runs them together."""
+        """Start queueing commands, which :meth:`execute` then runs atomically."""
         if self._queue is not None and self._watched_at is not None:
             raise UsageError("multi was called before")
         self._queue = self._new_queue()
 
     def _single(self, operation: Operation[Any]) -> Request[Any]:
-        """An operation as one command."""
+        """Convert an operation to a single request."""
         if isinstance(operation, Request):
             request = operation
         else:
@@ -179,7 +179,7 @@ class TransactionSteps(Target):
         watched_at, self._watched_at, self._slot = self._watched_at, None, None
         self._queue = self._new_queue()
         commands = [one.unless_known or one.args for one in requests if isinstance(one, Request)]
-        # Until there is a reply: whoever drives these steps may never come back.
+        # Mark them unanswered until the reply arrives, because the driver may never resume this generator.
         leave_unanswered(queued)
         if watched_at is not None:
             if not queued:

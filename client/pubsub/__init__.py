@@ -1,1 +1,1 @@
-"""Subscriptions, which survive lost connections."""
+"""Pub/sub subscriptions that are restored after a lost connection."""

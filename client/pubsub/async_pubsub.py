@@ -1,4 +1,4 @@
-"""Subscriptions of the async client."""
+"""Pub/sub for the async client."""
 
 from __future__ import annotations
 
@@ -11,15 +11,17 @@ from pycluster.client.pubsub.subscriptions import Handler, Message, Steps
 
 
 class AsyncPubSub(AsyncSubscriber):
-    """Receives messages, even after nodes have failed. Belongs to one task.
+    """A pub/sub subscriber that resubscribes after node failures. Use it from one task only.
 
-    A message is a dict with ``type``, ``pattern``, ``channel`` and ``data``. The type ``missed`` says that
-    messages of a channel or pattern may have been missed, and that it is subscribed again.
+    A message is a dict with ``type``, ``pattern``, ``channel`` and ``data``. A message of type ``missed``
+    reports that a channel or pattern was resubscribed and that messages may have been lost.
     """
 
     async def subscribe(self, *channels: Argument, **handlers: Handler) -> None:
-        """Subscribe to channels. If a channel has a handler, that gets its messages, and ``get_message`` does
-        not."""
+        """Subscribe to channels.
+
+        Messages for a channel with a handler go to that handler and are not returned by ``get_message``.
+        """
         await self._drive(self._add("subscribe", channels, handlers))
 
     async def psubscribe(self, *patterns: Argument, **handlers: Handler) -> None:
@@ -27,29 +29,29 @@ class AsyncPubSub(AsyncSubscriber):
         await self._drive(self._add("psubscribe", patterns, handlers))
 
     async def ssubscribe(self, *channels: Argument, **handlers: Handler) -> None:
-        """Subscribe to sharded channels, to which SPUBLISH sends."""
+        """Subscribe to sharded channels, which receive messages from SPUBLISH."""
         await self._drive(self._add("ssubscribe", channels, handlers))
 
     async def unsubscribe(self, *channels: Argument) -> None:
-        """Unsubscribe from these channels, or from all if none is named."""
+        """Unsubscribe from the given channels, or from all channels if none are given."""
         await self._drive(self._remove("subscribe", channels))
 
     async def punsubscribe(self, *patterns: Argument) -> None:
-        """Unsubscribe from these patterns, or from all if none is named."""
+        """Unsubscribe from the given patterns, or from all patterns if none are given."""
         await self._drive(self._remove("psubscribe", patterns))
 
     async def sunsubscribe(self, *channels: Argument) -> None:
-        """Unsubscribe from these sharded channels, or from all if none is named."""
+        """Unsubscribe from the given sharded channels, or from all of them if none are given."""
         await self._drive(self._remove("ssubscribe", channels))
 
     async def get_message(
         self, ignore_subscribe_messages: bool = False, timeout: float | None = 0.0
     ) -> Message | None:
-        """Wait for the next message.
+        """Return the next message, or None on timeout.
 
         Args:
-            ignore_subscribe_messages: Skip those that confirm the beginning or end of a subscription.
-            timeout: Seconds after which None is returned; None: wait without a limit.
+            ignore_subscribe_messages: Skip subscribe and unsubscribe confirmations.
+            timeout: The maximum wait in seconds, or None to wait indefinitely.
         """
         wait_ms = round((60 if timeout is None else timeout) * 1_000)
         while True:
@@ -58,13 +60,13 @@ class AsyncPubSub(AsyncSubscriber):
                 return message
 
     async def listen(self) -> AsyncIterator[Message]:
-        """Iterate over all messages as they come, until nothing is subscribed."""
+        """Yield messages as they arrive, until there are no subscriptions left."""
         while self.subscribed:
             if message := await self.get_message(timeout=1):
                 yield message
 
     async def aclose(self) -> None:
-        """End all subscriptions."""
+        """Close the connections and drop all subscriptions."""
         self._close_links()
 
     async def _drive(self, steps: Steps[Any]) -> Any:

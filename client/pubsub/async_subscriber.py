@@ -1,4 +1,4 @@
-"""The I/O of subscriptions, for trio and asyncio."""
+"""Pub/sub I/O for trio and asyncio."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pycluster.client.pubsub.subscriptions import Open, Refresh, Send, Subscribe
 
 
 class AsyncSubscriber(SubscriberSteps):
-    """The subscriptions of an async client."""
+    """Executes the pub/sub steps for an async client."""
 
     def __init__(self, executor: AsyncExecutor, *, ignore_subscribe_messages: bool) -> None:
         super().__init__(executor.router, ignore_subscribe_messages=ignore_subscribe_messages)
@@ -37,7 +37,7 @@ class AsyncSubscriber(SubscriberSteps):
 
 
 async def _readable(step: Wait) -> list[AsyncConnection]:
-    """Wait until a connection can be read; returns those that can."""
+    """Wait until any connection is readable, and return the readable connections."""
     ready: list[AsyncConnection] = []
 
     async def watch(connection: AsyncConnection) -> None:

@@ -1,4 +1,4 @@
-"""A thread that passes messages to their handlers."""
+"""A thread that dispatches pub/sub messages to their handlers."""
 
 from __future__ import annotations
 
@@ -10,19 +10,20 @@ if TYPE_CHECKING:
     from pycluster.client.pubsub.pubsub import PubSub
 
 PAUSE_S_MIN: Final = 0.1
-"""How often the thread checks, at most, whether it should end; messages are handled as they come."""
+"""Minimum interval between checks of the stop flag. Messages are still handled as they arrive."""
 
 ErrorHandler = Callable[[BaseException, "PubSub", "SubscriberThread"], Any]
 
 
 class SubscriberThread(threading.Thread):
-    """Runs until :meth:`stop`, or until a handler raises an exception and there is no exception handler.
+    """Dispatches messages until :meth:`stop` is called or an exception goes unhandled.
 
     Args:
-        subscriber: Receives the messages; it belongs to this thread from now on, which closes it at the end.
-        sleep_time: Seconds to wait for a message before the next check whether to end.
-        daemon: Whether the process may end before the thread does.
-        exception_handler: Called with the error, the subscriber and the thread; None: errors end the thread.
+        subscriber: The source of messages. The thread takes ownership of it and closes it on exit.
+        sleep_time: Seconds to wait for a message before checking whether to stop.
+        daemon: Whether the process may exit while the thread is running.
+        exception_handler: Called with the exception, the subscriber and the thread. If None, an exception
+            terminates the thread.
     """
 
     def __init__(
@@ -34,7 +35,7 @@ class SubscriberThread(threading.Thread):
         self._ending = threading.Event()
 
     def run(self) -> None:
-        """Handle messages."""
+        """Dispatch messages until stopped."""
         try:
             while not self._ending.is_set():
                 try:
@@ -47,7 +48,7 @@ class SubscriberThread(threading.Thread):
             self._subscriber.close()
 
     def stop(self, timeout: float | None = None) -> None:
-        """End the thread, and wait for that, at most ``timeout`` seconds; a handler may call it too."""
+        """Stop the thread and wait up to ``timeout`` seconds for it to exit. Safe to call from a handler."""
         self._ending.set()
         if threading.current_thread() is not self and self.is_alive():
             self.join(timeout)

@@ -1,4 +1,4 @@
-"""The I/O of subscriptions, for the blocking client."""
+"""Pub/sub I/O for the blocking client."""
 
 from __future__ import annotations
 
@@ -17,8 +17,9 @@ if TYPE_CHECKING:
 
 
 class Subscriber(SubscriberSteps):
-    """The subscriptions of a blocking client, on which :class:`~pycluster.client.pubsub.pubsub.PubSub`
-    builds."""
+    """Executes the pub/sub steps for a blocking client. Base of
+    :class:`~pycluster.client.pubsub.pubsub.PubSub`.
+    """
 
     def __init__(self, executor: Executor, *, ignore_subscribe_messages: bool) -> None:
         super().__init__(executor.router, ignore_subscribe_messages=ignore_subscribe_messages)
@@ -30,7 +31,7 @@ class Subscriber(SubscriberSteps):
         daemon: bool = False,
         exception_handler: ErrorHandler | None = None,
     ) -> SubscriberThread:
-        """Start a thread that passes messages to their handlers until its ``stop()``.
+        """Start a thread that dispatches messages to their handlers until its ``stop()`` is called.
 
         Raises:
             UsageError: a channel or pattern has no handler.

@@ -1,9 +1,9 @@
-"""Subscriptions that survive lost connections. No waiting: both clients carry out the steps.
+"""Sans-I/O pub/sub steps, shared by both clients, that restore subscriptions after a lost connection.
 
-Channels and patterns can be subscribed at any node. A sharded channel has to be subscribed where its slot is,
-so there is a connection for each node that serves one. After a connection breaks, its subscriptions are made
-again, and only then the caller is told that messages may have been missed: changes after that moment will not
-be missed.
+Any node can serve channels and patterns. A sharded channel must be subscribed on the node that owns its slot,
+so there is one connection per such node. When a connection fails, its subscriptions are restored first, and
+only then is the caller notified that messages may have been missed. No message published after the
+notification is missed.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from pycluster.runtime import clock
 R = TypeVar("R")
 
 Message: TypeAlias = dict[str, Any]
-"""``type``, ``pattern``, ``channel`` and ``data``, as redis-py's."""
+"""A dict with ``type``, ``pattern``, ``channel`` and ``data``, as in redis-py."""
 
 Handler: TypeAlias = Callable[[Message], Any]
 
@@ -39,14 +39,14 @@ _MESSAGES: Final = {"message": "subscribe", "pmessage": "psubscribe", "smessage"
 
 @attrs.frozen
 class Open:
-    """Connect to this node; the answer is the connection, or the error."""
+    """Connect to a node. The result is the connection or the error."""
 
     node: Address
 
 
 @attrs.frozen
 class Send:
-    """Send these commands; the answer is None, or the error."""
+    """Send encoded commands. The result is None or the error."""
 
     connection: Any
     payload: bytes
@@ -54,7 +54,9 @@ class Send:
 
 @attrs.frozen
 class Wait:
-    """Wait until one of these connections can be read, or for this many ms; the answer is those that can."""
+    """Wait up to ``wait_ms`` for any connection to become readable. The result is the readable
+    connections.
+    """
 
     connections: Sequence[Any]
     wait_ms: int
@@ -62,23 +64,23 @@ class Wait:
 
 @attrs.frozen
 class Refresh:
-    """Fetch the slot table again if that is due."""
+    """Refresh the slot table if a refresh is due."""
 
 
 Steps: TypeAlias = Generator[Open | Send | Wait | Refresh, Any, R]
 
 Name: TypeAlias = tuple[str, bytes]
-"""The command that subscribes, and the channel or pattern."""
+"""Identifies a subscription: the subscribe command, and the channel or pattern."""
 
 
 @attrs.define(eq=False)
 class _Link:
-    """A connection, and its subscriptions.
+    """A pub/sub connection and its health check state.
 
     Attributes:
         connection: The connection.
-        heard_ms: When something last came.
-        asked_ms: When it was last asked for a sign of life.
+        heard_ms: When data was last received.
+        asked_ms: When the last PING was sent.
     """
 
     connection: Channel
@@ -88,12 +90,13 @@ class _Link:
 
 @attrs.define(eq=False)
 class _Subscription:
-    """One channel or pattern.
+    """The subscription to one channel or pattern.
 
     Attributes:
-        link: The connection with its subscription; None if it has none yet.
-        handler: Called with its messages.
-        confirmed: Whether it was subscribed before, so that messages may be missing after a break.
+        link: The connection that carries the subscription, or None if it is not currently subscribed.
+        handler: Called with each message.
+        confirmed: Whether the server has ever confirmed it. If so, resubscribing means that messages may have
+            been missed.
     """
 
     link: _Link | None = None
@@ -102,11 +105,11 @@ class _Subscription:
 
 
 class SubscriberSteps:
-    """The subscriptions, their connections, and the messages that have come.
+    """The state of a subscriber: its subscriptions, connections and received messages.
 
     Args:
-        router: Knows which node has a slot.
-        ignore_subscribe_messages: Skip messages that confirm the beginning or end of a subscription.
+        router: Maps slots to nodes.
+        ignore_subscribe_messages: Skip subscribe and unsubscribe confirmations.
     """
 
     def __init__(self, router: Router, *, ignore_subscribe_messages: bool) -> None:
@@ -120,11 +123,11 @@ class SubscriberSteps:
 
     @property
     def subscribed(self) -> bool:
-        """Whether there is any subscription."""
+        """Whether there are any subscriptions."""
         return bool(self._subscriptions)
 
     def _unhandled(self) -> list[bytes]:
-        """Channels and patterns without a handler, whose messages ``get_message`` returns."""
+        """Return the channels and patterns that have no handler, whose messages ``get_message`` returns."""
         return [name for (_command, name), one in self._subscriptions.items() if one.handler is None]
 
     def _add(self, command: str, names: Sequence[Argument], handlers: dict[str, Handler]) -> Steps[None]:
@@ -133,7 +136,7 @@ class SubscriberSteps:
             self._subscriptions.setdefault((command, encode(name)), _Subscription()).handler = handler
         self._next_try_ms = 0
         yield from self._subscribe_missing()
-        # Messages from now on must not be missed, so this waits for the server's confirmation.
+        # Wait for the server's confirmation, so that no message published after this call is missed.
         new = [self._subscriptions[command, encode(name)] for name, _handler in [*given, *handlers.items()]]
         end_ms = clock.monotonic_ms() + self._router.options.timeout_ms
         while not all(one.confirmed for one in new) and clock.monotonic_ms() < end_ms:
@@ -153,7 +156,7 @@ class SubscriberSteps:
                 self._drop(link)
 
     def _subscribe_missing(self) -> Steps[None]:
-        """Make the subscriptions that have no connection yet."""
+        """Establish the subscriptions that have no connection."""
         waiting: dict[Address | None, list[Name]] = {}
         for name, subscription in self._subscriptions.items():
             if subscription.link is None:
@@ -164,7 +167,7 @@ class SubscriberSteps:
             failed = link is None or failed
             for command in _CONFIRMED if link is not None else ():
                 mine = [name for kind, name in names if kind == command]
-                # Channels of several slots cannot be in one command.
+                # One SSUBSCRIBE cannot span several slots, so send one per channel.
                 for group in [[name] for name in mine] if command == "ssubscribe" else [mine] if mine else []:
                     assert link is not None
                     error = yield Send(link.connection, pack((command.upper(), *group)))
@@ -178,7 +181,7 @@ class SubscriberSteps:
         self._next_try_ms = clock.monotonic_ms() + backoff_ms(self._failures, self._router.rng)
 
     def _node_of(self, name: Name) -> Address | None:
-        """The node for a sharded channel; None: any."""
+        """Return the primary for a sharded channel, or None if any node can serve the subscription."""
         command, channel = name
         return self._router.slots.primary(key_slot(channel)) if command == "ssubscribe" else None
 
@@ -197,7 +200,7 @@ class SubscriberSteps:
         return link
 
     def _drop(self, link: _Link) -> None:
-        """A connection cannot be used any more: its subscriptions have to be made elsewhere."""
+        """Close a failed connection and mark its subscriptions for resubscription."""
         link.connection.close()
         self._links = {place: one for place, one in self._links.items() if one is not link}
         for subscription in self._subscriptions.values():
@@ -206,11 +209,11 @@ class SubscriberSteps:
         self._router.refresh.request(silent=link.connection.address)
 
     def _getting(self, timeout_ms: int, ignore: bool) -> Steps[Message | None]:
-        """The next message; None if none came in time.
+        """Return the next message, or None on timeout.
 
         Args:
-            timeout_ms: How long to wait for it.
-            ignore: Skip messages that confirm the beginning or end of a subscription.
+            timeout_ms: The maximum time to wait.
+            ignore: Skip subscribe and unsubscribe confirmations.
         """
         end_ms = clock.monotonic_ms() + timeout_ms
         late_count = 0
@@ -228,7 +231,7 @@ class SubscriberSteps:
                 late_count += 1
 
     def _listen_until(self, end_ms: int) -> Steps[bool]:
-        """Read the next messages, and look after the connections; False if nothing came."""
+        """Resubscribe and health-check as needed, then wait for messages. Return False if no data arrived."""
         now_ms = clock.monotonic_ms()
         if now_ms >= self._next_try_ms and any(one.link is None for one in self._subscriptions.values()):
             yield from self._subscribe_missing()
@@ -242,7 +245,7 @@ class SubscriberSteps:
         return bool(ready)
 
     def _look_after(self, now_ms: int) -> Steps[int]:
-        """Ask connections that have been silent for a sign of life; returns when to check again."""
+        """PING idle connections and drop those that do not reply. Return the time of the next check."""
         limit_ms = self._router.options.timeout_ms
         for link in list(self._links.values()):
             if now_ms - link.heard_ms < limit_ms:
@@ -257,7 +260,7 @@ class SubscriberSteps:
         return min(now_ms + limit_ms, self._next_try_ms if is_missing else now_ms + limit_ms)
 
     def _take(self, link: _Link) -> None:
-        """Read what has come on a connection."""
+        """Read and process the available data on a connection."""
         link.heard_ms = clock.monotonic_ms()
         try:
             if link.connection.has_data():
@@ -266,7 +269,8 @@ class SubscriberSteps:
             link.connection.receive()
             self._note_all(link)
         except MovedError as exc:
-            # The slot's present node is looked up again; the connection stays for the other channels.
+            # Resubscribe this slot's channels on its new node, and keep the connection for the remaining
+            # channels.
             slot, owner = exc.slot, exc.address(link.connection.address)
             if owner is not None:
                 self._router.slots.move(slot, owner)
@@ -304,7 +308,7 @@ class SubscriberSteps:
             return
         subscription = self._subscriptions.get((_ENDED.get(kind, kind), encode(push[1])))
         if kind in _ENDED and subscription is not None:
-            # The server ended the subscription, as the slot has moved.
+            # The server ended the subscription because the slot moved.
             subscription.link = None
             self._router.refresh.request()
         elif subscription is not None and subscription.confirmed:

@@ -1,1 +1,1 @@
-"""The cache: cached functions, their keys and tags, and loading by one caller for all."""
+"""The read-through cache: cached functions, keys, tags and stampede protection."""

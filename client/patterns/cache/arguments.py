@@ -1,4 +1,4 @@
-"""Makes the key of a cached call, and its tags, from the call's arguments."""
+"""Builds the cache key and tags of a call from its arguments."""
 
 from __future__ import annotations
 
@@ -17,25 +17,23 @@ from pycluster.client.patterns.cache.naming import PLAIN, FunctionName, KnownNam
 log = logging.getLogger(__name__)
 
 TEXT_MAX: Final = 200
-"""Longer arguments are hashed, as each value's key takes memory too."""
+"""Longer argument strings are hashed, because keys use memory too."""
 
 
 class CallKeys:
-    """Makes the keys for one function's results.
+    """Builds the cache keys and tags for calls of one function.
 
     Args:
-        function: The function.
-        template: The key with parameters in braces, as in ``"user:{user_id}"``; None: made from the
-            function's
-            name and all its arguments.
-        tags: Templates of the same kind.
-        prefix: Comes before all keys.
-        known: The other functions of the cache.
+        function: The cached function.
+        template: A key template with parameter names in braces, such as ``"user:{user_id}"``. If None, keys
+            are derived from the function's name and all its arguments.
+        tags: Tag templates in the same format.
+        prefix: Prepended to every key.
+        known: The registry of the cache's functions, used to detect key collisions.
 
     Raises:
-        UsageError: a template names no parameter, or only a template could describe the calls: there is a
-            ``self``, or
-            nothing else distinguishes the function from another.
+        UsageError: a template refers to an unknown parameter, or a template is required because the function
+            takes ``self`` or cannot be distinguished from another function.
     """
 
     def __init__(
@@ -50,7 +48,7 @@ class CallKeys:
             raise UsageError(f"tags are a list of templates; give [{tags!r}]")
         try:
             self._signature = inspect.signature(function)
-        except ValueError as exc:  # some functions that are written in C
+        except ValueError as exc:  # some functions implemented in C have no signature
             raise UsageError(f"{function!r} does not say which arguments it takes: {exc}") from exc
         named = FunctionName.of(function)
         self._function = name = named.text
@@ -68,18 +66,20 @@ class CallKeys:
             else:
                 known.add_template(template, name)
         self._template, self._tags = template, tuple(tags)
-        # Most calls give all parameters by position, and need no binding.
+        # Most calls pass all arguments positionally and can skip `Signature.bind`.
         simple = all(one.kind is one.POSITIONAL_OR_KEYWORD for one in parameters.values())
         self._names = tuple(parameters) if simple else None
         self._count = len(parameters) if simple else None
         self._prefix, self._name = prefix, prefix + name
 
     def key(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> str:
-        """The key of a call; raises TypeError as the call itself would, and UsageError."""
+        """Return the key for a call. Raises UsageError, or TypeError if the arguments do not fit the
+        signature.
+        """
         if self._template is not None:
             return self._prefix + self._template.format_map(self._bound(args, kwargs))
         if len(args) == 1 and type(args[0]) is int and not kwargs and self._count == 1:
-            return f"{self._name}:{args[0]}"  # the most common kind of call
+            return f"{self._name}:{args[0]}"  # fast path for the most common call
         if kwargs or self._names is None or len(args) != len(self._names):
             args = tuple(self._bound(args, kwargs).values())
         text = ",".join([repr(one) if type(one) in PLAIN else self._text(one) for one in args])
@@ -88,7 +88,7 @@ class CallKeys:
         return f"{self._name}:{text}"
 
     def tags(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> tuple[str, ...]:
-        """The tags of a call."""
+        """Return the tags for a call."""
         if not self._tags:
             return ()
         bound = self._bound(args, kwargs)
@@ -102,10 +102,10 @@ class CallKeys:
         return bound.arguments
 
     def _text(self, value: Any) -> str:
-        """The text for an argument; raises UsageError if it has none."""
+        """Return a stable string representation of an argument. Raises UsageError if there is none."""
         try:
             text = argument_text(value)
-        except RecursionError:  # it contains itself
+        except RecursionError:  # self-referential value
             text = None
         if text is None:
             raise UsageError(
@@ -116,7 +116,7 @@ class CallKeys:
 
 
 def _check_nameable(named: FunctionName, parameters: Mapping[str, inspect.Parameter]) -> None:
-    """Raise UsageError if a function's results depend on an object, which may differ between processes."""
+    """Raise UsageError if a function's results depend on an object that may differ between processes."""
     if "self" in named.unnamed:
         raise UsageError(
             f'{named.text} belongs to an object: say what it depends on, as in key="user:{{user_id}}"'
@@ -127,7 +127,8 @@ def _check_nameable(named: FunctionName, parameters: Mapping[str, inspect.Parame
         if one.default is not one.empty and argument_text(one.default) is None
     ]
     if named.around:
-        # Mostly a connection, where it does not matter which one. Existing programs must continue to work.
+        # Only warn: this is usually a connection whose identity is irrelevant, and existing programs must
+        # keep working.
         log.warning(
             "%s depends on %s: processes that have another one there share its results, unless a key says "
             "what counts",
@@ -150,7 +151,7 @@ def _check(template: str, parameters: Mapping[str, inspect.Parameter], function:
 
 @functools.lru_cache(maxsize=256)
 def check_identified(template: str) -> None:
-    """Raise UsageError for a key of many values that does not tell them apart by ``{}``."""
+    """Raise UsageError unless a multi-key template identifies each value with a ``{}`` placeholder."""
     fields = _fields(template)
     names = [re.split(r"[.\[]", field, maxsplit=1)[0] for field in fields]
     if names != [""] and not (names and set(names) == {"0"}):
@@ -158,7 +159,7 @@ def check_identified(template: str) -> None:
 
 
 def _fields(template: str) -> list[str]:
-    """What a template has in braces; raises UsageError."""
+    """Return the placeholder names in a template. Raises UsageError if the template is invalid."""
     if not isinstance(template, str):
         raise UsageError(f'key and tags are texts, as in "user:{{user_id}}", not {type(template).__name__}')
     try:

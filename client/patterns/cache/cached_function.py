@@ -1,4 +1,4 @@
-"""Cached functions, apart from how they wait: keys, tags, and how they look to frameworks."""
+"""The parts of a cached function that are common to both clients: keys, tags and introspection support."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ from pycluster.client.patterns.values.serializers import NATIVE, Serializer
 from pycluster.client.patterns.values.shapes import Shape, shape_of_loaded, shape_of_result, unshaped
 
 RECEIVER_CLASSES_MAX: Final = 64
-"""How many subclasses a cached method remembers the result conversion for."""
+"""Maximum number of receiver classes for which a cached method memoizes its result conversion."""
 
 
 class Decorated:
-    """Base of decorated functions, which can be found by their names like any function.
+    """Base class of decorated functions, which are pickled by name like ordinary functions.
 
-    So they can be pickled, and passed to a pool of processes.
+    This lets them be passed to a process pool.
     """
 
     __name__: str
@@ -41,8 +41,7 @@ class Decorated:
 
 
 def mark_as_async(function: Any) -> None:
-    """Make ``iscoroutinefunction`` return true for an object that is called like a coroutine function, as
-    frameworks ask it."""
+    """Make ``iscoroutinefunction`` return True for an async callable object, because frameworks check it."""
     if sys.version_info >= (3, 12):
         inspect.markcoroutinefunction(function)
     else:
@@ -50,15 +49,14 @@ def mark_as_async(function: Any) -> None:
 
 
 def check_async(function: Callable[..., object]) -> None:
-    """Raise UsageError for a function that an async cache could not await."""
+    """Raise UsageError unless ``function`` is a coroutine function, as the async cache requires."""
     _check_returns(function)
     if not inspect.iscoroutinefunction(function):
         raise UsageError(f"{function} is not async: it needs a Cache")
 
 
 def check_blocking(function: Callable[..., object]) -> None:
-    """Raise UsageError for a function whose result would have to be awaited, which a blocking cache can't
-    do."""
+    """Raise UsageError if ``function`` is async or a generator, which the blocking cache cannot handle."""
     _check_returns(function)
     if inspect.iscoroutinefunction(function):
         raise UsageError(f"{function} is async: it needs an AsyncCache")
@@ -70,27 +68,27 @@ def _check_returns(function: Callable[..., object]) -> None:
 
 
 def wrap(decorated: Decorated, function: Callable[..., Any]) -> None:
-    """Make an object look like the function that it wraps."""
+    """Copy the metadata of ``function`` to its wrapper, like ``functools.update_wrapper``."""
     functools.update_wrapper(decorated, function)  # type: ignore[arg-type]  # its subclasses can be called
     inner = function
     while isinstance(inner, functools.partial):
         inner = inner.func
     for name in ("__name__", "__qualname__"):
-        if name not in vars(decorated):  # an object that is called like a function
+        if name not in vars(decorated):  # a callable object has no name of its own
             setattr(decorated, name, getattr(inner, name, type(inner).__qualname__))
 
 
 class CachedFunction:
-    """One decorated function.
+    """The cache configuration of one decorated function.
 
     Args:
-        function: The loader.
-        key: The template of its keys, or None.
-        tags: Templates of its tags.
-        prefix: The cache's.
-        policy: How its values are kept.
-        known: The other functions of the cache.
-        serializer: The cache's.
+        function: The function, which serves as the loader.
+        key: The key template, or None.
+        tags: The tag templates.
+        prefix: The cache's key prefix.
+        policy: The expiry and refresh policy.
+        known: The registry of the cache's functions, used to detect key collisions.
+        serializer: The cache's serializer.
     """
 
     def __init__(
@@ -106,13 +104,13 @@ class CachedFunction:
         self.function = function
         self._keys = CallKeys(function, key, tags, prefix, known)
         self.key = self._keys.key
-        """Makes the key for the result of a call."""
+        """Builds the cache key for a call."""
         self._prefix, self._policy = prefix, policy
         self._shaping = _shaping(function, NATIVE.get(serializer.code))
         self._untagged = None if tags else Tags(prefix, ())
 
     def wanted(self, key: str, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Wanted:
-        """What a call asks the cache for; ``key`` is its own."""
+        """Build the cache request for a call whose key is ``key``."""
         tags = self._untagged or Tags.of(self._prefix, self._keys.tags(args, kwargs))
         return Wanted(key, tags, self._policy, self._shaping(args))
 

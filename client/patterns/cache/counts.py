@@ -1,4 +1,4 @@
-"""Hits and misses of a cache."""
+"""Cache hit and miss counters."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ import attrs
 
 @attrs.define
 class Counts:
-    """The counts of one process. Threads count without a lock, so a few may be missing.
+    """Per-process counters. They are updated without a lock, so threads may lose a few increments.
 
     Attributes:
-        hits: Values that came from the cluster, or from a copy in the process.
-        misses: Values that had to be loaded, here or by another process.
-        without: Calls for which the cluster was not asked, as it was away.
+        hits: Values served from the cluster or from the near cache.
+        misses: Values that had to be loaded, by this process or another.
+        without: Calls that bypassed the cache because the cluster was unavailable.
     """
 
     hits: int = 0

@@ -1,5 +1,4 @@
-"""A loader's exceptions: for callers who wait in other processes, and as values that stand for "there is
-none"."""
+"""Serializes a loader's exceptions, for waiters in other processes and for negative caching."""
 
 from __future__ import annotations
 
@@ -15,19 +14,22 @@ from pycluster.client.patterns.values.exceptions import built_again, is_simple, 
 log = logging.getLogger(__name__)
 
 NOTHING: Final = b"1"
-"""Says only that a load is over; the next caller tries."""
+"""Wakeup message: the load ended without a result, so the next waiter tries."""
 UNTOLD: Final = b"[]"
-"""Says that the loader raised something that can't be passed on; all who wait call their own."""
+"""Wakeup message: the loader raised an exception that cannot be shared, so each waiter calls its own
+loader.
+"""
 LEFT_OUT: Final[list[Any]] = [[], []]
-"""Stands for what a loader of many values has left out: there is no exception to raise."""
+"""Negative cache entry for a key that a batch loader omitted. There is no exception to raise."""
 BYTES_MAX: Final = 16 * 1024
 
 
 def describe(error: BaseException | None) -> bytes:
-    """The message for those who wait; :data:`NOTHING` for a cancellation, and for errors of the cache itself.
+    """Return the wakeup message for a failed load.
 
-    What would not come back as it is remains :data:`UNTOLD`: whoever catches it may need what is missing.
-    So does a value that cannot be stored: the next caller's would fail as well, and each would wait its turn.
+    Cancellation and errors of the cache itself give :data:`NOTHING`. An exception that would not round-trip
+    exactly gives :data:`UNTOLD`, because its handler may need the lost details. So does a SerializationError:
+    every waiter would hit the same error, one after another.
     """
     if isinstance(error, SerializationError):
         return UNTOLD
@@ -38,7 +40,10 @@ def describe(error: BaseException | None) -> bytes:
 
 
 def raised_elsewhere(said: bytes) -> Exception | None:
-    """Make the exception again; None if nothing was raised, LoadFailedError if it can't be made here."""
+    """Rebuild the exception in a wakeup message.
+
+    Return None if the loader did not raise, or LoadFailedError if the exception cannot be rebuilt here.
+    """
     if said == NOTHING:
         return None
     error = built_again(said)
@@ -49,11 +54,12 @@ def raised_elsewhere(said: bytes) -> Exception | None:
 
 
 def kept(error: Exception, known: tuple[type[Exception], ...]) -> Any:
-    """The value that stands for an absent error; None if it would not come back as it is.
+    """Encode one of the ``absent_errors`` for negative caching. Return None if it would not round-trip
+    exactly.
 
     Args:
-        error: What the loader raised.
-        known: The ``absent_errors``.
+        error: The loader's exception.
+        known: The ``absent_errors`` classes.
     """
     text = text_of(error, known)
     if text is None:
@@ -61,12 +67,12 @@ def kept(error: Exception, known: tuple[type[Exception], ...]) -> Any:
         return None
     _, name, _, args, state, *more = json.loads(text)
     if type(error) in known and is_simple(type(error)) and not (state or more):
-        return [name, args]  # earlier versions read it, too
+        return [name, args]  # the format that earlier versions can also read
     return [[text], []]
 
 
 def remembered(value: Any, known: tuple[type[Exception], ...]) -> Exception:
-    """The exception that :func:`kept` has made a value of; raises UnreadableValueError."""
+    """Decode an exception that :func:`kept` encoded. Raises UnreadableValueError."""
     match value:
         case [[str(text)], []]:
             error = built_again(text, known)

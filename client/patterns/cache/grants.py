@@ -1,11 +1,13 @@
-"""Granted load locks: a read offers a lock, and pycluster stores it if the key is missing (GETORLOCK).
+"""Load locks acquired by the read itself: GETORLOCK carries a lock that pycluster stores if the key is
+missing.
 
-A caller who is cancelled while it reads, or gets no reply, does not know whether it has a lock. It does not
-ask, as nearly all reads are hits, which must not wait or write. Instead a lock is granted with so little time
-left that others, of earlier versions too, soon take its owner for dead, unless it is renewed early.
+A caller that is cancelled during the read, or gets no reply, does not know whether it holds the lock. It does
+not check, because nearly all reads are hits, which must not wait or write. Instead, a granted lock has a
+reduced TTL. Unless it is renewed early, other clients (including earlier versions) soon consider its holder
+dead.
 
-In the process, a grant is not the reader's. It goes to the caller who loads for all, whichever that is, so
-that none waits for a lock whose owner waits for him.
+Within a process, a granted lock does not belong to the reader. It goes to the single-flight leader, so that
+the leader never waits for a lock whose holder is waiting for the leader.
 """
 
 from __future__ import annotations
@@ -20,22 +22,23 @@ from pycluster.client.patterns.values.envelope import LoadLock
 from pycluster.runtime import clock
 
 UNCONFIRMED_MS: Final = 900
-"""How long others wait for a granted lock that is not renewed."""
+"""How long other callers wait for a granted lock that is never renewed."""
 GRANT_MS: Final = b"%d" % (LOCK_MS - DEAD_MS + UNCONFIRMED_MS)
-"""How long a granted lock lasts, as it is sent."""
+"""The TTL of a granted lock, encoded as a command argument."""
 
 _LOCK: Final = LoadLock(RENEWED + b"%016x").raw
 
 
 class Grants:
-    """The locks that reads of one cache have offered, and that nobody uses yet. Threads may share it: each
-    step is a single one of a dict's.
+    """The locks that one cache's reads have offered and that no caller has taken yet.
+
+    Thread-safe, because each step is a single atomic dict operation.
 
     Args:
         monotonic_ms: The monotonic clock.
 
     Attributes:
-        are_given: False once a server has refused the command.
+        are_given: False once a server has rejected GETORLOCK.
     """
 
     def __init__(self, monotonic_ms: Callable[[], int]) -> None:
@@ -43,26 +46,26 @@ class Grants:
         self.forget()
 
     def forget(self) -> None:
-        """In a forked child: forget the parent's offers, and make others than it does."""
+        """Discard the parent's offers in a forked child, and start a new token sequence."""
         self._offered_ms: dict[bytes, int] = {}
-        # Counted from a random start: every hit makes a token, and a random one is a system call.
+        # A counter with a random start: every hit needs a token, and a random token costs a system call.
         self._numbers = itertools.count(int(clock.new_token(), 16) // 2)
 
     def offer(self) -> bytes:
-        """A new lock for a read; it has to be withdrawn, whether or not it was taken."""
+        """Create a lock to send with a read. The caller must withdraw it afterwards, even if it was taken."""
         lock = _LOCK % next(self._numbers)
         self._offered_ms[lock] = self._monotonic_ms()
         return lock
 
     def withdraw(self, lock: bytes) -> bool:
-        """Let nobody take a lock from now on; False if somebody has, or it is none of ours."""
+        """Withdraw an offered lock. Return False if it was already taken or was not offered by this cache."""
         return self._offered_ms.pop(lock, None) is not None
 
     def take(self, there: bytes | None, new: Claim) -> Claim | None:
-        """The claim to load with, if what was seen under a key is a lock that this process was granted.
+        """Take the lock ``there`` if it was granted to this process, and return the claim to load with.
 
-        Only one caller gets it. It is ``new`` if the grant is so old that others may be taking over: the
-        caller has to do that too, but need not wait.
+        Only one caller gets the claim. If the grant is old enough that another process may be taking over,
+        return ``new``: the caller must then take over the lock too, but need not wait.
         """
         offered_ms = None if there is None else self._offered_ms.pop(there, None)
         if there is None or offered_ms is None:
@@ -76,5 +79,5 @@ class Grants:
 
 
 def is_refusal(error: BaseException) -> bool:
-    """Whether an error may say that the server does not know the command, or that the user may not run it."""
+    """Return whether an error may mean that the command is unknown to the server or denied by ACL."""
     return isinstance(error, ResponseError) and error.code in ("ERR", "NOPERM")

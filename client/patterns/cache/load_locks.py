@@ -1,12 +1,11 @@
-"""Load locks: one caller loads a value, and all others, in all processes, wait for it.
+"""Load locks for stampede protection: one caller loads a value while callers in all processes wait for it.
 
-The load lock is stored under the value's own key. It lasts a minute, and is renewed every second while its
-owner is at work. So those who wait know after a few seconds that the owner has died, without comparing
-clocks: they ask the server how much time the lock has left. An owner who is merely late can still store the
-value, as long as nobody has deleted or replaced it. Whoever takes over appends a token to the previous
-owner's: the first to finish may store.
+A load lock is stored under the value's own key. It has a TTL of one minute, which its holder renews every
+second. Waiters query the remaining TTL, so they detect a dead holder within seconds without comparing clocks.
+A holder that is merely slow can still store its value, provided the lock has not been deleted or replaced. A
+caller that takes over appends its token to the previous holder's, and the first to finish stores the value.
 
-Where the server can, it stores the lock with the read that misses
+If the server supports it, the read that misses also stores the lock
 (:mod:`~pycluster.client.patterns.cache.grants`).
 """
 
@@ -34,43 +33,43 @@ from pycluster.runtime import clock
 
 RENEW_MS: Final = 1_000
 CONFIRM_MS: Final = 100
-"""When a granted lock is renewed for the first time."""
+"""Delay before the first renewal of a granted lock."""
 DEAD_MS: Final = 3_000
-"""An owner who has not renewed the lock for this long is taken for dead."""
+"""A holder that has not renewed its lock for this long is considered dead."""
 LOCK_MS: Final = 60_000
 
 WAKE_TTL_MS: Final = 2_000
-"""How long the sign stays that a load is over. Waiting callers look again before it disappears."""
+"""TTL of the wakeup message that signals the end of a load. Waiters poll again before it expires."""
 PAUSE_MS: Final = 50
 
 RENEWED: Final = b"r"
-"""The beginning of a token whose lock is renewed. Those of earlier versions lack it, and expire by
-themselves."""
+"""Token prefix of locks that are renewed. Locks from earlier versions lack the prefix and simply expire."""
 _TOKEN_BYTES: Final = 17
 ATTEMPTS_MAX: Final = 8
-"""How often a value may be replaced by another that belongs to the same load before storing is given up."""
+"""Maximum number of attempts to store a value while the same load's lock keeps changing."""
 
 
 def wake_key(key: str, load_lock: LoadLock) -> str:
-    """The key of the sign that a load is over, in the slot of the value's key."""
+    """Return the key of a load's wakeup message, which is in the same slot as ``key``."""
     return beside(key, f":wake:{load_lock.token[:_TOKEN_BYTES].decode('ascii', 'replace')}")
 
 
 def waking(key: str, load_lock: LoadLock, said: bytes = NOTHING) -> list[Request[Any]]:
-    """The commands that tell all who wait for a load that it is over, and with which result."""
+    """Return the commands that notify all waiters that a load has finished, and of its result."""
     wake = wake_key(key, load_lock)
     return [write("RPUSH", wake, said), write("PEXPIRE", wake, WAKE_TTL_MS)]
 
 
 @attrs.define(eq=False)
 class Claim:
-    """What is stored under a key while we load its value: a load lock, or the old value, marked as fresh.
+    """The placeholder stored under a key while its value is loaded: a load lock, or the old value marked
+    fresh.
 
     Attributes:
-        key: The value's.
-        raw: The stored bytes, as far as we know.
-        token: Ours; empty for an old value.
-        is_granted: A read has stored the lock, with less time than others have.
+        key: The value's key.
+        raw: The last known stored bytes.
+        token: This caller's lock token, or empty if the placeholder is an old value.
+        is_granted: Whether a read (GETORLOCK) stored the lock, with a reduced TTL.
     """
 
     key: str
@@ -79,25 +78,24 @@ class Claim:
     is_granted: bool = False
 
     def is_ours(self, there: bytes) -> bool:
-        """Whether we may replace it: it is what we stored, perhaps renewed, or with another caller's token
-        after ours."""
+        """Return whether ``there`` is still this claim, possibly renewed or with another token appended."""
         if self.token:
             return there.startswith(LoadLock(b"").raw) and self.token in there
         return same_but_fresh(there, self.raw)
 
     def signs(self, said: bytes = NOTHING) -> list[Request[Any]]:
-        """The commands that tell those who wait for us that the load is over."""
+        """Return the commands that notify this load's waiters that it has finished."""
         return waking(self.key, LoadLock.of(self.raw), said) if self.token else []
 
 
 class LoadLocks:
-    """The steps of callers who load, and of those who wait for them.
+    """Steps for acquiring, renewing, releasing and waiting for load locks.
 
     Args:
-        wait_slice_s: How long one command may wait for another process.
-        blocked_max: How many callers may wait by a command at a time; further ones check from time to time.
-        random_share: Returns a random number from 0 up to 1.
-        now_ms: Returns the time since 1970.
+        wait_slice_s: How long one blocking command may wait for another process.
+        blocked_max: How many callers may wait in a blocking command at once. Additional callers poll.
+        random_share: Returns a random number in [0, 1).
+        now_ms: Returns the Unix time.
     """
 
     def __init__(
@@ -113,21 +111,21 @@ class LoadLocks:
         self._blocked: list[LoadLock] = []
 
     def reset_after_fork(self) -> None:
-        """In a forked child: forget the callers in the parent's threads."""
+        """Forget the parent's waiting threads in a forked child."""
         self._blocked.clear()
 
     def new(self, key: str) -> Claim:
-        """Make a load lock that is not stored yet."""
+        """Create a load lock without storing it."""
         token = RENEWED + clock.new_token().encode()
         return Claim(key, LoadLock(token).raw, token)
 
     def claim(self, claim: Claim, there: bytes | None, *, join: bool = False) -> Steps[bool]:
-        """Store a new load lock in place of ``there``; False if something else is stored by now.
+        """Replace ``there`` with a new load lock. Return False if the key has changed in the meantime.
 
         Args:
-            claim: The lock.
-            there: What was seen; None: nothing.
-            join: That is the lock of another caller, who may still finish, and then store the value.
+            claim: The new lock.
+            there: The bytes last read from the key, or None if the key was missing.
+            join: Whether ``there`` is the lock of another caller, which may still finish and store its value.
         """
         claim.raw = there + claim.token if join and there is not None else LoadLock(claim.token).raw
         if there is None:
@@ -136,12 +134,14 @@ class LoadLocks:
         return (yield from self.comparing.replace(claim.key, there, claim.raw, LOCK_MS))
 
     def mark(self, key: str, raw: bytes, fresh_ms: int) -> Steps[Claim | None]:
-        """Make an old value look fresh to others while we load it again; None if another caller does that."""
+        """Mark an old value as fresh for the duration of a refresh. Return None if another caller is
+        refreshing.
+        """
         (claim,) = yield from self.mark_many([(key, raw, fresh_ms)])
         return claim
 
     def mark_many(self, values: Sequence[tuple[str, bytes, int]]) -> Steps[list[Claim | None]]:
-        """:meth:`mark` for several values at once, each with its arguments."""
+        """Apply :meth:`mark` to several ``(key, raw, fresh_ms)`` tuples at once."""
         now_ms = self._now_ms()
         claims = [Claim(key, fresh_for_longer(raw, now_ms + fresh_ms)) for key, raw, fresh_ms in values]
         marked = yield from self.comparing.swap_many(
@@ -150,7 +150,7 @@ class LoadLocks:
         return [one if is_marked else None for one, is_marked in zip(claims, marked, strict=True)]
 
     def renewal(self, claim: Claim, fresh_ms: int) -> Renewal:
-        """Keeps others waiting, or content with the old value, while we are at work."""
+        """Return the renewal that keeps the lock alive, or the old value fresh, while the loader runs."""
         if claim.token:
             return Renewal(
                 lambda: self.comparing.replace(claim.key, claim.raw, claim.raw, LOCK_MS),
@@ -166,15 +166,15 @@ class LoadLocks:
         return Renewal(renew, max(1, fresh_ms // 2))
 
     def life_ms(self, key: str, load_lock: LoadLock) -> Steps[int]:
-        """How long the owner of a load lock has to renew it; 0: it has not done so in time."""
+        """Return how long the lock's holder has left to renew it, or 0 if it is considered dead."""
         return (yield from self._lives_ms({key: load_lock})).get(key, DEAD_MS)
 
     def dead_among(self, load_locks: Mapping[str, LoadLock]) -> Steps[set[str]]:
-        """The keys of the load locks whose owners have not renewed them in time."""
+        """Return the keys of the load locks whose holders have not renewed them in time."""
         return {key for key, life_ms in (yield from self._lives_ms(load_locks)).items() if not life_ms}
 
     def _lives_ms(self, load_locks: Mapping[str, LoadLock]) -> Steps[dict[str, int]]:
-        """:meth:`life_ms` of those locks that are still there, and are of a kind that is renewed."""
+        """Return :meth:`life_ms` for each lock that still exists and is of the renewed kind."""
         keys = [key for key, one in load_locks.items() if one.token.startswith(RENEWED)]
         replies = (yield AskAll([read("PTTL", key) for key in keys])) if keys else []
         for reply in replies:
@@ -187,10 +187,11 @@ class LoadLocks:
         }
 
     def wait(self, key: str, load_lock: LoadLock, life_ms: int) -> Steps[Entry | Exception | None]:
-        """Wait until a load is over, or for a while: not much longer than its owner's ``life_ms``.
+        """Wait until a load finishes, but not much longer than its holder's ``life_ms``.
 
         Returns:
-            What the owner's loader raised, or returned if that is not stored; None: look under the key.
+            The exception that the holder's loader raised, or its result if that is not cached. None means
+            that the caller should read the key again.
         """
         wake = wake_key(key, load_lock)
         if len(self._blocked) >= self._blocked_max:
@@ -199,7 +200,7 @@ class LoadLocks:
         else:
             self._blocked.append(load_lock)
             try:
-                # A caller who is woken leaves the sign where it was, for the next one.
+                # BLMOVE onto the same list leaves the message in place for the next waiter.
                 slice_s = min(self._wait_slice_s, max(life_ms, PAUSE_MS) / 1_000)
                 slice_ms = round(slice_s * 1_000)
                 said = yield Ask(
@@ -214,12 +215,11 @@ class LoadLocks:
     def replace(
         self, claim: Claim, value: bytes, ttl_ms: int, others: Sequence[Request[Any]]
     ) -> Steps[tuple[bool, list[Any]]]:
-        """Store a value in place of what we have there, wake those who wait, and send other commands after
-        that.
+        """Replace the claim with ``value``, wake the waiters, and then send the commands in ``others``.
 
         Returns:
-            Whether it is stored; if not, the key was deleted or set meanwhile. And the other commands'
-            replies.
+            Whether the value was stored, and the replies to ``others``. The value is not stored if the key
+            was deleted or overwritten in the meantime.
         """
         signs = claim.signs()
         for _ in range(ATTEMPTS_MAX):
@@ -235,12 +235,13 @@ class LoadLocks:
         return bool(stored), replies[len(signs) :]
 
     def give_up(self, claim: Claim, said: bytes = NOTHING) -> Steps[None]:
-        """Delete what we have stored there.
+        """Delete the claim and wake the waiters.
 
         Args:
-            claim: What we have stored.
-            said: The message for those who wait: a value that is not stored, or from
-                :func:`~pycluster.client.patterns.cache.failures.describe`. Otherwise the next of them tries.
+            claim: The stored claim.
+            said: The wakeup message: an uncached value, or the result of
+                :func:`~pycluster.client.patterns.cache.failures.describe`. By default, the next waiter tries
+                to load.
         """
         yield from self.comparing.delete_and(claim.key, claim.raw, claim.signs(said))
 

@@ -1,7 +1,7 @@
-"""Reads many values through the cache; missing ones are loaded by one call.
+"""Batch read-through: reads many values and loads the missing ones with a single loader call.
 
-As with single values, one caller at a time loads a value, and the others wait. A caller first loads what
-nobody else does, and waits only then, holding nothing that others could wait for.
+As with single values, only one caller loads each value while the rest wait. To avoid deadlock, a caller first
+loads the values that no other caller is loading, and waits only once it holds no locks.
 """
 
 from __future__ import annotations
@@ -31,17 +31,19 @@ log = logging.getLogger(__name__)
 PAUSE_MIN_MS: Final = 5
 _ABSENT: Final = object()
 _loading: ContextVar[frozenset[Flight]] = ContextVar("_loading", default=frozenset())
-"""What the present caller is loading: a loader that asks for these values must not wait for itself."""
+"""The loads that the current caller is running. A loader that requests these values must not wait for
+itself.
+"""
 
 
 @attrs.define(eq=False)
 class LoadingMany:
-    """The steps for some keys, all with the same tags and policy.
+    """The steps for reading several keys that share the same tags and policy.
 
     Attributes:
-        reading: The cache's.
-        wanted: The values, by the caller's names for them.
-        missing: Those that the loader is asked for.
+        reading: The cache's read-through logic.
+        wanted: The request for each value, by the caller's identifier.
+        missing: The identifiers to pass to the loader.
     """
 
     reading: ReadThrough
@@ -51,7 +53,7 @@ class LoadingMany:
     _waited: set[Any] = attrs.field(factory=set, init=False)
 
     def fetch(self) -> Steps[dict[Any, Any]]:
-        """All values that exist, in the order of the keys."""
+        """Return all values that exist, in the order of the keys."""
         if not self.wanted:
             return {}
         seen = yield from self._look(self.wanted)
@@ -79,8 +81,9 @@ class LoadingMany:
         return {name: self._found[name] for name in self.wanted if self._found[name] is not _ABSENT}
 
     def _look(self, names: Iterable[Any]) -> Steps[dict[Any, Seen]]:
-        """What is stored under the keys; empty if the cluster does not answer. Values that can be used are
-        found."""
+        """Read the keys and record usable values in `_found`. Return an empty dict if the cluster is
+        unavailable.
+        """
         wanted = {name: self.wanted[name] for name in names}
         if not wanted:
             return {}
@@ -99,7 +102,7 @@ class LoadingMany:
         return seen
 
     def _take(self, name: Any, landed: Landed) -> bool:
-        """Use a stored value, or that there is none; False: it cannot be used."""
+        """Record a cached value or a cached absence in `_found`. Return False if the entry is unusable."""
         if landed.entry is None:
             return False
         if self.reading.is_left_out(landed.entry):
@@ -110,7 +113,7 @@ class LoadingMany:
             self._found[name] = result.get()
         return result is not None
 
-    # Refreshing values that are still valid.
+    # Refreshing values that are still usable.
 
     def _is_due(self, name: Any, seen: Seen) -> bool:
         return (
@@ -120,7 +123,7 @@ class LoadingMany:
         )
 
     def _refresh(self, due: Mapping[Any, Seen]) -> Steps[None]:
-        """Load values again that nobody else refreshes; if that fails, they are used as they are."""
+        """Reload the values that no other caller is refreshing. On failure, the old values remain in use."""
         ours = dict[Any, Flight]()
         for name in due:
             flight, leading = self.reading.flights.join(self.wanted[name].key)
@@ -141,10 +144,10 @@ class LoadingMany:
         finally:
             self._land(list(ours), ours, {})
 
-    # Values that another caller of this process is loading.
+    # Following: values that another caller in this process is loading.
 
     def _follow(self, others: Mapping[Any, tuple[Flight, int]]) -> Steps[None]:
-        """Wait for them; those that are not found then have to be looked for again."""
+        """Wait for other callers' loads. Values that are still missing afterwards must be read again."""
         keys = {one.key for one in self.wanted.values()}
         patience_ms = 2 * next(iter(self.wanted.values())).policy.load_timeout_ms
         until_ms = self.reading.monotonic_ms() + patience_ms
@@ -155,20 +158,20 @@ class LoadingMany:
             if landed is not None:
                 if landed.error is not None and landed.together and landed.together <= keys:
                     raise landed.error
-                # The value may be from before a change that was made before this call.
+                # The loaded value may predate a write that completed before this call started.
                 if name in self._waited or (looks < flight.looks and not landed.overtaken):
                     self._take(name, landed)
             self._waited.add(name)
 
-    # Values that this caller gets for all others of this process.
+    # Leading: values that this caller fetches on behalf of all callers in this process.
 
     def _lead(self, ours: dict[Any, Flight], alone: list[Any], seen: Mapping[Any, Seen]) -> Steps[None]:
-        """Load them, or wait for other processes that do.
+        """Load the values, or wait for the other processes that are loading them.
 
         Args:
-            ours: The values; emptied.
-            alone: Further ones that are loaded for this caller only.
-            seen: What was stored under their keys.
+            ours: The flights that this caller leads. Emptied as they complete.
+            alone: Additional values, loaded for this caller only.
+            seen: The result of the last read of each key.
         """
         began_ms = self.reading.monotonic_ms()
         try:
@@ -180,7 +183,7 @@ class LoadingMany:
                     alone = []
                 if not ours:
                     return
-                # The longer it takes, the less a little more matters; but patience ends on time.
+                # Back off in proportion to the time already waited, but do not sleep past the deadline.
                 waited_ms = self.reading.monotonic_ms() - began_ms
                 left_ms = 2 * self.wanted[next(iter(ours))].policy.load_timeout_ms - waited_ms
                 pause_ms = PAUSE_MIN_MS + waited_ms // 5
@@ -203,9 +206,9 @@ class LoadingMany:
     def _claim(
         self, names: Iterable[Any], seen: Mapping[Any, Seen], began_ms: int
     ) -> Steps[tuple[bytes, dict[Any, Claim] | None]]:
-        """Take load locks, where no other process has one; None if the cluster takes none.
+        """Acquire the load locks that no other process holds.
 
-        Returns the list of the values' tags as well.
+        Return the encoded tag versions and the claims. The claims are None if the cluster is unavailable.
         """
         locks, claims = self.reading.load_locks, dict[Any, Claim]()
         there = {name: seen[name] for name in names if name in seen}
@@ -219,11 +222,11 @@ class LoadingMany:
             for name, one in there.items():
                 key = self.wanted[name].key
                 if one.load_lock is not None and self.reading.grants.withdraw(one.load_lock.raw):
-                    dead.add(key)  # granted to a caller of this process, who waits for us
+                    dead.add(key)  # granted to a caller in this process that is waiting for this one
                 if one.load_lock is None or key in dead:
                     claims[name] = locks.new(key)
                 if one.load_lock is not None and key in dead and one.raw is not None:
-                    claims[name].raw = one.raw + claims[name].token  # its owner may still finish
+                    claims[name].raw = one.raw + claims[name].token  # the previous holder may still finish
             if not claims:
                 return b"", {}
             tags = yield from first.tags.ensured(first.policy.ttl_ms + first.policy.stale_ms)
@@ -239,7 +242,7 @@ class LoadingMany:
     def _load(
         self, names: Sequence[Any], ours: dict[Any, Flight], claims: dict[Any, Claim], tags: bytes
     ) -> Steps[None]:
-        """Call the loader, store what it returns, and pass it on to those who wait."""
+        """Call the loader, store its results and pass them to the waiters."""
         first, comparing = self.wanted[names[0]], self.reading.load_locks.comparing
         flights = {name: ours[name] for name in names if name in ours}
 
@@ -282,7 +285,7 @@ class LoadingMany:
     def _sealed(
         self, name: Any, loaded: Mapping[Any, Any], started_us: int, tags: bytes
     ) -> tuple[Sealed, int]:
-        """What is stored for a name, and for how long; 0: not at all."""
+        """Return the encoded value for ``name`` and its TTL. A TTL of 0 means that it is not stored."""
         wanted = self.wanted[name]
         if name in loaded:
             sealed, fresh_ms = self.reading.sealed(wanted, loaded[name], started_us, tags)
@@ -302,8 +305,10 @@ class LoadingMany:
     def _finish(
         self, claims: Mapping[Any, Claim], swaps: Mapping[Any, Swap], tags: bytes = b""
     ) -> Steps[set[Any]]:
-        """Store values in place of our load locks, and delete the other locks; returns the names whose values
-        were deleted or invalidated meanwhile."""
+        """Replace the load locks in ``swaps`` with their values, and delete the locks in ``claims``.
+
+        Return the identifiers of the values that were deleted or invalidated during the load.
+        """
         changes = {**swaps, **{name: Swap(one.key, one.raw) for name, one in claims.items()}}
         try:
             made = yield from self.reading.load_locks.comparing.swap_many([*changes.values()], closing=True)

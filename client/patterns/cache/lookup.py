@@ -1,4 +1,4 @@
-"""Reads cached values: whether one can be used, and what to do if the cluster does not answer."""
+"""The cache's read path: decides whether a stored value is usable, and handles cluster outages."""
 
 from __future__ import annotations
 
@@ -34,19 +34,19 @@ from pycluster.client.routing.circuit_breaker import CircuitBreaker, is_outage
 log = logging.getLogger(__name__)
 
 EARLY_COSTS: Final = 5
-"""Nearly all early refreshes happen within this many times the duration of a load."""
+"""Nearly all early refreshes happen within this multiple of the load duration before expiry."""
 
 
 @attrs.define(eq=False)
 class Wanted:
-    """What a caller asks for.
+    """A request for one cached value.
 
     Attributes:
-        key: The value's key.
+        key: The value's full key.
         tags: Tags that must not have been invalidated.
-        policy: How the value is kept.
-        shaping: Finds out the type that it is made of, if the serializer does not know it; called only if
-            that matters.
+        policy: The expiry and refresh policy.
+        shaping: Returns the value's shape if the serializer does not support its type natively. Called only
+            when needed.
     """
 
     key: str
@@ -57,13 +57,13 @@ class Wanted:
 
 @attrs.define(eq=False)
 class Seen:
-    """What was stored under a key: a usable value, a load lock, something to be replaced, or nothing.
+    """The result of reading a key: a usable value, a load lock, unusable data to be replaced, or nothing.
 
     Attributes:
-        raw: The bytes.
-        entry: The value.
-        load_lock: The lock of a caller who is loading it.
-        is_granted: This very read has stored that lock, which has to be withdrawn from the grants.
+        raw: The stored bytes.
+        entry: The usable value, if any.
+        load_lock: The lock of the caller that is loading the value, if any.
+        is_granted: Whether this read stored the lock, which must then be withdrawn from the grants.
     """
 
     raw: bytes | None = None
@@ -74,7 +74,7 @@ class Seen:
 
 @attrs.define(eq=False)
 class Result:
-    """A value, or the loader's error that says that there is none."""
+    """A value, or the loader's exception that signals a nonexistent value."""
 
     value: Any = None
     error: Exception | None = None
@@ -87,12 +87,12 @@ class Result:
 
 
 class Lookup:
-    """The steps that read a cache.
+    """The steps for reading from a cache.
 
     Args:
-        values: How values are stored.
-        breaker: Knows whether it is worth asking the cluster.
-        now_ms: Returns the time since 1970.
+        values: Encodes and decodes stored values.
+        breaker: The circuit breaker that tracks cluster outages.
+        now_ms: Returns the Unix time.
         monotonic_ms: The monotonic clock.
     """
 
@@ -108,7 +108,7 @@ class Lookup:
         self.grants = Grants(monotonic_ms)
 
     def copying(self, wanted: Wanted) -> Decode:
-        """How a near cache decodes the value from those of its key and its tags."""
+        """Return the function with which a near cache decodes the value from its key and its tag keys."""
 
         def decode(values: Sequence[Any]) -> tuple[Callable[[], Any], int] | None:
             raw, *versions = (None if value is None else encode(value) for value in values)
@@ -117,8 +117,7 @@ class Lookup:
                 return None
             if found.tags != wanted.tags.listed(versions):
                 return None
-            # Shortly before its end, the value is read from the server again, so that a caller refreshes it
-            # early.
+            # Expire the local copy early, so that reads reach the server in time to trigger an early refresh.
             early_ms = round(EARLY_COSTS * wanted.policy.early * found.cost_us / 1_000)
             good_ms = found.fresh_until_ms - self._now_ms() - max(wanted.policy.ahead_ms, early_ms)
             return (functools.partial(self._value, found, wanted), good_ms) if good_ms > 0 else None
@@ -126,8 +125,10 @@ class Lookup:
         return decode
 
     def _seen(self, wanted: Wanted, locking: bool = False) -> Steps[Seen | None]:
-        """What is stored under the key; None if the cluster does not answer. With ``locking``, a server that
-        can stores a load lock where there is nothing."""
+        """Read the key. Return None if the cluster is unavailable.
+
+        With ``locking``, a server that supports GETORLOCK stores a load lock if the key is missing.
+        """
         if self._breaker.is_open and not (yield from self.is_there(wanted.key)):
             return None
         try:
@@ -137,11 +138,11 @@ class Lookup:
             return None
 
     def is_there(self, key: str) -> Steps[bool]:
-        """Whether it is worth asking the cluster for a key."""
+        """Return whether the circuit breaker allows a request for ``key``."""
         return not self._breaker.is_open or (yield from is_there(self._breaker, key))
 
     def _look(self, wanted: Wanted, locking: bool) -> Steps[Seen | None]:
-        """What is stored under the key; None if nothing of ours may be."""
+        """Read the key. Return None if the cache must not write to it."""
         valid: bytes | None = b""
         lock = self.grants.offer() if locking else None
         reading = read("GET", wanted.key) if lock is None else read("GETORLOCK", wanted.key, lock, GRANT_MS)
@@ -160,22 +161,23 @@ class Lookup:
             if not is_refusal(exc):
                 raise
             seen = yield from self._look(wanted, locking=False)
-            self.grants.are_given = False  # only now: an error that GET gets too is not about the command
+            # set only now: if GET had failed too, the error was not specific to GETORLOCK
+            self.grants.are_given = False
             return seen
         if lock is not None:
-            if type(raw) is int or raw == lock:  # the latter if the command was repeated for a lost reply
+            if type(raw) is int or raw == lock:  # `raw == lock` if the command was retried after a lost reply
                 return Seen(lock, load_lock=LoadLock.of(lock), is_granted=True)
             self.grants.withdraw(lock)
         return (yield from self._meaning(wanted, raw, valid))
 
     def look_many(self, wanted: Sequence[Wanted]) -> Steps[list[Seen | None]]:
-        """Read many keys with the same tags at once, as :meth:`_look` does."""
+        """Read several keys that share the same tags in one round trip, like :meth:`_look`."""
         tags = wanted[0].tags.reading()
         replies = yield AskAll([*tags, *(read("GET", one.key) for one in wanted)], any_order=True)
         valid = wanted[0].tags.listed(replies[: len(tags)])
         seen: list[Seen | None] = []
         for one, raw in zip(wanted, replies[len(tags) :], strict=True):
-            if isinstance(raw, WrongTypeError):  # somebody's list or hash, which stays
+            if isinstance(raw, WrongTypeError):  # the key holds another data type; leave it untouched
                 self.survive(raw, one.key)
                 seen.append(None)
                 continue
@@ -185,7 +187,7 @@ class Lookup:
         return seen
 
     def _meaning(self, wanted: Wanted, raw: bytes | None, valid: bytes | None) -> Steps[Seen | None]:
-        """Interpret the bytes ``raw`` under the key; see :meth:`_look`."""
+        """Interpret the bytes ``raw`` stored under the key. See :meth:`_look`."""
         if raw is None:
             return Seen()
         try:
@@ -203,7 +205,7 @@ class Lookup:
         return Seen(raw)
 
     def result(self, entry: Entry, wanted: Wanted) -> Result | None:
-        """The caller's result for a stored value; None if it cannot be read."""
+        """Decode a stored entry into the caller's result. Return None if it is unreadable."""
         try:
             value = self._value(entry, wanted)
             if not entry.flags & ERROR:
@@ -216,7 +218,7 @@ class Lookup:
             return None
 
     def is_left_out(self, entry: Entry) -> bool:
-        """Whether the entry says that a loader of many values has left this one out."""
+        """Return whether the entry records that a batch loader omitted this key."""
         try:
             return bool(entry.flags & ERROR) and self.values.decoded(entry) == LEFT_OUT
         except UnreadableValueError:
@@ -228,7 +230,10 @@ class Lookup:
         return value if shape is None else shape.built(value)
 
     def survive(self, error: ClusterError, key: str) -> None:
-        """Go on without the cluster; raises errors of the call itself or of its rights."""
+        """Handle a cluster error so that the caller can bypass the cache.
+
+        Usage, authentication, permission and pattern errors are re-raised.
+        """
         if isinstance(error, (UsageError, AuthenticationError, NoPermissionError, PatternError)):
             raise error
         if is_outage(error):

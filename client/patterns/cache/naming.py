@@ -1,4 +1,4 @@
-"""Makes texts that are the same for equal values in every process, for the keys of cached results."""
+"""Stable string representations for cache keys: equal values give the same string in every process."""
 
 from __future__ import annotations
 
@@ -27,14 +27,15 @@ _BASES: Final = (str, bytes, bool, int, float)
 
 
 def text_of(value: Any) -> str | None:
-    """The text for a plain value or a collection of plain values, or None if it has none."""
+    """Return the stable string for a primitive value or a collection of them, or None if there is none."""
     return _text(value, text_of)
 
 
 def argument_text(value: Any) -> str | None:
-    """:func:`text_of` for an argument of a call, which may also contain value objects.
+    """Like :func:`text_of`, but for a call argument, which may also contain value objects.
 
-    Function names do not use this: a value object in a closure may be mutable state, such as settings.
+    Function names do not use this, because a value object in a closure may be mutable state, such as
+    settings.
     """
     fields = _fields_of(value)
     if fields is None:
@@ -42,13 +43,15 @@ def argument_text(value: Any) -> str | None:
     text = argument_text(fields)
     if text is None:
         return None
-    # Hashed, because fields may hold secrets and anybody who may list keys can read them.
+    # Hashed, because fields may hold secrets that any user allowed to list keys could read.
     digest = hashlib.blake2b(text.encode("utf-8", "surrogateescape"), digest_size=20).hexdigest()
     return f"{type(value).__module__}.{type(value).__qualname__}({digest})"
 
 
 def _fields_of(value: Any) -> Any:
-    """The state of a pydantic model, or of a dataclass or attrs instance that is hashed by value; or None."""
+    """Return the state of a pydantic model, or of a dataclass or attrs instance hashed by value. Otherwise
+    None.
+    """
     kind: Any = type(value)
     if isinstance(value, (*_TEXTUAL, *_BASES, list, tuple, set, frozenset, dict)):
         return None
@@ -88,21 +91,21 @@ def _joined(
 
 @attrs.define
 class FunctionName:
-    """The name of a function's results, the same in every process.
+    """The name that identifies a function in cache keys. It is the same in every process.
 
-    Functions that another function makes, and lambdas, have the same name. So the values that they were made
-    with belong to the name, and for a lambda also its code.
+    Closures and lambdas share their qualified names, so the name also includes their captured values and, for
+    a lambda, a digest of its code.
 
     Attributes:
         text: The name.
-        unnamed: What belongs to it and has no text, such as the object of a method: only a key says what
-            counts.
-        around: Variables around it whose values have no text, such as a connection, and those values.
-        source: The position in the source; two functions of one name in one file would share their results.
-        loaded: The names and the spec of its module. One of them is another after a reload, or when a script
-            runs again, and then all functions are defined anew.
-        inner: The function itself, without the wrappers that ``functools.wraps`` has given its name.
-        wrappers: The names of these wrappers, from the outermost.
+        unnamed: Bound values without a stable representation, such as a method's receiver. These require an
+            explicit key.
+        around: Closure variables without a stable representation, such as a connection, and their values.
+        source: The file and line of the definition, to detect two functions of the same name in one file.
+        loaded: The module's globals and spec. One of them changes when the module is reloaded or a script is
+            rerun, which redefines all its functions.
+        inner: The underlying function, without its ``functools.wraps`` wrappers.
+        wrappers: The names of those wrappers, outermost first.
     """
 
     text: str
@@ -115,7 +118,7 @@ class FunctionName:
 
     @classmethod
     def of(cls, function: Callable[..., Any]) -> FunctionName:
-        """Make the name of a function, or of another object that can be called."""
+        """Derive the name of a function or other callable."""
         if isinstance(function, functools.partial):
             name = cls.of(function.func)
             for position, value in enumerate(function.args):
@@ -124,7 +127,8 @@ class FunctionName:
         if isinstance(function, types.MethodType):
             name, owner = cls.of(function.__func__), function.__self__
             whole = f"{owner.__module__}.{owner.__qualname__}" if isinstance(owner, type) else "<object>"
-            if "<" in whole or name.text != f"{whole}.{function.__name__}":  # otherwise the name says it
+            # else the name already identifies the class
+            if "<" in whole or name.text != f"{whole}.{function.__name__}":
                 name._add("self", owner)
             return name
         try:
@@ -146,7 +150,7 @@ class FunctionName:
         elif not isinstance(
             owner := getattr(function, "__self__", None), (types.ModuleType, type, type(None))
         ):
-            name._add("self", owner)  # a method that is written in C
+            name._add("self", owner)  # a method implemented in C
         return name
 
     def _add_surroundings(self, function: types.FunctionType) -> None:
@@ -155,16 +159,16 @@ class FunctionName:
         for variable, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
             try:
                 self._add(variable, cell.cell_contents, is_around=True)
-            except ValueError:  # it gets its value later, as in a function that calls itself
+            except ValueError:  # the cell is still empty, as in a recursive closure
                 continue
 
     def _add(self, variable: str, value: Any, *, is_around: bool = False) -> None:
-        """Add a value to the name. Empty collections say nothing, as they may be filled later."""
+        """Add a value to the name. Empty collections are skipped, because they may be filled later."""
         if isinstance(value, (list, dict, set)) and not value:
             return
         if isinstance(value, types.ModuleType):
             text: str | None = value.__name__
-        elif isinstance(value, type):  # an object that a function made may differ each time
+        elif isinstance(value, type):  # a class defined inside a function may differ on each call
             text = None if "<" in value.__qualname__ else f"{value.__module__}.{value.__qualname__}"
         elif callable(value) and (hasattr(value, "__qualname__") or isinstance(value, functools.partial)):
             inner = FunctionName.of(value)
@@ -185,7 +189,7 @@ class FunctionName:
 
 
 def _unwrapped(function: Any) -> tuple[Any, tuple[str, ...]]:
-    """A function without its wrappers, and a text for each of them that has what it was made with."""
+    """Return the underlying function, and a description of each wrapper including its captured values."""
     wrappers = []
     while isinstance(function, types.FunctionType) and hasattr(function, "__wrapped__"):
         cells = zip(function.__code__.co_freevars, function.__closure__ or (), strict=True)
@@ -198,12 +202,12 @@ def _unwrapped(function: Any) -> tuple[Any, tuple[str, ...]]:
 def _text_in(cell: types.CellType) -> str | None:
     try:
         return text_of(cell.cell_contents)
-    except ValueError:  # it has no value yet
+    except ValueError:  # the cell is still empty
         return None
 
 
 def _digest(code: types.CodeType) -> str:
-    """A digest of a function's code; the same for one version of Python and one source."""
+    """Return a digest of a function's code, which is stable for a given source and Python version."""
     hashed = hashlib.blake2b(digest_size=6)
 
     def add(part: types.CodeType) -> None:
@@ -211,7 +215,7 @@ def _digest(code: types.CodeType) -> str:
         for one in part.co_consts:
             if isinstance(one, types.CodeType):
                 add(one)
-            else:  # the order of a set differs between processes
+            else:  # set order differs between processes
                 hashed.update(str(text_of(one) if isinstance(one, frozenset) else repr(one)).encode())
 
     add(code)
@@ -220,7 +224,9 @@ def _digest(code: types.CodeType) -> str:
 
 @attrs.frozen
 class _Known:
-    """What tells a function from others of its name; of the objects around it only who they are."""
+    """The properties that distinguish functions of the same name. Captured objects are compared by
+    identity.
+    """
 
     source: tuple[str, int] | None
     loaded: tuple[Any, Any]
@@ -229,7 +235,10 @@ class _Known:
     wrappers: tuple[str, ...]
 
     def difference(self, other: _Known) -> str:
-        """In what they differ; empty: in nothing, or one was defined again, as in a notebook."""
+        """Describe how the two functions differ. Return "" if they do not, or if one redefines the other.
+
+        Redefinition is common in notebooks.
+        """
         if self.inner is other.inner is not None and self.wrappers != other.wrappers:
             return "what wraps them"
         if self.source is None or other.source is None or self.source[0] != other.source[0]:
@@ -242,14 +251,14 @@ class _Known:
 
 
 class KnownNames:
-    """The functions of one cache, none of which may get the results of another."""
+    """A registry of one cache's functions that detects key collisions between them."""
 
     def __init__(self) -> None:
         self._known: dict[str, _Known] = {}
         self._templates: dict[str, str] = {}
 
     def add(self, name: FunctionName) -> None:
-        """Add a function; raises UsageError if its results would be mixed up with those of another."""
+        """Register a function. Raises UsageError if its keys would collide with another function's."""
         around = {variable: id(value) for variable, value in name.around.items()}
         known = _Known(name.source, name.loaded, around, name.inner, name.wrappers)
         if differing := self._known.get(name.text, known).difference(known):
@@ -260,11 +269,11 @@ class KnownNames:
         self._known[name.text] = known
 
     def add_template(self, template: str, function: str) -> None:
-        """Add a function with a key of its own; a warning names another one that has the same.
+        """Register a function with an explicit key template, and warn if another function uses the same one.
 
-        They may share their results on purpose, so that is no error.
+        This is not an error, because the functions may share their results on purpose.
         """
-        function = function.partition("[")[0]  # without what it was made with
+        function = function.partition("[")[0]  # strip the captured values
         other = self._templates.setdefault(re.sub(r"{[^{}]*}", "{}", template), function)
         if other != function:
             log.warning(

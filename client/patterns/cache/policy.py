@@ -1,4 +1,4 @@
-"""How long a value is kept, and when it is loaded again."""
+"""The cache policy: how long a value is kept and when it is refreshed."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pycluster.client.patterns.values.envelope import Entry
 
 
 class PolicySettings(TypedDict, total=False):
-    """The keyword arguments of a policy, for type checkers; :class:`Policy` explains them."""
+    """The policy keyword arguments, for type checkers. See :class:`Policy` for their meaning."""
 
     stale: Duration
     absent_ttl: Duration | None
@@ -27,31 +27,31 @@ class PolicySettings(TypedDict, total=False):
 
 EARLY_DEFAULT: Final = 1.0
 LOAD_TIMEOUT_DEFAULT_S: Final = 10.0
-# -log of the smallest number that a random float can be is below this.
+# Upper bound of -log(x) for the smallest possible random float x.
 _LOG_MAX: Final = 37
 
 
 @attrs.frozen(kw_only=True)
 class Policy:
-    """All times in milliseconds, checked.
+    """A validated cache policy. All durations are in milliseconds.
 
     Attributes:
-        ttl_ms: How long a value is fresh.
-        stale_ms: ``stale``: how much longer it is still returned, while one caller loads it again.
-        absent_ttl_ms: ``absent_ttl``: how long None is fresh, and an absent error; by default like any value.
-        left_out_ms: How long it is remembered that a loader of many values has left one out: ``absent_ttl``,
-            if that was given.
-        absent_errors: Exceptions of the loader that mean that there is nothing. They are cached like None,
-            and raised again, as are those of subclasses.
-        early: How eagerly callers load a value again before its end, so that it does not expire for many at
-            once;
-            0: not at all. The longer loading takes, the earlier they begin (XFetch).
-        ahead_ms: ``refresh_ahead``: if a value is read this shortly before its end, it is loaded again.
-        load_timeout_ms: ``load_timeout``: callers who have waited twice as long for another one who loads
-            load the
-            value themselves.
-        keep: Decides for a value how long it is fresh; True: as long as others; False: it is not stored.
-        cancel_after_ms: How long an async loader may take, if a ``load_timeout`` was given.
+        ttl_ms: How long a value stays fresh.
+        stale_ms: ``stale``: how long an expired value is still served while one caller refreshes it
+            (stale-while-revalidate).
+        absent_ttl_ms: ``absent_ttl``: how long None or one of the ``absent_errors`` stays fresh. Defaults to
+            ``ttl``.
+        left_out_ms: How long to cache that a batch loader omitted a key: ``absent_ttl`` if set, otherwise 0.
+        absent_errors: Loader exceptions (including subclasses) that mean the value does not exist. They are
+            cached like None and re-raised.
+        early: How eagerly a value is refreshed before it expires, to prevent a stampede (XFetch). Slower
+            loads are refreshed earlier. 0 disables early refresh.
+        ahead_ms: ``refresh_ahead``: a read within this time before expiry triggers a refresh.
+        load_timeout_ms: ``load_timeout``: a caller that has waited twice this long for another caller's load
+            loads the value itself.
+        keep: Returns the TTL for a given value, True for the default TTL, or False to skip caching it.
+        cancel_after_ms: How long an async loader may run before it is cancelled. Set only if ``load_timeout``
+            was given.
     """
 
     ttl_ms: int
@@ -78,7 +78,7 @@ class Policy:
         load_timeout: Duration | None = None,
         keep: Callable[[Any], Duration | bool] | None = None,
     ) -> Policy:
-        """Make a policy from a caller's arguments; raises UsageError."""
+        """Validate the caller's arguments and build a policy. Raises UsageError."""
         if callable(ttl):
             raise UsageError("say how long results are good: @cache.cached(ttl=60)")
         ttl_ms = milliseconds(ttl, "ttl")
@@ -103,19 +103,19 @@ class Policy:
         )
 
     def fresh_ms(self, value: Any) -> int:
-        """How long this value is fresh; 0: it should not be stored."""
+        """Return how long ``value`` stays fresh, or 0 if it should not be cached."""
         kept = True if self.keep is None else self.keep(value)
         if isinstance(kept, bool):
             return self.ttl_ms if kept else 0
         return milliseconds(kept, "what keep returned", zero=True)
 
     def wants_refresh(self, entry: Entry, now_ms: int, random_share: float) -> bool:
-        """Whether this caller should refresh a value that can still be used.
+        """Return whether this caller should refresh a value that is still usable.
 
         Args:
-            entry: The value.
-            now_ms: The time since 1970.
-            random_share: A random number from 0 to 1, another one each time.
+            entry: The cached value.
+            now_ms: The Unix time.
+            random_share: A new random number between 0 and 1 for each call.
 
         Source: Vattani, Chierichetti, Lowenstein, "Optimal Probabilistic Cache Stampede Prevention".
         """
@@ -123,12 +123,12 @@ class Policy:
         if left_ms <= self.ahead_ms:
             return True
         reach_ms = self.early * entry.cost_us / 1_000
-        # Far from the end no random number leads to a refresh, so most reads need no logarithm.
+        # Far from expiry, no random number can trigger a refresh, so most reads skip the logarithm.
         return left_ms < reach_ms * _LOG_MAX and left_ms <= reach_ms * -math.log(1.0 - random_share)
 
 
 def _classes(errors: type[Exception] | Iterable[type[Exception]]) -> tuple[type[Exception], ...]:
-    """One class or several; raises UsageError for anything else."""
+    """Normalize one or more exception classes to a tuple. Raises UsageError for anything else."""
     given = errors if isinstance(errors, Iterable) and not isinstance(errors, (str, type)) else (errors,)
     classes: tuple[Any, ...] = tuple(given)
     for one in classes:

@@ -1,10 +1,10 @@
-"""Reads through the cache: returns the value, or has one caller at a time load it.
+"""Read-through caching: returns the cached value, or lets one caller at a time load it.
 
-Everything that processes have to agree on is stored under the value's own key. A caller who finds nothing
-there stores a load lock, and loads; the others wait until that is over
-(:mod:`~pycluster.client.patterns.cache.load_locks`). A value replaces the lock only while that is still
-there. So a key that is deleted while it is being loaded stays deleted, as the loaded value may be older than
-that. A caller who refreshes a value that is still valid first makes it look fresh to others.
+All state that processes coordinate on is stored under the value's own key. A caller that misses stores a load
+lock and calls the loader, while other callers wait (:mod:`~pycluster.client.patterns.cache.load_locks`). The
+value is stored only if the lock is still in place. A key deleted during a load therefore stays deleted,
+because the loaded value may predate the deletion. A caller that refreshes a usable value first marks it as
+fresh, so that other callers do not refresh it too.
 """
 
 from __future__ import annotations
@@ -33,19 +33,18 @@ from pycluster.runtime import clock
 log = logging.getLogger(__name__)
 
 BLOCKED_MAX: Final = 8
-"""How many connections may wait for other processes."""
+"""Maximum number of connections that may block waiting for other processes."""
 
 
 class Patience(TypedDict):
-    """How callers may wait for other processes."""
+    """Limits on how callers wait for other processes."""
 
     wait_slice_s: float
     blocked_max: int
 
 
 def patience(options: ClientOptions) -> Patience:
-    """The values that suit a client: commands always find a connection, and waiting ends before their time
-    limit."""
+    """Derive wait limits that leave connections for other commands and stay within the command timeout."""
     return {
         "wait_slice_s": min(1.0, options.timeout_s / 2),
         "blocked_max": min(BLOCKED_MAX, options.pool_size_max // 4),
@@ -53,17 +52,17 @@ def patience(options: ClientOptions) -> Patience:
 
 
 class ReadThrough(Lookup):
-    """The steps of one cache; threads and tasks share it.
+    """The read-through steps of one cache, shared by threads and tasks.
 
     Args:
-        values: How values are stored.
-        breaker: Knows whether it is worth asking the cluster.
-        event: Makes events that callers of this process wait for.
-        wait_slice_s: How long one command may wait for another process.
-        blocked_max: How many callers may wait by a command at a time; further ones check from time to time.
-        now_ms: Returns the time since 1970.
+        values: Encodes and decodes stored values.
+        breaker: The circuit breaker that tracks cluster outages.
+        event: Creates the events that callers in this process wait on.
+        wait_slice_s: How long one blocking command may wait for another process.
+        blocked_max: How many callers may wait in a blocking command at once. Additional callers poll.
+        now_ms: Returns the Unix time.
         monotonic_ms: The monotonic clock.
-        random_share: Returns a random number from 0 up to 1.
+        random_share: Returns a random number in [0, 1).
     """
 
     def __init__(
@@ -86,22 +85,22 @@ class ReadThrough(Lookup):
         _caches.add(self)
 
     def reset_after_fork(self) -> None:
-        """In a forked child: forget the loads of the parent's threads."""
+        """Discard the parent's in-progress loads in a forked child."""
         self.flights.forget()
         self._shared_reads.forget()
         self.grants.forget()
         self.load_locks.reset_after_fork()
 
     def fetch(self, wanted: Wanted) -> Steps[Any]:
-        """The value, from the cache or from the loader.
+        """Return the value from the cache, or from the loader on a miss.
 
         Raises:
-            LoadTimeoutError: another caller loads it, and does not finish.
-            SerializationError: the loaded value cannot be stored.
-            Exception: what the loader raised.
+            LoadTimeoutError: timed out waiting for another caller to load the value.
+            SerializationError: the loaded value cannot be serialized.
+            Exception: any exception that the loader raises.
         """
         name = f"{wanted.key} {wanted.tags.names}" if wanted.tags.names else wanted.key
-        # A caller who would join a load has no use for a lock.
+        # Request a lock only if there is no in-progress load to join.
         seen = yield from self._shared_reads.look(
             name, lambda: self._seen(wanted, wanted.key not in self.flights)
         )
@@ -127,7 +126,7 @@ class ReadThrough(Lookup):
     # Loading a missing value.
 
     def _load(self, wanted: Wanted, seen: Seen | None) -> Steps[Any]:
-        """The value that this caller, or another one of this process, gets or loads."""
+        """Return the value, either as the single-flight leader or by waiting for this process's leader."""
         patience_ms = 2 * wanted.policy.load_timeout_ms
         began_after_us = False
         while True:
@@ -146,7 +145,7 @@ class ReadThrough(Lookup):
             if not (yield WaitFor(flight.ended, patience_ms)):
                 raise LoadTimeoutError(wanted.key, patience_ms / 1_000)
             landed = flight.landed
-            # The other caller's value may be from before a change that was made before this call.
+            # The leader's value may predate a write that completed before this call started.
             recent = landed is not None and not landed.overtaken and looks < flight.looks
             if landed is not None and landed.error is not None and not landed.together:
                 raise landed.error
@@ -163,8 +162,7 @@ class ReadThrough(Lookup):
                 seen = Seen(seen.raw)
 
     def _lead(self, wanted: Wanted, seen: Seen | None, flight: Flight) -> Steps[tuple[Result, Landed]]:
-        """The value for all callers of this process: from another process that is loading it, or loaded
-        here."""
+        """Get the value for all callers in this process: wait for another process's load, or load it here."""
         new = self.load_locks.new(wanted.key)
         until_ms = self.monotonic_ms() + 2 * wanted.policy.load_timeout_ms
         while seen is not None:
@@ -188,20 +186,23 @@ class ReadThrough(Lookup):
             elif seen.load_lock is not None:
                 heard = yield from self._wait_for(wanted.key, seen.load_lock, wait_ms)
                 if isinstance(heard, LoadFailedError):
-                    break  # one after the other, all would fail too late
+                    break  # load without the lock: taking turns would delay every caller's failure
                 if isinstance(heard, Exception):
                     raise heard
                 if heard is not None and (result := self.result(heard, wanted)) is not None:
                     return result, Landed(
                         heard, overtaken=True
-                    )  # callers who came later may need a newer one
+                    )  # callers that joined later may need a newer value
             flight.looks += 1
             seen = yield from self._seen(wanted)
         return (yield from self._load_and_store(wanted, None, flight))
 
     def _wait_ms(self, claim: Claim, seen: Seen, until_ms: int) -> Steps[int]:
-        """How long to wait at most before looking again. 0: load, as nobody else does, or that process has
-        died, or we have waited for long enough."""
+        """Return the maximum time to wait before reading the key again.
+
+        Return 0 if the caller should load now: no other process is loading, the lock's holder is dead, or the
+        wait has timed out.
+        """
         if seen.load_lock is None or seen.raw is None or claim.is_ours(seen.raw):
             return 0
         if self.monotonic_ms() >= until_ms:
@@ -214,18 +215,19 @@ class ReadThrough(Lookup):
         return max(0, min(life_ms, until_ms - self.monotonic_ms()))
 
     def _claim(self, claim: Claim, seen: Seen) -> Steps[bool]:
-        """Store our load lock where we have looked; False if something else is there by now."""
-        if seen.raw is not None and claim.is_ours(seen.raw):  # granted, or only the reply was lost
+        """Store the load lock in place of ``seen``. Return False if the key has changed in the meantime."""
+        # granted by the read, or stored by an attempt whose reply was lost
+        if seen.raw is not None and claim.is_ours(seen.raw):
             claim.raw = seen.raw
             return True
         try:
             return (yield from self.load_locks.claim(claim, seen.raw, join=seen.load_lock is not None))
         except ClusterError as exc:
             self.survive(exc, claim.key)
-            return True  # the cluster is away, so nobody else can object
+            return True  # the cluster is unavailable, so load without coordination
 
     def _wait_for(self, key: str, load_lock: LoadLock, wait_ms: int) -> Steps[Entry | Exception | None]:
-        """Wait until another process has loaded the value, or for a while; see :meth:`LoadLocks.wait`."""
+        """Wait a limited time for another process to load the value. See :meth:`LoadLocks.wait`."""
         try:
             return (yield from self.load_locks.wait(key, load_lock, wait_ms))
         except ClusterError as exc:
@@ -237,7 +239,9 @@ class ReadThrough(Lookup):
     def _load_and_store(
         self, wanted: Wanted, claim: Claim | None, flight: Flight
     ) -> Steps[tuple[Result, Landed]]:
-        """Call the loader, and store its value in place of our lock; None: do not store it."""
+        """Call the loader and replace the claim with its value. If ``claim`` is None, the value is not
+        stored.
+        """
         policy, tags = wanted.policy, b""
         if claim is not None and wanted.tags.names:
             try:
@@ -261,7 +265,7 @@ class ReadThrough(Lookup):
         flight.looks += 1
         if claim is None:
             return result, Landed(sealed.entry)
-        if not fresh_ms:  # neither this value nor the old one is kept; but those who wait for it may have it
+        if not fresh_ms:  # cache neither this value nor the old one, but pass this one to the waiters
             yield from self._give_up(claim, NOTHING if sealed.parts else sealed.head)
             return result, Landed(sealed.entry)
         stored = yield from self._store(wanted, claim, sealed, fresh_ms + policy.stale_ms)
@@ -270,14 +274,16 @@ class ReadThrough(Lookup):
     def sealed(
         self, wanted: Wanted, value: Any, started_us: int, tags: bytes, flags: int = 0
     ) -> tuple[Sealed, int]:
-        """The loaded value, ready to be stored, and how long it is fresh; 0: it should not be stored."""
+        """Encode a loaded value. Return it with its freshness period, which is 0 if it should not be
+        cached.
+        """
         policy = wanted.policy
         fresh_ms = policy.absent_ttl_ms if value is None or flags else policy.fresh_ms(value)
         plain, odd = value, None
         if not flags and (shape := wanted.shaping()) is not None:
             try:
                 plain, flags = shape.stored(value), SHAPED
-            except SerializationError as exc:  # perhaps the serializer knows it as it is
+            except SerializationError as exc:  # the serializer may still support the value natively
                 odd = exc
         try:
             sealed = self.values.sealed(
@@ -294,7 +300,7 @@ class ReadThrough(Lookup):
         return sealed, fresh_ms
 
     def _store(self, wanted: Wanted, claim: Claim, sealed: Sealed, ttl_ms: int) -> Steps[bool]:
-        """Store the value; False if it was overtaken by a deletion or an invalidation."""
+        """Store the value. Return False if the key was deleted or invalidated during the load."""
         try:
             yield from self.values.store_parts(sealed, ttl_ms)
             stored, versions = yield from self.load_locks.replace(
@@ -306,7 +312,7 @@ class ReadThrough(Lookup):
             return True
 
     def _give_up(self, claim: Claim, said: bytes) -> Steps[None]:
-        """Delete our lock, and tell those who wait."""
+        """Release the load lock and notify the waiters."""
         try:
             yield from self.load_locks.give_up(claim, said)
         except ClusterError as exc:
@@ -316,14 +322,14 @@ class ReadThrough(Lookup):
                 exc,
             )
 
-    # Refreshing a value that is still valid.
+    # Refreshing a value that is still usable.
 
     def is_due(self, entry: Entry, wanted: Wanted) -> bool:
-        """Whether this caller should refresh a value."""
+        """Return whether this caller should refresh the value."""
         return wanted.policy.wants_refresh(entry, self._now_ms(), self._random_share())
 
     def _refresh(self, wanted: Wanted, seen: Seen) -> Steps[Result | None]:
-        """Refresh a value; None: use the old one."""
+        """Refresh a value. Return None if the caller should use the old value."""
         if wanted.key in self.flights:
             return None
         if (yield InBackground(lambda: self._reload(wanted, seen))):
@@ -339,12 +345,12 @@ class ReadThrough(Lookup):
             assert seen.raw is not None
             claim = yield from self.load_locks.mark(wanted.key, seen.raw, wanted.policy.load_timeout_ms)
             if claim is None:
-                return None  # another process does it, or the value is gone
+                return None  # another process is refreshing, or the value was deleted
             result, landed = yield from self._load_and_store(wanted, claim, flight)
             return result
         except Exception as exc:
-            # The value is valid until its end. It looks fresh for a moment, so that the loader is not called
-            # again at once.
+            # The old value remains usable until it expires. It stays marked as fresh for a while, so the
+            # loader is not retried immediately.
             log.warning("%s could not be loaded again, and is used as it is: %r", wanted.key, exc)
             landed = Landed(error=exc)
             return None

@@ -1,4 +1,4 @@
-"""Lets many callers of one process who read the same key at once share a few reads."""
+"""Request coalescing: concurrent readers of the same key in one process share a few reads."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pycluster.client.patterns.steps.steps import Steps, WaitFor
 R = TypeVar("R")
 
 ALONE_MAX: Final = 16
-"""How many callers read at a time by themselves; more would mostly wait for connections."""
+"""Maximum number of concurrent uncoalesced reads of a key. More would mostly wait for connections."""
 PATIENCE_MS: Final = 5_000
 
 _NOTHING: Final = object()
@@ -21,11 +21,11 @@ _NOTHING: Final = object()
 
 @attrs.define(eq=False)
 class _Look:
-    """A read that callers share.
+    """A read shared by several callers.
 
     Attributes:
-        ended: Set at the end.
-        found: The result, unless it failed.
+        ended: Set when the read finishes.
+        found: The result, unless the read failed.
     """
 
     ended: Event
@@ -33,11 +33,12 @@ class _Look:
 
 
 class SharedReads:
-    """The readers of a process, by what they read. Threads may share it: each step is a single one of a
-    dict's.
+    """The in-progress reads of a process, by name.
+
+    Thread-safe, because each step is a single atomic dict operation.
 
     Args:
-        event: Makes an event.
+        event: Creates an event.
     """
 
     def __init__(self, event: Callable[[], Event]) -> None:
@@ -46,7 +47,7 @@ class SharedReads:
         self._shared: dict[str, _Look] = {}
 
     def look(self, name: str, steps: Callable[[], Steps[R]]) -> Steps[R]:
-        """The result of the steps, or of another caller's who began after this call."""
+        """Run ``steps``, or reuse the result of an identical read that started after this call."""
         alone = self._alone.setdefault(name, [])
         if len(alone) < ALONE_MAX:
             alone.append(None)
@@ -59,7 +60,7 @@ class SharedReads:
         for is_recent in (
             False,
             True,
-        ):  # the first may have begun before a change that this caller has to see
+        ):  # the first shared read may predate a write that this caller must see
             mine = _Look(self._event())
             look = self._shared.setdefault(name, mine)
             if look is mine:
@@ -75,6 +76,6 @@ class SharedReads:
         return (yield from steps())
 
     def forget(self) -> None:
-        """In a forked child: forget the reads of the parent's threads."""
+        """Discard the parent's in-progress reads in a forked child."""
         self._alone.clear()
         self._shared.clear()

@@ -1,4 +1,4 @@
-"""Single flight: one load of a key at a time in this process. The first caller loads, and the others wait."""
+"""Single flight: one load per key at a time in this process. The first caller loads while the rest wait."""
 
 from __future__ import annotations
 
@@ -11,24 +11,22 @@ from pycluster.client.patterns.values.envelope import Entry
 
 
 class Event(Protocol):
-    """``threading.Event`` or ``anyio.Event``: set once, and waited for by many."""
+    """``threading.Event`` or ``anyio.Event``: set once, with any number of waiters."""
 
     def set(self) -> object:
-        """Wake all."""
+        """Wake all waiters."""
 
 
 @attrs.frozen(eq=False)
 class Landed:
-    """The result for callers who have waited.
+    """The outcome of a load, as passed to its waiters.
 
     Attributes:
-        entry: The value as it was stored; each caller decodes a copy of its own, as from the cache.
-        error: What the loader raised instead.
-        overtaken: The key was deleted or its tags invalidated while the value was loaded: it is too old for
-            callers
-            who came after that.
-        together: The keys of all values that a failed load of many was for: the error says nothing about one
-            of them alone.
+        entry: The encoded value. Each caller decodes its own copy, as on a cache hit.
+        error: The loader's exception, if it failed.
+        overtaken: Whether the key was deleted or its tags invalidated during the load. If so, the value is
+            too old for callers that arrived afterwards.
+        together: All keys of a failed batch load. The error does not apply to any single key on its own.
     """
 
     entry: Entry | None = None
@@ -42,11 +40,10 @@ class Flight:
     """A load in progress.
 
     Attributes:
-        ended: Set at the end.
-        looks: How often it has begun to check whether its value is still wanted. The last check is no proof
-            for
-            callers who came after it had begun.
-        landed: The result; None: the caller was cancelled, and another one has to load.
+        ended: Set when the load finishes.
+        looks: How many times the leader has started checking that its value is still current. A check is
+            valid only for callers that joined before it started.
+        landed: The outcome, or None if the leader was cancelled and another caller must load.
     """
 
     ended: Any
@@ -55,10 +52,12 @@ class Flight:
 
 
 class Flights:
-    """All loads of a process, by their keys. Threads may share it: each step is a single one of a dict's.
+    """The in-progress loads of a process, by key.
+
+    Thread-safe, because each step is a single atomic dict operation.
 
     Args:
-        event: Makes an :class:`Event`.
+        event: Creates an :class:`Event`.
     """
 
     def __init__(self, event: Callable[[], Event]) -> None:
@@ -66,21 +65,26 @@ class Flights:
         self._flights: dict[str, Flight] = {}
 
     def join(self, key: str) -> tuple[Flight, bool]:
-        """Join the load of a key; returns it, and whether the caller has to do it, and call :meth:`land`."""
+        """Join or start the load of ``key``. Return the flight and whether the caller is its leader.
+
+        The leader must perform the load and call :meth:`land`.
+        """
         mine = Flight(self._event())
         flight = self._flights.setdefault(key, mine)
         return flight, flight is mine
 
     def land(self, key: str, flight: Flight, landed: Landed | None) -> None:
-        """End a load and wake all who wait for it."""
+        """Complete a load and wake its waiters."""
         flight.landed = landed
         if self._flights.get(key) is flight:
             self._flights.pop(key, None)
         flight.ended.set()
 
     def forget(self, key: str | None = None) -> None:
-        """Let callers from now on start another load, as the present one may return old data; None: for all
-        keys."""
+        """Make later callers start a new load, because the current one may return stale data.
+
+        If ``key`` is None, this applies to all keys.
+        """
         if key is None:
             self._flights.clear()
         else:

@@ -1,4 +1,4 @@
-"""Gets, sets and deletes values by their keys, without a loader."""
+"""Direct get, set and delete operations that do not use a loader."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ class Store:
     """The steps of ``get``, ``set``, ``delete`` and ``invalidate``.
 
     Attributes:
-        prefix: Comes before all keys.
-        values: How they are stored.
-        flights: Loads of this process, which must not return what is deleted here.
+        prefix: Prepended to every key.
+        values: Encodes and decodes stored values.
+        flights: This process's in-progress loads, which must not serve values deleted here.
     """
 
     prefix: str
@@ -31,7 +31,7 @@ class Store:
     flights: Flights
 
     def get(self, key: str, default: Any) -> Steps[Any]:
-        """The value, or ``default``; raises UnreadableValueError."""
+        """Return the cached value or ``default``. Raises UnreadableValueError."""
         raw = yield Ask(read("GET", self.prefix + key))
         if raw is None:
             return default
@@ -46,7 +46,7 @@ class Store:
         return default if whole is None else self.values.decoded(whole)
 
     def set(self, key: str, value: Any, ttl: Duration, tags: Iterable[str]) -> Steps[None]:
-        """Store a value; raises SerializationError."""
+        """Store a value. Raises SerializationError."""
         ttl_ms = milliseconds(ttl, "ttl")
         listed = yield from Tags.of(self.prefix, tags).ensured(ttl_ms)
         full_key = self.prefix + key
@@ -57,13 +57,13 @@ class Store:
         self.flights.forget(full_key)
 
     def delete(self, keys: Sequence[str]) -> Steps[int]:
-        """Delete keys; returns how many there were."""
+        """Delete keys and return how many existed."""
         return (yield from self.unlink([self.prefix + key for key in keys]))
 
     def unlink(self, full_keys: Sequence[str]) -> Steps[int]:
-        """Delete keys that have their prefix already."""
+        """Delete keys that already include the prefix."""
         deleted = 0
-        # Repeated after a lost reply, it may count too few; a key that stays would be worse.
+        # A retry after a lost reply may undercount, but leaving a key undeleted would be worse.
         for reply in (yield AskAll([write("UNLINK", key, repeatable=True) for key in full_keys])):
             if isinstance(reply, Exception):
                 raise reply
@@ -73,6 +73,6 @@ class Store:
         return deleted
 
     def invalidate(self, names: Sequence[str]) -> Steps[None]:
-        """Invalidate all values with one of these tags."""
+        """Invalidate all values that have any of these tags."""
         yield from Tags.of(self.prefix, names).invalidated()
         self.flights.forget()

@@ -1,9 +1,9 @@
-"""Tags: names that many values share, by which they can be invalidated together.
+"""Tags: names shared by many values, used to invalidate them together.
 
-A tag is one small key with a random version. A value stores the versions that its tags had when loading
-began, and is valid only while they are the same. So deleting a tag's key invalidates it: one write, however
-many values have it, and nothing is left behind. If the key is lost, by eviction or a failover, its values are
-loaded again; they never become valid again.
+Each tag is a small key holding a random version. A value records the versions that its tags had when its load
+started, and is valid only while they are unchanged. Deleting a tag's key therefore invalidates any number of
+values with one write and leaves no index to clean up. If the key is lost to eviction or a failover, its
+values are reloaded. An invalidated value never becomes valid again.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ PERIOD_MIN_MS: Final = 60_000
 
 @attrs.frozen
 class Tags:
-    """Some tags of one cache.
+    """A set of tags in one cache.
 
     Attributes:
-        prefix: Comes before the names of their keys.
-        names: Each once.
+        prefix: Prepended to the tag keys.
+        names: The tag names, without duplicates.
     """
 
     prefix: str
@@ -38,29 +38,31 @@ class Tags:
 
     @classmethod
     def of(cls, prefix: str, names: Iterable[str]) -> Tags:
-        """Check tags; raises UsageError."""
+        """Validate and deduplicate tag names. Raises UsageError."""
         if isinstance(names, str):
             raise UsageError(f"tags are a list of names; give [{names!r}]")
         names, size = tuple(names), 0
         for name in names:
             if not isinstance(name, str) or not name or "\n" in name:
                 raise UsageError(f"{name!r} is no tag: a tag is a text of one line")
-            size += 4 * len(name) + VERSION_CHARACTERS + 1  # a character has four bytes at most
+            size += 4 * len(name) + VERSION_CHARACTERS + 1  # at most four UTF-8 bytes per character
         if size > LIST_BYTES_MAX:
             raise UsageError(f"{len(names)} tags of {size} bytes are too many: {LIST_BYTES_MAX} is the most")
         return cls(prefix, tuple(dict.fromkeys(names)))
 
     @property
     def keys(self) -> list[str]:
-        """The keys with the versions."""
+        """The keys that hold the tag versions."""
         return [f"{self.prefix}tag:{name}" for name in self.names]
 
     def reading(self) -> list[Request[Any]]:
-        """The commands whose replies :meth:`listed` takes."""
+        """Return the commands that read the tag versions. Pass their replies to :meth:`listed`."""
         return [read("GET", key) for key in self.keys]
 
     def listed(self, versions: Sequence[Any]) -> bytes | None:
-        """The list that a valid value has; None if a tag has no version, and so no value is valid."""
+        """Encode the tag versions as a valid value stores them. Return None if a tag has no version (no value
+        is valid).
+        """
         lines = []
         for name, version in zip(self.names, versions, strict=True):
             if isinstance(version, Exception):
@@ -71,13 +73,15 @@ class Tags:
         return b"".join(lines)
 
     def ensured(self, ttl_ms: int) -> Steps[bytes]:
-        """The list for a value that will live for ``ttl_ms``; tags without a version get one.
+        """Create any missing tag versions, and return the encoded versions for a value with a TTL of
+        ``ttl_ms``.
 
-        It has to be made before the value is loaded, so that an invalidation in the meantime affects it.
+        Call this before loading the value, so that an invalidation during the load applies to it.
         """
         if not self.names:
             return b""
-        # In round periods: a key whose expiry changed with every load would look changed to all near caches.
+        # Round the expiry up to fixed periods. Changing it on every load would invalidate the key in all near
+        # caches.
         period_ms = max(ttl_ms, PERIOD_MIN_MS)
         end_ms = (clock.unix_ms() // period_ms + 2) * period_ms
         requests = []
@@ -89,17 +93,18 @@ class Tags:
                 read("GET", key),
             ]
         replies = yield AskAll(requests)
-        # A tag that was invalidated at this very moment makes the value invalid from the start.
+        # If a tag was invalidated concurrently, use a dummy version so that the value is invalid from the
+        # start.
         return self.listed([reply or b"-" * VERSION_CHARACTERS for reply in replies[2::3]]) or b""
 
     def invalidated(self) -> Steps[None]:
-        """Invalidate all values with any of these tags."""
+        """Invalidate all values that have any of these tags."""
         for reply in (yield AskAll([write("UNLINK", key, repeatable=True) for key in self.keys])):
             if isinstance(reply, Exception):
                 raise reply
 
 
 def tags_of(prefix: str, entry: Entry) -> Tags:
-    """The tags that a stored value has."""
+    """Return the tags of a stored value."""
     lines = entry.tags.decode("utf-8", "surrogateescape").split("\n")[:-1]
     return Tags(prefix, tuple(line[VERSION_CHARACTERS:] for line in lines))

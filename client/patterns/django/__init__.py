@@ -1,4 +1,4 @@
-"""A cache backend for Django, with the methods of django-redis that projects have come to use.
+"""A Django cache backend that also provides the commonly used django-redis methods.
 
 ::
 
@@ -10,8 +10,8 @@
         }
     }
 
-Django itself caches objects, such as responses and query sets, which only pickle knows. Who can write to the
-cache can run code in a program that reads pickles, so it has to be asked for; otherwise values are JSON.
+Django itself caches objects such as responses and querysets, which only pickle can serialize. With pickle,
+anyone who can write to the cache can execute code in your application, so it is opt-in. The default is JSON.
 """
 
 from pycluster.client.patterns.django.cache import ClusterCache

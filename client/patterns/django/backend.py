@@ -1,4 +1,4 @@
-"""How Django's cache reaches its cluster, and what it does while that is away."""
+"""The base of the Django cache backend: cluster access and outage handling."""
 
 from __future__ import annotations
 
@@ -34,25 +34,25 @@ from pycluster.client.url import BETWEEN_URLS
 R = TypeVar("R")
 
 SERIALIZERS: Final[Mapping[str, Serializer]] = {
-    "json": JsonSerializer(exact=False),  # templates and REST frameworks make subclasses of str and dict
+    "json": JsonSerializer(exact=False),  # templates and REST frameworks produce subclasses of str and dict
     "msgpack": MSGPACK,
     "pickle": PICKLE,
 }
 BATCH: Final = 1_000
-"""How many keys are deleted at once."""
+"""Number of keys deleted per batch."""
 _OTHER_NAMES: Final = {
     "PASSWORD": "password",
     "SOCKET_TIMEOUT": "timeout_s",
     "SOCKET_CONNECT_TIMEOUT": "connect_timeout_s",
     "IGNORE_EXCEPTIONS": "ignore_exceptions",
 }
-"""Our names for django-redis's options."""
+"""Maps django-redis option names to this backend's option names."""
 _FOR_OTHERS: Final = ("MAX_ENTRIES", "CULL_FREQUENCY")
-"""Options of other backends, which are ignored: servers evict by their own rules."""
+"""Options for other backends. They are ignored, because the server applies its own eviction policy."""
 
 
 class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
-    """The cluster of a cache; the cache's methods are those of the subclass."""
+    """Configuration and cluster access for a Django cache. The subclass implements the cache API."""
 
     def __init__(self, location: str | list[str], params: dict[str, Any]) -> None:
         super().__init__(params)
@@ -68,7 +68,9 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         self._site = Site(urls, settings)
 
     def _run(self, key: str, steps: Steps[R], without: R) -> R:
-        """Carry steps out; ``without`` is the result if the cluster is away and that should be ignored."""
+        """Run ``steps``. Return ``without`` if the cluster is unavailable and ``ignore_exceptions`` is
+        set.
+        """
         shell = CLIENTS.blocking(self._site)
         return shell.run(self._surviving(shell.client, key, steps, without))
 
@@ -83,7 +85,10 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
 
     @contextmanager
     def _ignoring(self) -> Iterator[None]:
-        """A context that ignores outages, for commands on all nodes, which wait for a node that is away."""
+        """Suppress outage errors if ``ignore_exceptions`` is set.
+
+        For commands sent to all nodes, which wait for an unavailable node.
+        """
         try:
             yield
         except ClusterError as exc:
@@ -91,7 +96,9 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
                 raise
 
     def _ttl_ms(self, timeout: Any) -> int | None:
-        """How long to keep a value; None: without an end, 0: not at all."""
+        """Convert a Django timeout to a TTL. None means no expiry, and 0 means that the value is not
+        stored.
+        """
         if timeout is DEFAULT_TIMEOUT:
             timeout = self.default_timeout
         if isinstance(timeout, datetime.timedelta):
@@ -102,7 +109,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         return {self.make_and_validate_key(key, version=version): key for key in keys}
 
     def close(self, **_: Any) -> None:
-        """Close connections whose event loops have ended; Django calls this after each request."""
+        """Close the connections of closed event loops. Django calls this after each request."""
         CLIENTS.sweep()
 
     @property
@@ -118,7 +125,9 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         return escaped(self.make_key(mark, version=version)).replace(mark, pattern)
 
     def _scan(self, pattern: str, itersize: int | None, type: str | None = None) -> Iterator[bytes | str]:
-        """The names of all keys that match; none while the cluster is away, if that is to be ignored."""
+        """Yield the keys that match ``pattern``. With ``ignore_exceptions``, yield nothing during an
+        outage.
+        """
         shell = CLIENTS.blocking(self._site)
         if self._ignores and not shell.run(is_there(shell.client.breaker, pattern)):
             return
@@ -167,5 +176,5 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
 
 
 def _count(deleted: int, keys: list[Any]) -> int:
-    """How many values were deleted; a large one has several keys."""
+    """Return the number of deleted values, not counting the extra part keys of large values."""
     return max(0, deleted - sum(map(is_part, keys)))

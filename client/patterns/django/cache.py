@@ -1,4 +1,4 @@
-"""The cache backend, with the methods of django-redis that projects have come to use."""
+"""The Django cache backend, including the commonly used django-redis methods."""
 # ruff: noqa: ASYNC109  Django calls the time to live "timeout"
 
 from __future__ import annotations
@@ -19,19 +19,19 @@ from pycluster.runtime import clock
 
 
 class ClusterCache(Backend):
-    """Django's cache in a pycluster, Redis or Valkey cluster, or on one server.
+    """A Django cache backend for a pycluster, Redis or Valkey cluster, or for a standalone server.
 
-    ``LOCATION`` is a URL, or several: a list, or with commas between them. ``OPTIONS`` may have
-    ``serializer`` ("json", "msgpack" or "pickle"), ``compress_above``, ``ignore_exceptions``, and all
-    settings of a client. With ``ignore_exceptions`` the site continues while the cluster is away, as with an
-    empty cache.
+    ``LOCATION`` is a URL, a list of URLs, or a comma-separated string of URLs. ``OPTIONS`` accepts
+    ``serializer`` ("json", "msgpack" or "pickle"), ``compress_above``, ``ignore_exceptions``, and any client
+    setting. With ``ignore_exceptions``, the cache behaves as if it were empty while the cluster is
+    unavailable.
     """
 
-    # The methods that Django describes, blocking and awaited.
+    # Django's cache API, sync and async.
 
     def add(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)
-        # Without a cluster nothing is there already. Sessions try thousands of other keys if told otherwise.
+        # Report success during an outage. Otherwise the session backend would try thousands of other keys.
         return self._run(name, self._values.set(name, value, self._ttl_ms(timeout), only="NX"), True)
 
     async def aadd(
@@ -58,8 +58,10 @@ class ClusterCache(Backend):
         nx: bool = False,
         xx: bool = False,
     ) -> bool:
-        """Set a key: with ``nx`` only if it does not exist, with ``xx`` only if it does. Returns whether it
-        was set."""
+        """Set a key and return whether it was set.
+
+        With ``nx``, set it only if it does not exist. With ``xx``, set it only if it exists.
+        """
         name = self.make_and_validate_key(key, version=version)
         return self._run(
             name, self._values.set(name, value, self._ttl_ms(timeout), only=_only(nx, xx)), False
@@ -75,7 +77,7 @@ class ClusterCache(Backend):
         nx: bool = False,
         xx: bool = False,
     ) -> bool:
-        """:meth:`set`, awaited."""
+        """Async version of :meth:`set`."""
         name = self.make_and_validate_key(key, version=version)
         return await self._arun(
             name, self._values.set(name, value, self._ttl_ms(timeout), only=_only(nx, xx)), False
@@ -144,22 +146,22 @@ class ClusterCache(Backend):
         await self._arun(next(iter(names), ""), self._values.delete(names), 0)
 
     def clear(self) -> None:
-        """Delete this cache's keys, in all versions. Other databases and data types are not affected."""
+        """Delete this cache's keys, across all versions. Other databases and data types are not affected."""
         self._delete_matching(key_pattern(self.make_key, self.version), type="string")
 
     async def aclear(self) -> None:
         await self._adelete_matching(key_pattern(self.make_key, self.version), type="string")
 
-    # Further methods of django-redis.
+    # django-redis extensions.
 
     def keys(self, search: str = "*", version: int | None = None) -> list[str]:
-        """All keys that match a pattern, such as ``"user:7:*"``."""
+        """Return all keys that match a pattern, such as ``"user:7:*"``."""
         return list(self.iter_keys(search, version=version))
 
     def iter_keys(
         self, search: str = "*", itersize: int | None = None, version: int | None = None
     ) -> Iterator[str]:
-        """:meth:`keys`, a few at a time."""
+        """Like :meth:`keys`, but iterate over the keys incrementally."""
         before = self.make_key("", version=version)
         for name in self._scan(self._pattern(search, version), itersize):
             if not is_part(name):
@@ -168,60 +170,60 @@ class ClusterCache(Backend):
     async def aiter_keys(
         self, search: str = "*", itersize: int | None = None, version: int | None = None
     ) -> AsyncIterator[str]:
-        """:meth:`iter_keys`, awaited."""
+        """Async version of :meth:`iter_keys`."""
         before = self.make_key("", version=version)
         async for name in self._ascan(self._pattern(search, version), itersize):
             if not is_part(name):
                 yield _text(name).removeprefix(before)
 
     def delete_pattern(self, pattern: str, version: int | None = None, itersize: int | None = None) -> int:
-        """Delete all keys that match a pattern, such as ``"user:7:*"``; returns how many there were."""
+        """Delete all keys that match a pattern, such as ``"user:7:*"``, and return how many were deleted."""
         return self._delete_matching(self._pattern(pattern, version), itersize)
 
     async def adelete_pattern(
         self, pattern: str, version: int | None = None, itersize: int | None = None
     ) -> int:
-        """:meth:`delete_pattern`, awaited."""
+        """Async version of :meth:`delete_pattern`."""
         return await self._adelete_matching(self._pattern(pattern, version), itersize)
 
     def expire(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
-        """Give a key another time to live; returns whether it exists."""
+        """Set a key's TTL and return whether the key exists."""
         return self.touch(key, timeout, version)
 
     def pexpire(self, key: Any, timeout: int, version: int | None = None) -> bool:
-        """:meth:`expire` in milliseconds."""
+        """Like :meth:`expire`, but in milliseconds."""
         return self.touch(key, timeout / 1_000, version)
 
     def expire_at(self, key: Any, when: float | datetime.datetime, version: int | None = None) -> bool:
-        """:meth:`expire` at a time: seconds since 1970, or a datetime."""
+        """Like :meth:`expire`, but with an absolute time: a Unix timestamp in seconds, or a datetime."""
         at_s = when.timestamp() if isinstance(when, datetime.datetime) else when
         return self.touch(key, max(1, int(at_s * 1_000) - clock.unix_ms()) / 1_000, version)
 
     def pexpire_at(self, key: Any, when: float | datetime.datetime, version: int | None = None) -> bool:
-        """:meth:`expire_at`, with milliseconds since 1970."""
+        """Like :meth:`expire_at`, but the Unix timestamp is in milliseconds."""
         return self.expire_at(
             key, when if isinstance(when, datetime.datetime) else when / 1_000, version=version
         )
 
     def persist(self, key: Any, version: int | None = None) -> bool:
-        """Remove a key's expiry; returns whether it exists."""
+        """Remove a key's expiry and return whether the key exists."""
         return self.touch(key, None, version)
 
     def ttl(self, key: Any, version: int | None = None) -> int | None:
-        """Seconds until a key expires; None: never, 0: there is no such key."""
+        """Return a key's TTL in seconds, None if it never expires, or 0 if it does not exist."""
         return _seconds(self.pttl(key, version))
 
     async def attl(self, key: Any, version: int | None = None) -> int | None:
-        """:meth:`ttl`, awaited."""
+        """Async version of :meth:`ttl`."""
         return _seconds(await self.apttl(key, version))
 
     def pttl(self, key: Any, version: int | None = None) -> int | None:
-        """Milliseconds until a key expires; None: never, 0: there is no such key."""
+        """Return a key's TTL in milliseconds, None if it never expires, or 0 if it does not exist."""
         name = self.make_and_validate_key(key, version=version)
         return self._run(name, self._values.left_ms(name), 0)
 
     async def apttl(self, key: Any, version: int | None = None) -> int | None:
-        """:meth:`pttl`, awaited."""
+        """Async version of :meth:`pttl`."""
         name = self.make_and_validate_key(key, version=version)
         return await self._arun(name, self._values.left_ms(name), 0)
 
@@ -234,17 +236,16 @@ class ClusterCache(Backend):
         outage: InOutage = "raise",
         **_: Any,
     ) -> CacheLock:
-        """A lock for a ``with`` block, or for its ``acquire`` and ``release``.
+        """Return a lock, for use in a ``with`` block or with ``acquire`` and ``release``.
 
         Args:
-            key: Its name.
-            version: As for values.
-            timeout: How long it is held at most; None: as long as the block takes.
-            blocking_timeout: How long to wait for it.
-            outage: What to do while the cluster is away: "allow": continue without the lock, "refuse": as if
-                another
-                caller had it, or "raise" the error.
-            _: django-redis's further arguments have no effect.
+            key: The lock's name.
+            version: The key version, as for cached values.
+            timeout: The maximum time the lock is held. If None, it is renewed until the block exits.
+            blocking_timeout: How long to wait for the lock.
+            outage: The behaviour while the cluster is unavailable: "allow" continues without the lock,
+                "refuse" acts as if another caller held it, and "raise" raises the error.
+            _: Other django-redis arguments, which are ignored.
         """
         name = self.make_and_validate_key(key, version=version)
         return CacheLock(self._client, name, **lock_settings(timeout, blocking_timeout, outage))
@@ -258,7 +259,7 @@ class ClusterCache(Backend):
         outage: InOutage = "raise",
         **_: Any,
     ) -> AsyncCacheLock:
-        """:meth:`lock` for an ``async with`` block."""
+        """Like :meth:`lock`, but for an ``async with`` block."""
         name = self.make_and_validate_key(key, version=version)
         return AsyncCacheLock(self._aclient, name, **lock_settings(timeout, blocking_timeout, outage))
 
@@ -274,5 +275,5 @@ def _only(nx: bool, xx: bool) -> str:
 
 
 def _seconds(left_ms: int | None) -> int | None:
-    # Rounded as by TTL.
+    # Round as the TTL command does.
     return None if left_ms is None else (left_ms + 500) // 1_000

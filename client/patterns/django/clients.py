@@ -1,4 +1,6 @@
-"""The clients of Django's caches. Django makes a backend for each thread and task, and they share these."""
+"""Shared clients for Django caches. Django creates a backend per thread and task, and all of them reuse
+these.
+"""
 
 from __future__ import annotations
 
@@ -16,14 +18,15 @@ from pycluster.client.patterns.steps.async_shell import AsyncShell
 from pycluster.client.patterns.steps.blocking_shell import BlockingShell
 
 
-@attrs.frozen(eq=False, repr=False)  # there may be a password in it
+@attrs.frozen(eq=False, repr=False)  # the settings may contain a password
 class Site:
-    """Where a cache is, and how to talk to it.
+    """The location and client settings of a cache.
 
     Attributes:
-        urls: of the cluster.
-        settings: of the client.
-        name: the same for equal ones. Made once: each request to the cache asks for its client.
+        urls: The cluster's URLs.
+        settings: The client's settings.
+        name: A key that is equal for equal configurations. Precomputed, because every cache operation looks
+            up its client.
     """
 
     urls: list[str]
@@ -36,10 +39,10 @@ class Site:
 
 
 class Clients:
-    """One client for all threads, and one for each running event loop.
+    """Holds one blocking client for all threads, and one async client per running event loop.
 
-    Under WSGI, each async view has an event loop of its own, which ends with it. So a client whose loop has
-    ended is given to the next one, and :meth:`sweep` closes its connections.
+    Under WSGI, each async view runs in its own short-lived event loop. A client whose loop has closed is
+    therefore reused by the next loop, and :meth:`sweep` closes its connections.
     """
 
     def __init__(self) -> None:
@@ -48,7 +51,7 @@ class Clients:
         self._async: dict[str, dict[asyncio.AbstractEventLoop, AsyncShell]] = {}
 
     def blocking(self, site: Site) -> BlockingShell:
-        """The client for all threads."""
+        """Return the driver of the blocking client that all threads share."""
         if shell := self._blocking.get(site.name):
             return shell
         with self._lock:
@@ -57,7 +60,7 @@ class Clients:
             return self._blocking[site.name]
 
     def awaited(self, site: Site) -> AsyncShell:
-        """The client for the tasks of this event loop."""
+        """Return the driver of the async client for the running event loop."""
         loop = asyncio.get_running_loop()
         with self._lock:
             shells = self._async.setdefault(site.name, {})
@@ -69,7 +72,7 @@ class Clients:
             return shell
 
     def sweep(self) -> None:
-        """Close the connections of event loops that have ended."""
+        """Close the connections of event loops that have been closed."""
         with self._lock:
             for shells in self._async.values():
                 for loop, shell in shells.items():

@@ -1,4 +1,4 @@
-"""Derives the form of a Django cache's keys from its key function."""
+"""Infers the format of a Django cache's keys from its key function."""
 
 from __future__ import annotations
 
@@ -10,7 +10,9 @@ from typing import Any, Final, NamedTuple
 _KEY_MARKER: Final = "pyclusterkeymarker"
 _VERSION_MARKER: Final = 918_273_645
 _KEY_ENDINGS: Final = ("", " key:with.separators", "k" * 2_000)
-"""One for each kind of key that key functions treat differently: short, with whitespace, and long."""
+"""One sample for each kind of key that key functions may treat differently: short, with whitespace, and
+long.
+"""
 _HEX_DIGEST: Final = re.compile("[0-9a-f]{16,}")
 
 
@@ -26,7 +28,7 @@ class KeyPattern(NamedTuple):
     regex: re.Pattern[str] | None = None
 
     def matches(self, key: bytes | str) -> bool:
-        """Whether a key that SCAN has returned belongs to the cache."""
+        """Return whether a key returned by SCAN belongs to the cache."""
         text = key if isinstance(key, str) else key.decode("utf-8", "surrogateescape")
         return self.regex is None or self.regex.fullmatch(text) is not None
 
@@ -58,7 +60,7 @@ def key_pattern(make_key: Callable[[str, Any], str], version: Any) -> KeyPattern
 
 
 def _rewritten_form(keys: Sequence[str]) -> str:
-    """A regular expression for keys that do not contain the original key and version."""
+    """Return a regular expression for keys that do not contain the original key and version."""
     prefix = commonprefix(keys)  # noqa: RUF071  these are keys, not paths
     if not prefix and all(_HEX_DIGEST.fullmatch(key) and len(key) == len(keys[0]) for key in keys):
         return f"[0-9a-f]{{{len(keys[0])}}}(?::part:.*)?"
@@ -66,5 +68,5 @@ def _rewritten_form(keys: Sequence[str]) -> str:
 
 
 def escaped(text: str) -> str:
-    """The pattern that matches exactly this text."""
+    """Escape glob characters, so that the pattern matches ``text`` literally."""
     return "".join(f"\\{character}" if character in "*?[]^\\" else character for character in text)

@@ -1,4 +1,4 @@
-"""The locks of Django's cache, with the methods of django-redis's."""
+"""Locks for the Django cache, compatible with the django-redis lock API."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ LOCK_TTL_DEFAULT_S: Final = 10.0
 
 
 def lock_settings(timeout: float | None, blocking_timeout: float | None, outage: InOutage) -> dict[str, Any]:
-    """Our arguments for those of a lock of django-redis."""
+    """Translate django-redis lock arguments to `Lock` arguments."""
     return {
         "ttl": LOCK_TTL_DEFAULT_S if timeout is None else timeout,
         "renew": timeout is None,
@@ -27,18 +27,18 @@ def lock_settings(timeout: float | None, blocking_timeout: float | None, outage:
 
 
 class _Remembered(threading.local):
-    """The locks that each thread has taken without a block."""
+    """Thread-local record of a lock acquired outside a ``with`` block."""
 
     held: Held | None = None
 
     def get(self, name: str, done: str) -> Held:
-        """The lock that this thread has; raises LockError if there is none."""
+        """Return the lock held by this thread. Raises LockError if there is none."""
         if self.held is None:
             raise LockError(name, f"is not held here, and cannot be {done}")
         return self.held
 
     def is_good(self) -> bool:
-        """Whether this thread still has the lock."""
+        """Return whether this thread still holds the lock."""
         try:
             if self.held is not None:
                 self.held.check()
@@ -59,18 +59,19 @@ def _extended_ms(held: Held, seconds: float, replace_ttl: bool) -> int:
 
 
 class CacheLock(Lock):
-    """:class:`~pycluster.client.patterns.Lock` for a ``with`` block, or for ``acquire`` and ``release``."""
+    """A :class:`~pycluster.client.patterns.Lock` for a ``with`` block, or for ``acquire`` and ``release``."""
 
     def __init__(self, cluster: Cluster[Any], name: str, **settings: Any) -> None:
         super().__init__(cluster, name, **settings)
         self._remembered = _Remembered()
 
     def acquire(self, blocking: bool = True, blocking_timeout: float | None = None) -> Any:
-        """Take the lock; the result is true if that succeeds.
+        """Acquire the lock. Return a truthy value on success.
 
         Args:
-            blocking: Wait for it, and raise LockTimeoutError if that is in vain; False: return False instead.
-            blocking_timeout: Wait for this many seconds, and return False if that is in vain.
+            blocking: If True, wait for the lock and raise LockTimeoutError on timeout. If False, return False
+                immediately when the lock is held.
+            blocking_timeout: Wait at most this many seconds, and return False on timeout.
         """
         try:
             taking = self._steps.acquire(_wait_ms(blocking, blocking_timeout))
@@ -82,40 +83,42 @@ class CacheLock(Lock):
         return self._remembered.held
 
     def release(self, held: Held | None = None) -> None:
-        """Release the lock; raises LockLostError if others may have had it meanwhile."""
+        """Release the lock. Raises LockLostError if another caller may have held it in the meantime."""
         if held is None:
             held, self._remembered.held = self._remembered.get(self._steps.name, "released"), None
         super().release(held)
 
     def extend(self, additional_time: float, replace_ttl: bool = False) -> bool:
-        """Extend the lock by this many seconds, or set its time to them; raises LockLostError."""
+        """Add ``additional_time`` seconds to the TTL, or replace it if ``replace_ttl``. Raises
+        LockLostError.
+        """
         held = self._remembered.get(self._steps.name, "extended")
         self._shell.run(self._steps.renew(held, _extended_ms(held, additional_time, replace_ttl)))
         return True
 
     def reacquire(self) -> bool:
-        """Start the lock's whole ``timeout`` again; raises LockLostError."""
+        """Reset the lock's TTL to its full ``timeout``. Raises LockLostError."""
         self.renew(self._remembered.get(self._steps.name, "extended"))
         return True
 
     def locked(self) -> bool:
-        """Whether anybody has the lock."""
+        """Return whether any caller holds the lock."""
         return self._shell.run(self._steps.is_held())
 
     def owned(self) -> bool:
-        """Whether this thread has the lock."""
+        """Return whether this thread holds the lock."""
         return self._remembered.is_good()
 
 
 class AsyncCacheLock(AsyncLock):
-    """:class:`CacheLock` for an ``async with`` block, or for one task."""
+    """Async version of :class:`CacheLock`, for an ``async with`` block or for use by a single task."""
 
     def __init__(self, cluster: AsyncCluster[Any], name: str, **settings: Any) -> None:
         super().__init__(cluster, name, **settings)
         self._remembered = _Remembered()
 
     async def acquire(self, blocking: bool = True, blocking_timeout: float | None = None) -> Any:
-        """Take the lock; as :meth:`CacheLock.acquire`."""
+        """Acquire the lock. See :meth:`CacheLock.acquire`."""
         try:
             taking = self._steps.acquire(_wait_ms(blocking, blocking_timeout))
             self._remembered.held = await self._shell.run(taking)
@@ -126,26 +129,28 @@ class AsyncCacheLock(AsyncLock):
         return self._remembered.held
 
     async def release(self, held: Held | None = None) -> None:
-        """Release the lock; raises LockLostError if others may have had it meanwhile."""
+        """Release the lock. Raises LockLostError if another caller may have held it in the meantime."""
         if held is None:
             held, self._remembered.held = self._remembered.get(self._steps.name, "released"), None
         await super().release(held)
 
     async def extend(self, additional_time: float, replace_ttl: bool = False) -> bool:
-        """Extend the lock by this many seconds, or set its time to them; raises LockLostError."""
+        """Add ``additional_time`` seconds to the TTL, or replace it if ``replace_ttl``. Raises
+        LockLostError.
+        """
         held = self._remembered.get(self._steps.name, "extended")
         await self._shell.run(self._steps.renew(held, _extended_ms(held, additional_time, replace_ttl)))
         return True
 
     async def reacquire(self) -> bool:
-        """Start the lock's whole ``timeout`` again; raises LockLostError."""
+        """Reset the lock's TTL to its full ``timeout``. Raises LockLostError."""
         await self.renew(self._remembered.get(self._steps.name, "extended"))
         return True
 
     async def locked(self) -> bool:
-        """Whether anybody has the lock."""
+        """Return whether any caller holds the lock."""
         return await self._shell.run(self._steps.is_held())
 
     def owned(self) -> bool:
-        """Whether this task has the lock."""
+        """Return whether this task holds the lock."""
         return self._remembered.is_good()

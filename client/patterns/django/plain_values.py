@@ -1,5 +1,4 @@
-"""Values for a framework with its own idea of a cache: full keys, no loaders, integers that can be
-incremented."""
+"""Storage for a framework's own cache API: full keys, no loaders, and integers that can be incremented."""
 
 from __future__ import annotations
 
@@ -34,17 +33,17 @@ _MISSING: Final = object()
 
 @attrs.frozen(eq=False)
 class PlainValues:
-    """The steps of such a cache.
+    """The steps that implement the Django cache operations.
 
     Attributes:
-        values: How values are stored; only integers are stored as the server's own.
+        values: Encodes and decodes stored values. Integers bypass it and are stored as native Redis integers.
     """
 
     values: Values
     _comparing: Comparing = attrs.field(factory=Comparing, init=False)
 
     def get(self, key: str, default: Any) -> Steps[Any]:
-        """One value, or the default; see :meth:`get_many`."""
+        """Return the value of ``key``, or ``default``. See :meth:`get_many`."""
         try:
             raw = yield Ask(read("GET", key))
             return default if raw is None else (yield from self._value(key, raw, default))
@@ -53,9 +52,9 @@ class PlainValues:
             return default
 
     def get_many(self, keys: Mapping[str, Any]) -> Steps[dict[Any, Any]]:
-        """Get all values that exist, under the names that ``keys`` gives them.
+        """Return the values that exist. ``keys`` maps each full key to its name in the result.
 
-        What another program or another serializer wrote does not exist for this one; the log names it.
+        Values written by another program or serializer are logged and treated as missing.
         """
         found = {}
         for (full_key, name), raw in zip(
@@ -73,8 +72,9 @@ class PlainValues:
         return found
 
     def _value(self, key: str, raw: bytes, default: Any) -> Steps[Any]:
-        """The value for the bytes under a key; the default if a part of it is missing. Raises
-        UnreadableValueError."""
+        """Decode the bytes stored under a key. Return ``default`` if a part is missing. Raises
+        UnreadableValueError.
+        """
         if raw.lstrip(b"-").isdigit():
             return int(raw)
         entry = open_envelope(raw)
@@ -82,13 +82,13 @@ class PlainValues:
         return default if whole is None else self.values.decoded(whole)
 
     def set(self, key: str, value: Any, ttl_ms: int | None, *, only: str = "") -> Steps[bool]:
-        """Set a key; returns whether it was set. With 0 ms to live it is deleted, or not even set.
+        """Set a key and return whether it was set. With a TTL of 0, the key is deleted or left unset.
 
         Args:
             key: The key.
-            value: Its value.
-            ttl_ms: How long it lives; None: without an end.
-            only: ``NX``: if it does not exist; ``XX``: if it does.
+            value: The value.
+            ttl_ms: The TTL, or None for no expiry.
+            only: ``NX`` to set the key only if it does not exist, ``XX`` only if it does.
         """
         if ttl_ms == 0:
             if only == "NX":
@@ -100,7 +100,9 @@ class PlainValues:
         return done if done or only != "NX" else (yield from self._replace_unreadable(key, storing))
 
     def _replace_unreadable(self, key: str, storing: Request[Any]) -> Steps[bool]:
-        """Execute a command that needs the key to be free, if what is there is missing for :meth:`get`."""
+        """Delete an unreadable value, which :meth:`get` treats as missing, and retry the ``SET NX``
+        command.
+        """
         try:
             raw = yield Ask(read("GET", key))
             if raw is None or raw.startswith(OWNER.encode()) or is_others_lock(raw):
@@ -116,7 +118,7 @@ class PlainValues:
         return False
 
     def set_many(self, values: Mapping[str, Any], ttl_ms: int | None) -> Steps[None]:
-        """Set many keys at once."""
+        """Set several keys in one batch."""
         if ttl_ms == 0:
             yield from self.delete(values)
             return
@@ -128,7 +130,7 @@ class PlainValues:
     def _prepared(
         self, key: str, value: Any, ttl_ms: int | None, options: tuple[str, ...]
     ) -> Steps[Request[Any]]:
-        """The command that sets a key, after its parts, if it has any."""
+        """Store the value's parts, if any, and return the command that sets its key."""
         expiry = () if ttl_ms is None else ("PX", ttl_ms)
         if type(value) is int and -(2**63) <= value < 2**63:
             return write("SET", key, value, *expiry, *options, repeatable=not options)
@@ -137,12 +139,12 @@ class PlainValues:
         return write("SET", key, sealed.head, *expiry, *options, repeatable=not options)
 
     def touch(self, key: str, ttl_ms: int | None) -> Steps[bool]:
-        """Give a key another time to live; returns whether it exists."""
+        """Set a key's TTL and return whether the key exists."""
 
         def command(name: str) -> Request[Any]:
             return write("PERSIST", name) if ttl_ms is None else write("PEXPIRE", name, ttl_ms)
 
-        # PERSIST answers 0 for a key that has no expiry already.
+        # PERSIST also returns 0 for an existing key without an expiry, so check EXISTS separately.
         existed, start, _ = yield from _all_done(
             [read("EXISTS", key), read("GETRANGE", key, 0, 2), command(key)]
         )
@@ -154,20 +156,20 @@ class PlainValues:
         return bool(existed)
 
     def left_ms(self, key: str) -> Steps[int | None]:
-        """How long a key still lives; None: without an end, 0: there is none."""
+        """Return a key's TTL, None if it never expires, or 0 if it does not exist."""
         left_ms = yield Ask(read("PTTL", key))
         return None if left_ms == -1 else max(0, left_ms)
 
     def exists(self, key: str) -> Steps[bool]:
-        """Whether there is such a key."""
+        """Return whether the key exists."""
         return bool((yield Ask(read("EXISTS", key))))
 
     def delete(self, keys: Iterable[str]) -> Steps[int]:
-        """Delete keys; returns how many there were."""
+        """Delete keys and return how many existed."""
         return sum((yield from _all_done([write("UNLINK", key) for key in keys])))
 
     def increment(self, key: str, delta: int) -> Steps[int]:
-        """Add to an integer; raises ValueError if there is none."""
+        """Increment an integer. Raises ValueError if the key does not exist."""
         total = yield from _INCREMENT.call([key], delta)
         if total is None:
             raise ValueError(f"Key {key!r} not found")

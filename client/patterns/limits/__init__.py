@@ -1,6 +1,6 @@
-"""Rate limits that all processes share."""
+"""Rate limiters shared by all processes."""
 
 from pycluster.client.patterns.limits.limiting import Permit
 
-# Earlier versions have pickled permits by this name.
+# Earlier versions pickled `Permit` under this module path.
 __all__ = ["Permit"]

@@ -1,4 +1,4 @@
-"""The algorithms of rate limits, which run on the servers: both clients carry out the steps."""
+"""The rate limiting algorithms, as server-side Lua scripts. Both clients run the same steps."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import Steps
 
 RETRY_S: Final = 1.0
-"""When to try again after a refusal because the cluster is away."""
+"""The retry delay reported when a request is refused because the cluster is unavailable."""
 
-# Limits of both kinds may have the same name: the second kind uses the other key.
+# A window and a bucket may share a name. The limiter that comes second uses the alternate key.
 _CHOICE: Final = """
 local kind, mine = redis.call('TYPE', KEYS[1]).ok, '%s'
 local key = KEYS[redis.call('EXISTS', KEYS[2]) == 0 and (kind == 'none' or kind == mine) and 1 or 2]
 """
-# Uses the servers' clock, as those of the callers may differ. A list of times has 9 bytes for each.
+# Uses the server's clock, because client clocks may differ. Each timestamp in the list takes 9 bytes.
 _WINDOW: Final = Script(
     _CHOICE % "list"
     + """
@@ -45,10 +45,10 @@ end
 redis.call('PEXPIREAT', key, math.ceil((now + period) / 1000))
 return {1, limit - used - cost, 0}
 """,
-    repeatable=True,  # counting twice after a lost reply does no harm
+    repeatable=True,  # counting twice after a lost reply is harmless
 )
 
-# One number: when the bucket will be full again (the generic cell rate algorithm).
+# The generic cell rate algorithm (GCRA): stores only the time at which the bucket will be full again.
 _BUCKET: Final = Script(
     _CHOICE % "string"
     + """
@@ -70,12 +70,12 @@ return {1, math.floor(-wait / interval), 0}
 
 @attrs.frozen
 class Permit:
-    """The answer of a limit; true if the attempt is allowed.
+    """The result of a rate limit check. Truthy if the request is allowed.
 
     Attributes:
-        allowed: Whether it is allowed, and counts now.
-        remaining: How many more would be allowed right now.
-        retry_after_s: When another one will be allowed; 0 if this one was.
+        allowed: Whether the request was allowed and counted.
+        remaining: How many more requests would be allowed right now.
+        retry_after_s: Seconds until a retry can succeed, or 0 if this request was allowed.
     """
 
     allowed: bool
@@ -88,7 +88,7 @@ class Permit:
 
 @attrs.frozen(eq=False)
 class Limiting:
-    """One of the scripts with its arguments."""
+    """A rate limiting script with its parameters."""
 
     name: str
     script: Script

@@ -1,1 +1,1 @@
-"""Locks for threads, tasks and processes of many machines."""
+"""Distributed locks for threads, tasks and processes across machines."""

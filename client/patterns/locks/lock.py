@@ -1,4 +1,4 @@
-"""Locks for threads, tasks and processes of many machines."""
+"""Distributed locks for threads, tasks and processes across machines."""
 
 from __future__ import annotations
 
@@ -32,20 +32,19 @@ WAIT_DEFAULT_S: Final = 10.0
 
 
 class Lock:
-    """A lock with one owner at a time, in the whole cluster.
+    """A cluster-wide mutual exclusion lock with automatic renewal and fencing tokens.
 
-    ``with Lock(cluster, "report") as held:`` waits for the lock, and renews it from a thread of its own until
-    the block ends. ``held.token`` is the fencing token, ``held.check()`` raises if the lock was lost.
+    ``with Lock(cluster, "report") as held:`` waits for the lock and renews it in a background thread until
+    the block exits. ``held.token`` is the fencing token, and ``held.check()`` raises if the lock was lost.
 
     Args:
         cluster: The client to use.
         name: The lock's key.
-        ttl: How long others wait for an owner that has died.
-        wait: How long to wait for the lock; 0: not at all.
-        renew: Hold it for as long as the block takes; otherwise for ``ttl``.
-        outage: What to do while the cluster is away: "allow": continue without the lock, "refuse": as if
-            another
-            caller had it, or "raise" the error.
+        ttl: The lease duration, which is how long other callers wait if the holder dies.
+        wait: How long to wait for the lock. 0 means do not wait.
+        renew: If True, renew the lock until the block exits. If False, it expires after ``ttl``.
+        outage: The behaviour while the cluster is unavailable: "allow" continues without the lock, "refuse"
+            acts as if another caller held it, and "raise" raises the error.
     """
 
     def __init__(
@@ -65,15 +64,17 @@ class Lock:
         self._blocks: dict[int, AbstractContextManager[Held]] = {}
 
     def acquire(self) -> Held:
-        """Take the lock for ``ttl``; raises LockTimeoutError if another caller has it."""
+        """Acquire the lock for ``ttl``. Raises LockTimeoutError if another caller still holds it after
+        ``wait``.
+        """
         return self._shell.run(self._steps.acquire())
 
     def renew(self, held: Held) -> None:
-        """Hold the lock for another ``ttl`` from now on; raises LockLostError."""
+        """Reset the lock's expiry to ``ttl`` from now. Raises LockLostError if the lock was lost."""
         self._shell.run(self._steps.renew(held))
 
     def release(self, held: Held) -> None:
-        """Release the lock; raises LockLostError if others may have had it meanwhile."""
+        """Release the lock. Raises LockLostError if another caller may have held it in the meantime."""
         self._shell.run(self._steps.release(held))
 
     def __enter__(self) -> Held:
@@ -98,7 +99,7 @@ class Lock:
             try:
                 self.release(held)
             except LockLostError as exc:
-                log.warning("%s", exc)  # an exception in the block matters more
+                log.warning("%s", exc)  # do not mask the block's exception
             raise
         _end(keeper, over)
         self.release(held)
@@ -108,7 +109,7 @@ class Lock:
             try:
                 self.renew(held)
             except LockLostError:
-                return  # the owner finds out by itself
+                return  # the holder detects the loss on check or release
             except ClusterError as exc:
                 log.warning("lock %r is not renewed yet: %s", held.name, exc)
 
@@ -120,9 +121,9 @@ def _end(keeper: threading.Thread, over: threading.Event) -> None:
 
 
 class AsyncLock:
-    """:class:`Lock` for async code.
+    """Async version of :class:`Lock`.
 
-    If the lock is lost, the ``async with`` block is cancelled at once, and raises LockLostError.
+    If the lock is lost, the ``async with`` block is cancelled immediately and raises LockLostError.
     """
 
     def __init__(
@@ -142,15 +143,17 @@ class AsyncLock:
         self._blocks: dict[int, AbstractAsyncContextManager[Held]] = {}
 
     async def acquire(self) -> Held:
-        """Take the lock for ``ttl``; raises LockTimeoutError if another caller has it."""
+        """Acquire the lock for ``ttl``. Raises LockTimeoutError if another caller still holds it after
+        ``wait``.
+        """
         return await self._shell.run(self._steps.acquire())
 
     async def renew(self, held: Held) -> None:
-        """Hold the lock for another ``ttl`` from now on; raises LockLostError."""
+        """Reset the lock's expiry to ``ttl`` from now. Raises LockLostError if the lock was lost."""
         await self._shell.run(self._steps.renew(held))
 
     async def release(self, held: Held) -> None:
-        """Release the lock; raises LockLostError if others may have had it meanwhile."""
+        """Release the lock. Raises LockLostError if another caller may have held it in the meantime."""
         await self._shell.run(self._steps.release(held))
 
     async def __aenter__(self) -> Held:
@@ -174,7 +177,7 @@ class AsyncLock:
                     yield held
                 except anyio.get_cancelled_exc_class():
                     raise
-                except BaseException as exc:  # outside the group, which would wrap it
+                except BaseException as exc:  # re-raised outside the task group, which would wrap it
                     error = exc
                 group.cancel_scope.cancel()
         except BaseException as exc:

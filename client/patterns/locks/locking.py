@@ -1,8 +1,8 @@
-"""A lock in the cluster, which is taken, renewed and released in one round trip each.
+"""The distributed lock algorithm. Acquiring, renewing and releasing each take one round trip.
 
-A lock that only a time limit protects can be lost while its owner works: the process is suspended, the
-network is cut, or a primary dies before its replica has the lock. So each owner gets a fencing token, higher
-than those of all owners before. Whatever stores the protected data refuses lower ones.
+A lease-based lock can be lost while its holder is working: the process is suspended, the network is
+partitioned, or a primary fails before the lock is replicated. Each holder therefore gets a fencing token that
+is higher than all earlier tokens. The store of the protected data should reject lower tokens.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ log = logging.getLogger(__name__)
 
 FOREVER_MS: Final = 2**63
 
-# The lock's name is its key, and deleting that releases the lock. But a cached value may have the same name.
-# So the owner is written to a second key too, and that one counts once something else is under the name. An
-# asterisk records that, for when the value is gone again.
+# The lock's name is its key, and deleting that key releases the lock. A cached value may have the same name,
+# so the owner is also written to a second key, which becomes authoritative once other data is stored under
+# the name. A trailing asterisk records this, in case that data is later removed.
 _HOLDER: Final = """
 local kind = redis.call('TYPE', KEYS[1]).ok
 local there = kind == 'string' and redis.call('GET', KEYS[1])
@@ -41,8 +41,8 @@ local function hold(owner, ttl)
     if not aside then redis.call('SET', KEYS[1], owner, 'PX', ttl) end
 end
 """
-# Tokens are the time in microseconds, or one more than the last. So they grow even if the last one was lost
-# with a primary, or has expired, without a permanent counter for each lock.
+# A token is the time in microseconds, or the previous token plus one if that is higher. Tokens therefore
+# increase even if the previous token expired or was lost in a failover, without a permanent counter per lock.
 _ACQUIRE: Final = Script(
     _HOLDER
     + """
@@ -67,8 +67,8 @@ return 1
 """,
     repeatable=True,
 )
-# One waiting caller is woken. If there is none, the sign expires with the lock's time, and costs one caller a
-# check.
+# Wakes one waiter. If there is none, the wakeup message expires after the lock's TTL, and causes at most one
+# spurious check.
 _RELEASE: Final = Script(
     _HOLDER
     + """
@@ -86,15 +86,14 @@ return 1
 
 @attrs.define(eq=False)
 class Held:
-    """A lock that this process has.
+    """A lock held by this process.
 
     Attributes:
         name: The lock's name.
-        token: The fencing token, higher than that of any owner before; 0: the cluster was away, and nobody
-            has the
-            lock.
-        until_ms: When the lock expires, on this machine's monotonic clock, unless it is renewed.
-        lost: Whether it is known to have been lost.
+        token: The fencing token, which is higher than that of any earlier holder. 0 means that the cluster
+            was unavailable and no lock was acquired.
+        until_ms: When the lock expires unless it is renewed, on this machine's monotonic clock.
+        lost: Whether the lock is known to have been lost.
     """
 
     name: str
@@ -104,11 +103,10 @@ class Held:
     lost: bool = False
 
     def check(self) -> None:
-        """Raise LockLostError if the lock is known to be lost, or has run out. This asks nobody, so call it
-        before each step.
+        """Raise LockLostError if the lock has expired or is known to be lost.
 
-        The news of a lock that somebody has deleted comes with the next renewal; ``lock.renew(held)`` asks
-        now.
+        The check is local and cheap, so call it before each step of your work. A deleted lock is only
+        detected at the next renewal. Call ``lock.renew(held)`` to check with the server immediately.
         """
         if self.lost or clock.monotonic_ms() >= self.until_ms:
             raise LockLostError(self.name, "ran out while it was held; others may have had it since")
@@ -118,11 +116,11 @@ class Locking:
     """The steps of a lock.
 
     Args:
-        name: Its key.
-        ttl: How long it is held without being renewed.
-        wait: How long to wait for it.
-        wait_slice_s: How long one command may wait.
-        outage: What happens while the cluster is away.
+        name: The lock's key.
+        ttl: How long the lock is held without renewal.
+        wait: How long to wait for the lock.
+        wait_slice_s: How long one blocking command may wait.
+        outage: The behaviour while the cluster is unavailable.
     """
 
     def __init__(
@@ -137,7 +135,7 @@ class Locking:
         self._outage = outage
 
     def acquire(self, wait_ms: int | None = None) -> Steps[Held]:
-        """Take the lock, or wait for it, perhaps for another time than usual; raises LockTimeoutError."""
+        """Acquire the lock, waiting up to ``wait_ms`` (default: ``wait``). Raises LockTimeoutError."""
         taking = self._acquire(self._wait_ms if wait_ms is None else wait_ms, clock.monotonic_ms)
         if self._outage is None:
             return (yield from taking)
@@ -160,10 +158,10 @@ class Locking:
             left_ms = end_ms - now_ms()
             if left_ms <= 0:
                 raise LockTimeoutError(self.name, f"is still held by another after {wait_ms / 1_000:g} s")
-            # The owner wakes us. If it dies, its time expires.
+            # Wait until the holder releases the lock or, if the holder died, until the lock expires.
             ends_ms = (
                 detail + 1 if detail >= 0 else self._wait_slice_ms
-            )  # -1: another program's key, without an expiry
+            )  # -1: another program's key that has no expiry
             pause_ms = max(1, min(left_ms, self._wait_slice_ms, ends_ms))
             yield Ask(block("BLPOP", self._free, pause_ms / 1_000, key=self._free, for_ms=pause_ms))
 
@@ -175,7 +173,7 @@ class Locking:
         except BaseException as error:
             if not maybe_executed(error):
                 raise
-            try:  # we may have it all the same
+            try:  # the script may have acquired the lock anyway
                 yield from self._give_back(owner)
             except ClusterError as exc:
                 log.warning("lock %r may be ours until it runs out: %s", self.name, exc)
@@ -183,16 +181,16 @@ class Locking:
         return int(taken), int(detail)
 
     def left_ms(self) -> Steps[int]:
-        """How long the present owner still has the lock without renewing it."""
+        """Return the remaining TTL of the current holder's lock."""
         beside, there = yield AskAll([read("PTTL", self._keys[1]), read("PTTL", self.name)])
         return max(0, *(left for left in (beside, there) if isinstance(left, int)), 0)
 
     def is_held(self) -> Steps[bool]:
-        """Whether anybody has it."""
+        """Return whether any caller holds the lock."""
         return bool((yield Ask(read("EXISTS", self._keys[1]))))
 
     def renew(self, held: Held, ttl_ms: int | None = None) -> Steps[None]:
-        """Hold the lock for another ``ttl``, or for this long, from now on; raises LockLostError."""
+        """Reset the lock's expiry to ``ttl_ms`` (default: ``ttl``) from now. Raises LockLostError."""
         if not held.owner:
             return
         asked_ms, ttl_ms = clock.monotonic_ms(), self.ttl_ms if ttl_ms is None else ttl_ms
@@ -203,7 +201,7 @@ class Locking:
         held.until_ms = asked_ms + ttl_ms
 
     def release(self, held: Held) -> Steps[None]:
-        """Release the lock; raises LockLostError if others may have had it meanwhile."""
+        """Release the lock. Raises LockLostError if another caller may have held it in the meantime."""
         if not held.owner:
             return
         giving = self._give_back(held.owner)
@@ -222,5 +220,5 @@ class Locking:
         return True
 
     def _give_back(self, owner: str) -> Steps[bool]:
-        """Delete the lock if it is this owner's, and wake one caller who waits; returns whether it was."""
+        """Delete the lock and wake one waiter if ``owner`` holds it. Return whether it did."""
         return bool((yield from _RELEASE.call([*self._keys, self._free], owner, self.ttl_ms, closing=True)))

@@ -1,4 +1,4 @@
-"""The steps of locks that work like redis-py's, so that programs with either exclude each other."""
+"""The steps of the redis-py-compatible lock. Programs that use either library exclude each other."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
 
-# This may be sent again, unlike SET NX: if the lock has its own token, the lost reply was a success.
+# Unlike SET NX, this is safe to retry: if the lock holds the caller's token, the earlier attempt succeeded.
 _TAKE: Final = Script(
     """
 local holder = redis.call('GET', KEYS[1])
@@ -47,16 +47,16 @@ return redis.call('DEL', KEYS[1])
 
 
 class PlainLocking:
-    """What the blocking and the async lock have in common.
+    """The logic shared by the blocking and async locks.
 
     Args:
         name: The lock's key.
-        timeout: Seconds after which it ends by itself; None: never.
-        sleep: Seconds between two attempts.
-        blocking: Whether to wait for it.
-        blocking_timeout: How many seconds to wait at most; None: without a limit.
-        thread_local: Only the thread that has taken it can release it; otherwise any thread can.
-        raise_on_release_error: Whether a ``with`` block raises an error if the lock was lost meanwhile.
+        timeout: The lock's TTL in seconds, or None for no expiry.
+        sleep: Seconds between attempts to acquire the lock.
+        blocking: Whether to wait for the lock.
+        blocking_timeout: The maximum wait in seconds, or None to wait indefinitely.
+        thread_local: If True, only the thread that acquired the lock can release it.
+        raise_on_release_error: Whether leaving a ``with`` block raises if the lock was lost.
     """
 
     def __init__(
@@ -85,7 +85,7 @@ class PlainLocking:
         blocking_timeout: float | None,
         token: Argument | None,
     ) -> Steps[bool]:
-        """Take the lock; False if another caller has it."""
+        """Acquire the lock. Return False if another caller holds it."""
         mine = encode(clock.new_token() if token is None else token)
         sleep_ms = round(1_000 * (self.sleep if sleep is None else sleep))
         wait_s = self.blocking_timeout if blocking_timeout is None else blocking_timeout
@@ -107,7 +107,7 @@ class PlainLocking:
         except BaseException as error:
             if not maybe_executed(error):
                 raise
-            try:  # we may have it all the same
+            try:  # the script may have acquired the lock anyway
                 yield from _GIVE_BACK.call([self.name], token, closing=True)
             except ClusterError as exc:
                 log.warning("lock %r may be taken until it runs out: %s", self.name, exc)
@@ -116,7 +116,7 @@ class PlainLocking:
     def _releasing(self) -> Steps[None]:
         token = self._held("released")
         ours = yield from _GIVE_BACK.call([self.name], token, closing=True)
-        if self._token == token:  # rather than that of another thread that has taken the lock meanwhile
+        if self._token == token:  # keep the token of another thread that has since acquired the lock
             self.local.token = None
         if not ours:
             raise LockLostError(self.name, "is no longer ours: it ran out, and others may have had it since")
@@ -145,8 +145,7 @@ class PlainLocking:
         return self
 
     def _left(self, lost: LockError, failed: bool) -> None:
-        """Handle the end of a block whose lock was lost; if the block failed, its own exception matters
-        more."""
+        """Raise or log a release error when a block exits. It is only logged if the block itself raised."""
         if self.raise_on_release_error and not failed:
             raise lost
         log.warning("%s", lost)

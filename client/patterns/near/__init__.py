@@ -1,1 +1,1 @@
-"""Near caches: copies of hot values in the process."""
+"""Near caches (client-side caching): in-process copies of hot values."""

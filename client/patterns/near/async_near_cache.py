@@ -30,9 +30,9 @@ log = logging.getLogger(__name__)
 
 @attrs.define(eq=False)
 class Link:
-    """A connection on which a server reports changes of the keys that were read on it.
+    """A client tracking connection, on which a server sends invalidations for the keys read through it.
 
-    One task listens. Others interrupt it when they want to read.
+    One task listens for push messages. Other tasks interrupt it to send commands.
     """
 
     connection: AsyncDedicatedConnection
@@ -56,7 +56,7 @@ class Link:
             self.lock.release()
 
     async def next_push(self, timeout_s: float) -> list[Any] | None:
-        """The next message of the server; None if none comes in time, or if another task wants to read."""
+        """Return the next push message, or None on timeout or if another task needs the connection."""
         async with self.lock:
             if self.waiting:
                 return None
@@ -66,7 +66,9 @@ class Link:
 
 
 class AsyncNearCache(NearState):
-    """:class:`~pycluster.client.patterns.NearCache` for async code; works inside its ``async with`` block."""
+    """Async version of :class:`~pycluster.client.patterns.NearCache`. Active inside its ``async with``
+    block.
+    """
 
     def __init__(self, cluster: AsyncCluster[Any], **settings: Unpack[NearSettings]) -> None:
         super().__init__(**settings)
@@ -76,7 +78,7 @@ class AsyncNearCache(NearState):
         self._tasks: TaskGroup | None = None
 
     async def get(self, key: str) -> Any:
-        """GET, from the copy if there is one."""
+        """Return the value of ``key``, from the local copy if there is one, or else with GET."""
         value = self.lookup(key)
         if value is MISSING:
             value = await self._cluster.execute("GET", key)
@@ -85,8 +87,9 @@ class AsyncNearCache(NearState):
         return value
 
     async def remember(self, keys: Sequence[str], decode: Decode) -> None:
-        """Read keys and keep a copy of the value that they make, under the first key, until one of them
-        changes."""
+        """Read ``keys`` and cache the decoded value locally under the first key, until any of the keys
+        changes.
+        """
         if self._tasks is None:
             return
         copy, kept = self._store.expect(keys), False
@@ -112,7 +115,7 @@ class AsyncNearCache(NearState):
             try:
                 replies = await link.ask([("GET", keys[at]) for at in positions])
             except BaseException:
-                # Also after a cancellation: otherwise another caller would get the reply.
+                # Includes cancellation. Otherwise the next caller would receive this reply.
                 await self._lose(node, link)
                 raise
             for position, reply in zip(positions, replies, strict=True):
@@ -140,13 +143,13 @@ class AsyncNearCache(NearState):
             return link
 
     async def _lose(self, node: Address, link: Link) -> None:
-        """Messages of this server may have been lost, so no copy can be trusted."""
+        """Drop the connection and all local copies, because invalidations may have been missed."""
         if self._links.get(node) is link:
             del self._links[node]
         await link.connection.aclose()
         self._store.clear()
 
-    # Messages of the servers.
+    # Invalidations and heartbeats.
 
     async def _listen(self, node: Address, link: Link) -> None:
         beat_ms = clock.monotonic_ms() + self._beat_ms
@@ -169,7 +172,7 @@ class AsyncNearCache(NearState):
             await self._lose(node, link)
 
     async def _meet(self) -> None:
-        """Connect to servers that may have hot keys which this process reads."""
+        """Connect to the servers whose keys this process reads often, to learn which of the keys are hot."""
         while True:
             await anyio.sleep(self._beat_ms / 1_000)
             try:
@@ -190,5 +193,5 @@ class AsyncNearCache(NearState):
         tasks, self._tasks = self._tasks, None
         assert tasks is not None
         tasks.cancel_scope.cancel()
-        # Without our error, which the group would wrap: it is raised by itself.
+        # Do not pass on the block's exception, which the task group would wrap. It propagates by itself.
         await tasks.__aexit__(None, None, None)

@@ -1,4 +1,4 @@
-"""Finds keys that are read so often that one server is too few for them."""
+"""Hot key detection: finds keys that are read too often for a single server."""
 
 from __future__ import annotations
 
@@ -12,30 +12,34 @@ from pycluster.client.protocol.resp import encode
 HOT_READS_DEFAULT: Final = 1_000
 WINDOW_MS: Final = 1_000
 COUNTED_MAX: Final = 10_000
-"""How many keys are counted in a window. A hot key is among the first that come."""
+"""Maximum number of keys counted per window. A hot key will be among the first keys seen."""
 
 TELL: Final = ("HOTKEYS", "TOP", "READS", "COUNT", "100")
-"""Asks a server which keys it is read for the most, by whatever clients."""
+"""Queries a server for its most frequently read keys, across all clients."""
 TOLD_MS: Final = 60_000
-"""For how long a key stays hot that a server has named: with copies in the processes, it is read less."""
+"""How long a key that a server reported stays hot. Once clients cache it, the server sees fewer reads
+of it.
+"""
 TOLD_MAX: Final = 1_000
 ASKING_SHARE: Final = 100
-"""Who reads a key a hundredth as often as a hot one asks its server whether others do, too."""
+"""A process that reads a key at 1/100 of the hot threshold queries the server for the key's total read
+rate.
+"""
 
 
 @attrs.frozen
 class Told:
-    """A key that a server has called hot: until when that counts, and how often it is written a second."""
+    """A server's report of a hot key: when the report expires, and the key's writes per second."""
 
     until_ms: int
     writes_per_s: int
 
 
 class HotKeys:
-    """Counts reads in windows of a second, and knows what servers say.
+    """Counts reads in one-second windows, and tracks the hot keys that servers report.
 
     Args:
-        reads: A key with more reads in a second is hot; 0: every key is.
+        reads: A key with more reads per second than this is hot. 0 makes every key hot.
     """
 
     def __init__(self, reads: int = HOT_READS_DEFAULT) -> None:
@@ -47,7 +51,9 @@ class HotKeys:
         self._end_ms = 0
 
     def count(self, key: str, now_ms: int) -> bool:
-        """Count a read; returns whether the key is hot, in this window or in the last one."""
+        """Count a read. Return whether the key is hot in the current or previous window, or reported as
+        hot.
+        """
         if not self.reads:
             return True
         if now_ms >= self._end_ms:
@@ -62,47 +68,49 @@ class HotKeys:
         return count > self.reads or key in self._last or (bool(self._told) and self.is_told(key, now_ms))
 
     def hot(self) -> frozenset[str]:
-        """The hot keys of the current window."""
+        """Return the hot keys of the current window."""
         return frozenset(key for key, count in list(self._counts.items()) if count > self.reads)
 
     def is_told(self, key: str, now_ms: int) -> bool:
-        """Whether a server has called the key hot, and this process reads it often enough for a copy."""
+        """Return whether a server reported the key as hot and this process reads it often enough to
+        cache it.
+        """
         told = self._told.get(key)
         if told is None or now_ms >= told.until_ms:
             return False
-        # Each write ends the copy, and another one costs two reads.
+        # Each write invalidates the local copy, and replacing it costs two reads.
         return self._reads_of(key) > 2 * told.writes_per_s
 
     def _reads_of(self, key: str) -> int:
         return max(self._counts.get(key, 0), self._before.get(key, 0))
 
     def candidates(self) -> list[str]:
-        """The keys that this process reads often enough to ask whether others do, too."""
+        """Return the keys that this process reads often enough to query their total read rate."""
         if not self.reads:
             return []
         counted = {**self._before, **dict(list(self._counts.items()))}
         return [key for key in counted if self.is_candidate(key)]
 
     def is_candidate(self, key: str) -> bool:
-        """Whether this process reads a key that often."""
+        """Return whether this process reads the key often enough to query its total read rate."""
         return self._reads_of(key) * ASKING_SHARE > self.reads
 
     def learn(self, reply: Iterable[Any], now_ms: int) -> None:
-        """Take a server's answer to :data:`TELL`."""
+        """Record a server's reply to :data:`TELL`."""
         for said in reply:
             fields = {_text(name): value for name, value in _pairs(said)}
             if fields["reads-per-second"] > self.reads:
                 key = _text(fields["key"])
                 self._told.pop(key, None)
                 self._told[key] = Told(now_ms + TOLD_MS, fields["writes-per-second"])
-        # The first are those that were named least recently.
+        # The dict is ordered from least to most recently reported.
         excess = len(self._told) - TOLD_MAX
         for number, (key, told) in enumerate(list(self._told.items())):
             if number < excess or told.until_ms <= now_ms:
                 self._told.pop(key, None)
 
     def told_len(self, now_ms: int) -> int:
-        """How many keys are hot because a server has said so."""
+        """Return the number of keys that are hot because a server reported them."""
         return sum(told.until_ms > now_ms for told in list(self._told.values()))
 
 
@@ -111,7 +119,7 @@ def _text(said: Any) -> str:
 
 
 def _pairs(said: Any) -> Iterable[tuple[Any, Any]]:
-    """The fields of a map, which is a list in RESP2."""
+    """Return the items of a map reply, which is a flat list in RESP2."""
     if isinstance(said, Mapping):
         return said.items()
     fields: Sequence[Any] = said

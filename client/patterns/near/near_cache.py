@@ -1,4 +1,4 @@
-"""A near cache: copies of often read values in the process, dropped when the servers report a change."""
+"""The blocking near cache: in-process copies of frequently read values, invalidated by the servers."""
 
 from __future__ import annotations
 
@@ -29,23 +29,25 @@ _near_caches: weakref.WeakSet[NearCache] = weakref.WeakSet()
 
 @attrs.define(eq=False)
 class Link:
-    """A connection on which a server reports changes of the keys that were read on it."""
+    """A client tracking connection, on which a server sends invalidations for the keys read through it."""
 
     connection: DedicatedConnection
     health: Health
     lock: threading.Lock = attrs.field(factory=threading.Lock)
 
     def check(self) -> None:
-        """Raise ConnectionLostError if another thread has closed the connection; the caller has the lock."""
+        """Raise ConnectionLostError if another thread has closed the connection. The caller must hold the
+        lock.
+        """
         if self.connection.fileno() < 0:
             raise ConnectionLostError(self.connection.address, "closed")
 
 
 class NearCache(NearState):
-    """A small cache in the process, in front of a cluster. Works inside its ``with`` block; threads share it.
+    """A small, thread-safe, in-process cache in front of a cluster. Active inside its ``with`` block.
 
-    Give it to a :class:`~pycluster.client.patterns.Cache`, or use :meth:`get` instead of the client's. It has
-    one connection for each server, and one thread for the servers' messages.
+    Pass it to a :class:`~pycluster.client.patterns.Cache`, or call :meth:`get` instead of the client's
+    ``get``. It uses one connection per server and one background thread for invalidation messages.
 
     Args:
         cluster: The client to use.
@@ -65,15 +67,14 @@ class NearCache(NearState):
         self._wake, self._woken = socket.socketpair()
 
     def reset_after_fork(self) -> None:
-        """In a forked child: drop the connections, which the parent still uses, and whose thread does not
-        exist here."""
+        """Drop the connections in a forked child. The parent still uses them, and their thread is gone."""
         self._store.restart()
         self._begin()
         if self._thread is not None:
             self._start()
 
     def get(self, key: str) -> Any:
-        """GET, from the copy if there is one."""
+        """Return the value of ``key``, from the local copy if there is one, or else with GET."""
         value = self.lookup(key)
         if value is MISSING:
             value = self._cluster.execute("GET", key)
@@ -82,8 +83,9 @@ class NearCache(NearState):
         return value
 
     def remember(self, keys: Sequence[str], decode: Decode) -> None:
-        """Read keys and keep a copy of the value that they make, under the first key, until one of them
-        changes."""
+        """Read ``keys`` and cache the decoded value locally under the first key, until any of the keys
+        changes.
+        """
         if self._thread is None:
             return
         copy, kept = self._store.expect(keys), False
@@ -138,16 +140,16 @@ class NearCache(NearState):
             return link
 
     def _lose(self, node: Address, link: Link) -> None:
-        """Messages of this server may have been lost, so no copy can be trusted."""
+        """Drop the connection and all local copies, because invalidations may have been missed."""
         with self._lock:
             if self._links.get(node) is link:
                 del self._links[node]
-        link.connection.close()  # wakes a thread that waits for the connection
+        link.connection.close()  # wakes any thread that is blocked on the connection
         with link.lock:
             link.connection.__exit__()
         self._store.clear()
 
-    # Messages of the servers.
+    # Invalidations and heartbeats.
 
     def _take_pushes(self, link: Link) -> None:
         while (message := link.connection.next_push(0)) is not None:
@@ -180,7 +182,7 @@ class NearCache(NearState):
                         self._heard([link.health for link in self._links.values()])
 
     def _meet(self) -> None:
-        """Connect to servers that may have hot keys which this process reads."""
+        """Connect to the servers whose keys this process reads often, to learn which of the keys are hot."""
         try:
             for node in by_node(self._cluster.primary_of, self._hot.candidates()):
                 self._link(node)

@@ -1,4 +1,4 @@
-"""What blocking and async near caches have in common: copies, hot keys, and how old a copy may be."""
+"""State shared by the blocking and async near caches: local copies, hot keys and the staleness bound."""
 
 from __future__ import annotations
 
@@ -21,20 +21,20 @@ BEATS_PER_BOUND: Final = 4
 NS_PER_MS: Final = 1_000_000
 FOREVER_MS: Final = 2**62
 TELL_INTERVAL_MS: Final = 1_000
-"""Servers are asked no more often which keys are hot."""
+"""Minimum interval between hot key queries to a server."""
 
 TRACK: Final = ("CLIENT", "TRACKING", "ON")
 BEAT: Final = ("CLUSTER", "INFO")
-"""The command that is sent to each server again and again: an answer is a sign of life, and changes when
-slots move."""
+"""The heartbeat command. A reply shows that the server is alive, and its epoch changes when slots move."""
 
 Decode: TypeAlias = Callable[[Sequence[Any]], tuple[Callable[[], Any], int | None] | None]
-"""Turns some keys' values into a function that makes the result, and how many ms it is valid; None: it is
-not."""
+"""Maps the values of several keys to a factory for the result and its validity in ms, or to None if
+uncacheable.
+"""
 
 
 class NearSettings(TypedDict, total=False):
-    """The keyword arguments of a near cache, for type checkers; :class:`NearState` explains them."""
+    """The near cache's keyword arguments, for type checkers. See :class:`NearState` for their meaning."""
 
     size: int
     bound: Duration
@@ -43,15 +43,15 @@ class NearSettings(TypedDict, total=False):
 
 @attrs.define(eq=False)
 class Health:
-    """The state of one server.
+    """The tracking state of one server.
 
     Attributes:
-        tracks: Whether it reports changes of keys. If not, copies live no longer than the bound.
-        heard_ms: When the last answered beat was sent.
-        epoch: The cluster's epoch according to it.
-        tells: Whether it says which keys are hot. Other servers than pycluster do not, nor does it tell users
-            who may not run ``HOTKEYS TOP``.
-        told_ms: When it was asked that last.
+        tracks: Whether the server sends invalidations. If not, local copies expire after the staleness bound.
+        heard_ms: When the last acknowledged heartbeat was sent.
+        epoch: The cluster epoch that the server last reported.
+        tells: Whether the server reports hot keys. Only pycluster does, and only to users allowed to run
+            ``HOTKEYS TOP``.
+        told_ms: When the server was last queried for hot keys.
     """
 
     tracks: bool
@@ -63,13 +63,14 @@ class Health:
 
 @attrs.frozen(kw_only=True)
 class NearCounts:
-    """What a near cache has at the moment.
+    """Current statistics of a near cache.
 
     Attributes:
-        copies: Values with a copy in the process.
-        told: Keys that are hot because a server has said so: other processes read them, too.
-        silent: Servers that do not say which keys are hot. Of theirs, those get copies that this
-            process reads so often itself.
+        copies: The number of values cached in this process.
+        told: The number of keys that are hot because a server reported them, based on the reads of all
+            clients.
+        silent: The number of servers that do not report hot keys. Their keys are cached only if this process
+            alone exceeds the threshold.
     """
 
     copies: int
@@ -78,13 +79,13 @@ class NearCounts:
 
 
 class NearState:
-    """The copies of a process.
+    """The local copies of one process.
 
     Args:
-        size: How many copies there may be.
-        bound: How long a returned copy may be out of date at most: seconds, or a timedelta.
-        hot_reads: Keys with more reads a second get a copy, whether this process reads them so often or all
-            clients together; 0: all do.
+        size: The maximum number of local copies.
+        bound: The maximum staleness of a returned value, in seconds or as a timedelta.
+        hot_reads: Keys with more reads per second than this, from this process or from all clients combined,
+            are cached locally. 0 caches all keys.
     """
 
     def __init__(
@@ -98,7 +99,9 @@ class NearState:
             raise UsageError("size has to be 1 or more, and hot_reads 0 or more")
         self._store = NearStore(size)
         self.lookup = self._store.get
-        """Returns the copy of a key's value, or :data:`~pycluster.client.patterns.near.store.MISSING`."""
+        """Returns the local copy of a key's value, or
+        :data:`~pycluster.client.patterns.near.store.MISSING`.
+        """
         self._bound_ms = milliseconds(bound, "bound")
         self._hot = HotKeys(hot_reads)
         self._beat_ms = max(1, self._bound_ms // BEATS_PER_BOUND)
@@ -106,7 +109,7 @@ class NearState:
 
     @property
     def counts(self) -> NearCounts:
-        """What there is at the moment, and how many servers help."""
+        """Current statistics: local copies, reported hot keys, and servers that do not report hot keys."""
         healths = [link.health for link in list(self._links.values())]
         return NearCounts(
             copies=len(self._store),
@@ -115,34 +118,36 @@ class NearState:
         )
 
     def is_hot(self, key: str) -> bool:
-        """Count a read that went to a server; returns whether the key should get a copy."""
+        """Count a read that went to a server, and return whether the key should be cached locally."""
         return self._hot.count(key, clock.monotonic_ms())
 
     def drop(self, keys: Iterable[str]) -> None:
-        """Drop copies of values that this process changes, so that it does not see its own old ones."""
+        """Evict keys that this process is changing, so that it reads its own writes."""
         self._store.drop(keys)
 
     def clear(self) -> None:
-        """Drop all copies."""
+        """Evict all local copies."""
         self._store.clear()
 
     def __len__(self) -> int:
         return len(self._store)
 
     def _until_ns(self, good_ms: int | None, now_ms: int, healths: Iterable[Health]) -> int:
-        """When a copy expires that was read from these servers."""
+        """Return the expiry time of a local copy that was read from these servers."""
         ends_ms = [] if all(health.tracks for health in healths) else [now_ms + self._bound_ms]
         if good_ms is not None:
             ends_ms.append(now_ms + good_ms)
         return min(ends_ms, default=FOREVER_MS) * NS_PER_MS
 
     def _heard(self, healths: Iterable[Health]) -> None:
-        """Extend the copies' validity, as far as the server that was heard from least recently allows."""
+        """Extend the validity of all local copies to the oldest acknowledged heartbeat plus the staleness
+        bound.
+        """
         heard_ms = min(health.heard_ms for health in healths)
         self._store.good_until_ns = (heard_ms + self._bound_ms) * NS_PER_MS
 
     def _take_push(self, message: Sequence[Any]) -> None:
-        """Handle a server's message that keys have changed, or all of them."""
+        """Handle an invalidation message for specific keys or for all keys."""
         if len(message) == 2 and message[0] in (b"invalidate", "invalidate"):
             if message[1] is None:
                 self._store.clear()
@@ -150,12 +155,15 @@ class NearState:
                 self._store.drop([encode(key).decode("utf-8", "surrogateescape") for key in message[1]])
 
     def _question(self, health: Health | None, now_ms: int) -> list[Sequence[str]]:
-        """What a server is asked with each beat: for a sign of life, and now and then for its hot keys."""
+        """Return the commands of one heartbeat, including a hot key query if one is due."""
         is_due = health is None or (health.tells and now_ms - health.told_ms >= TELL_INTERVAL_MS)
         return [BEAT, TELL] if is_due and self._hot.reads else [BEAT]
 
     def _take_beat(self, health: Health, replies: Sequence[Any], sent_ms: int) -> None:
-        """Handle the answer to a beat. If slots have moved, it may have stopped watching some keys."""
+        """Handle the replies to a heartbeat.
+
+        A new epoch clears the cache, because the server may have stopped tracking keys whose slots moved.
+        """
         reply, *told = replies
         if told:
             health.told_ms, health.tells = sent_ms, not isinstance(told[0], Exception)
@@ -169,7 +177,7 @@ class NearState:
 
 
 def by_node(primary_of: Callable[[str], Address], keys: Sequence[str]) -> dict[Address, list[int]]:
-    """The positions of keys, by the primary that has them."""
+    """Group the indexes of ``keys`` by the primary that serves each key."""
     found: dict[Address, list[int]] = {}
     for position, key in enumerate(keys):
         found.setdefault(primary_of(key), []).append(position)

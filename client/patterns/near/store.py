@@ -1,4 +1,4 @@
-"""The table of copies in a near cache, and what makes them invalid."""
+"""The near cache's table of local copies, with invalidation and eviction."""
 
 from __future__ import annotations
 
@@ -11,22 +11,22 @@ import attrs
 from pycluster.runtime import clock
 
 MISSING: Final = object()
-"""Returned if there is no copy, as None may be a value."""
+"""Sentinel for a miss, because None is a valid value."""
 
 _SHARED: Final = frozenset({str, int, float, bool, bytes, type(None)})
 
 
 @attrs.define(eq=False)
 class Copy:
-    """A copy of a value, or the entry for one that is being read.
+    """A local copy of a value, or a placeholder for a value that is being read.
 
     Attributes:
-        keys: Its own key, and others that it depends on; a change of any of them ends it.
-        make: Makes the value; callers must not share one that they could change.
-        value: The value itself, if it cannot be changed.
-        until_ns: Its end, on the monotonic clock in ns.
-        valid: Whether nothing has changed since before it was read.
-        used: Whether it was read since room was last needed.
+        keys: The value's key, followed by the keys it depends on. A change to any of them invalidates it.
+        make: Builds a new instance of a mutable value, which callers must not share.
+        value: The value itself, if it is immutable.
+        until_ns: The expiry time on the monotonic clock.
+        valid: False once any of the keys has changed since the read started.
+        used: The reference bit: whether it has been read since eviction last considered it.
     """
 
     keys: Sequence[str]
@@ -38,13 +38,14 @@ class Copy:
 
 
 class NearStore:
-    """A bounded table of copies. Threads share it; reading takes no lock.
+    """A bounded, thread-safe table of local copies with lock-free reads.
 
     Args:
-        size_max: How many there may be.
+        size_max: The maximum number of copies.
 
     Attributes:
-        good_until_ns: All servers were heard from, so until then no copy is older than allowed.
+        good_until_ns: Until this time, heartbeats from all servers guarantee that no copy exceeds the
+            staleness bound.
     """
 
     def __init__(self, size_max: int) -> None:
@@ -52,7 +53,7 @@ class NearStore:
         self.restart()
 
     def restart(self) -> None:
-        """Start empty; work that another thread, or one before a fork, has begun does not count."""
+        """Reset to empty, disregarding work started by other threads or before a fork."""
         self.good_until_ns = 0
         self._copies: dict[str, Copy] = {}
         self._by_key: dict[str, set[Copy]] = {}
@@ -70,7 +71,9 @@ class NearStore:
         return copy.value if copy.make is None else copy.make()
 
     def expect(self, keys: Sequence[str]) -> Copy:
-        """Make an entry for a value whose keys are about to be read: changes from now on are noticed."""
+        """Register a placeholder before reading ``keys``, so that invalidations during the read are not
+        missed.
+        """
         copy = Copy(keys)
         with self._lock:
             for key in keys:
@@ -78,7 +81,7 @@ class NearStore:
         return copy
 
     def put(self, copy: Copy, make: Callable[[], Any], until_ns: int) -> None:
-        """Fill an entry, unless something has changed since it was made."""
+        """Fill a placeholder, unless it has been invalidated since it was registered."""
         value = make()
         if type(value) in _SHARED:
             copy.value = value
@@ -97,12 +100,12 @@ class NearStore:
             self._copies[key] = copy
 
     def abandon(self, copy: Copy) -> None:
-        """Remove an entry that stays empty."""
+        """Remove a placeholder that will not be filled."""
         with self._lock:
             self._forget(copy)
 
     def drop(self, keys: Iterable[str]) -> None:
-        """Drop the copies of keys that have changed."""
+        """Invalidate the copies that depend on any of ``keys``."""
         with self._lock:
             for key in keys:
                 for copy in list(self._by_key.get(key, ())):
@@ -111,7 +114,7 @@ class NearStore:
                         del self._copies[copy.keys[0]]
 
     def clear(self) -> None:
-        """Drop all copies, as anything may have changed."""
+        """Invalidate all copies and placeholders."""
         with self._lock:
             for copies in self._by_key.values():
                 for copy in copies:
@@ -123,7 +126,7 @@ class NearStore:
         return len(self._copies)
 
     def _make_room(self) -> None:
-        """Drop the oldest copy that was not read lately; one that was gets another turn."""
+        """Evict one copy with the second-chance algorithm: the oldest that has not been read recently."""
         for _ in range(len(self._copies)):
             key = next(iter(self._copies))
             copy = self._copies.pop(key)

@@ -1,1 +1,1 @@
-"""Keys on several servers: independent ones on a ring, and copies of hot keys in a cluster."""
+"""Spreading keys across servers: a consistent hash ring for independent servers, and copies of hot keys."""

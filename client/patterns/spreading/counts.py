@@ -1,4 +1,4 @@
-"""What is known of hot keys whose values are spread."""
+"""Hot key statistics of `SpreadKeys`."""
 
 from __future__ import annotations
 
@@ -7,12 +7,13 @@ import attrs
 
 @attrs.frozen(kw_only=True)
 class SpreadCounts:
-    """The counts of one process.
+    """Per-process counters.
 
     Attributes:
-        told: Keys that are hot because a server has said so: other processes read them, too.
-        silent: How often a server did not say which keys are hot. Only pycluster does, and only to users who
-            may run ``HOTKEYS TOP``.
+        told: The number of keys that are hot because a server reported them, based on the reads of all
+            clients.
+        silent: The number of hot key queries that a server rejected. Only pycluster supports them, and only
+            for users allowed to run ``HOTKEYS TOP``.
     """
 
     told: int

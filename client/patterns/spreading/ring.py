@@ -18,18 +18,20 @@ _STARTS: Final = struct.Struct(">3Q").unpack
 
 
 class Ring(Generic[N]):
-    """Nodes on a circle of hashes; a key belongs to the next node clockwise.
+    """An immutable consistent hash ring. A key belongs to the next node clockwise.
 
-    A key starts from three points, and the shortest way counts (multi-probe consistent hashing). With 150
-    points a node, the fullest of ten nodes is 6 % above its share then, rather than 13 %, and 25 % at times.
+    Each key is hashed to three probes, and the probe closest to a node wins (multi-probe consistent hashing).
+    With 150 points per node, the most loaded of ten nodes gets 6 % more than its fair share, compared with 13
+    % (sometimes 25 %) for a single probe.
 
-    When a node is added or removed, only its own share of the keys moves. Rings with the same nodes are equal
-    in all processes, in whatever order the nodes are given. A ring never changes: :meth:`with_node` and
-    :meth:`without_node` make new ones.
+    Adding or removing a node moves only that node's share of the keys. Rings with the same nodes are
+    identical in all processes, regardless of node order. :meth:`with_node` and :meth:`without_node` return
+    new rings.
 
     Args:
-        nodes: By name; the circle uses ``str`` of each. With a mapping, each node's weight.
-        points: For each node of weight 1. More points make the shares more even, and the ring larger.
+        nodes: The nodes, or a mapping of nodes to weights. Each node is hashed by its ``str``.
+        points: The number of virtual nodes per unit of weight. More points give a more even distribution and
+            a larger ring.
     """
 
     def __init__(self, nodes: Iterable[N] | Mapping[N, int], *, points: int = POINTS_PER_NODE) -> None:
@@ -47,14 +49,13 @@ class Ring(Generic[N]):
         self._nodes = [node for *_, node in circle]
 
     def node(self, key: str | bytes) -> N:
-        """The node that has a key; raises UsageError if the ring is empty."""
+        """Return the node that owns ``key``. Raises UsageError if the ring is empty."""
         if not self._nodes:
             raise UsageError("the ring has no nodes")
         return self._nodes[self._position(key)]
 
     def nodes(self, key: str | bytes, count: int) -> list[N]:
-        """The first ``count`` different nodes clockwise, or all if there are fewer: for copies, and for
-        failover."""
+        """Return up to ``count`` distinct nodes clockwise from ``key``, for replication and failover."""
         found: dict[N, None] = {}
         start = self._position(key) if self._nodes else 0
         for offset in range(len(self._nodes)):
@@ -64,11 +65,11 @@ class Ring(Generic[N]):
         return list(found)
 
     def with_node(self, node: N, weight: int = 1) -> Ring[N]:
-        """A ring with one more node."""
+        """Return a new ring with ``node`` added."""
         return Ring({**self.weights, node: weight}, points=self.points)
 
     def without_node(self, node: N) -> Ring[N]:
-        """A ring without this node; raises UsageError if it has no such node."""
+        """Return a new ring without ``node``. Raises UsageError if it is not in the ring."""
         if node not in self.weights:
             raise UsageError(f"the ring has no node {node}")
         return Ring({one: weight for one, weight in self.weights.items() if one != node}, points=self.points)
@@ -77,7 +78,7 @@ class Ring(Generic[N]):
         return len(self.weights)
 
     def _position(self, key: str | bytes) -> int:
-        """The index of the point that a key belongs to."""
+        """Return the index of the point that owns ``key``."""
         hashes, data = self._hashes, key.encode("utf-8", "surrogateescape") if isinstance(key, str) else key
         nearest, found = _CIRCLE, 0
         for start in _STARTS(hashlib.blake2b(data, digest_size=24).digest()):

@@ -1,4 +1,4 @@
-"""Uses independent servers, which form no cluster, as one cache."""
+"""Client-side sharding: uses independent, non-clustered servers as one cache."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ from pycluster.client.protocol.resp import Argument, encode
 from pycluster.runtime import clock
 
 DOWN_MS: Final = 1_000
-"""How long an unreachable server is left out before a caller tries it again."""
+"""How long an unreachable server is skipped before it is tried again."""
 
 
 class RingClient:
-    """Spreads keys over servers that know nothing of each other. Threads share it.
+    """A thread-safe client that shards keys across independent servers by consistent hashing.
 
-    While a server cannot be reached, its keys belong to the next one on the ring: its values are missing, as
-    after an eviction, and may return later. So values that must not be old need an expiry.
+    While a server is unreachable, its keys map to the next server on the ring. Its values appear to be
+    missing, as after an eviction, and may reappear later. Set an expiry on values that must not be stale.
 
     Args:
-        nodes: Addresses, as ``(host, port)``, or with a mapping their weights.
-        copies: How many servers have each key. Reads ask them one after the other until one has it.
+        nodes: The ``(host, port)`` addresses, or a mapping of addresses to weights.
+        copies: How many servers store each key. Reads try them in order until one has the key.
         settings: See :class:`~pycluster.client.options.ClientOptions`.
     """
 
@@ -42,7 +42,7 @@ class RingClient:
         if not 1 <= copies <= len(self.ring):
             raise UsageError(f"{len(self.ring)} servers cannot have {copies} copies of a key")
         self._copies = copies
-        # Another server is tried at once; a client that repeats would wait for the dead one.
+        # Fail over to the next server immediately. Retries would only wait for the dead one.
         self._settings: Any = {"retries_max": 0, **settings}
         self._clients = self._new_clients()
         self._closed = False
@@ -52,11 +52,11 @@ class RingClient:
         return {node: Cluster(*node, **self._settings) for node in self.ring.weights}
 
     def client(self, key: Argument) -> Cluster[bytes]:
-        """The client of the server that has a key now, for any command."""
+        """Return the client of the server that currently owns ``key``, for running arbitrary commands."""
         return self._clients[next(self._servers_of(key))]
 
     def get(self, key: Argument) -> bytes | None:
-        """Get the value of a key; None if no reachable server has it."""
+        """Return the value of ``key``, or None if no reachable server has it."""
         for value in self._each(key, "GET", key):
             if value is not None:
                 result: bytes = value
@@ -68,10 +68,11 @@ class RingClient:
         list(self._each(key, "SET", key, value, *(() if ex is None else ("EX", ex))))
 
     def delete(self, key: Argument) -> bool:
-        """Delete a key; returns whether it existed.
+        """Delete a key and return whether it existed.
 
-        Fails if a server that may have it cannot be reached, as the value would come back with it. The others
-        have deleted it then, also the one that has the key meanwhile.
+        Raises if a server that may hold the key is unreachable, because the value would reappear when that
+        server returns. The key is still deleted on the reachable servers, including the one standing in for
+        it.
         """
         existed, answered, failed = False, 0, list[Exception]()
         for node in self.ring.nodes(encode(key), len(self.ring)):
@@ -88,13 +89,13 @@ class RingClient:
         return existed
 
     def execute(self, *args: Argument) -> Any:
-        """Execute any command with a key as its first argument, on the first server that has it."""
+        """Execute a command whose first argument is a key, on the first reachable server for that key."""
         if len(args) < 2:
             raise UsageError("a command without a key belongs to no server; use client(key)")
         return next(self._each(args[1], *args))
 
     def _servers_of(self, key: Argument) -> Iterator[Address]:
-        """A key's servers clockwise, without those that are down; if all are, all of them."""
+        """Return a key's servers clockwise, skipping those marked as down unless all of them are."""
         nodes = self.ring.nodes(encode(key), len(self.ring))
         if self._down_until_ms:
             now_ms = clock.monotonic_ms()
@@ -102,7 +103,9 @@ class RingClient:
         return iter(nodes)
 
     def _each(self, key: Argument, *command: Argument) -> Iterator[Any]:
-        """The replies of as many servers as there are copies; the next server replaces a dead one."""
+        """Run a command on ``copies`` servers and yield the replies. An unreachable server is replaced by the
+        next.
+        """
         answered, failed = 0, list[tuple[Address, Exception]]()
         for node in self._servers_of(key):
             try:

@@ -1,1 +1,1 @@
-"""The steps that patterns consist of, and the shells that carry them out."""
+"""The sans-I/O steps that patterns yield, and the drivers that execute them."""

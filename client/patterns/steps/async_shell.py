@@ -1,4 +1,4 @@
-"""Carries out the steps of patterns for async callers, on trio and asyncio."""
+"""The async driver, which executes the steps of patterns on trio and asyncio."""
 
 from __future__ import annotations
 
@@ -30,16 +30,16 @@ log = logging.getLogger(__name__)
 R = TypeVar("R")
 
 EACH_MAX: Final = 8
-"""For more commands than this, a pipeline costs less."""
+"""Above this number of commands, a pipeline is cheaper than individual commands."""
 CLOSING: Final = USING
-"""How long a cancelled task may take to clean up."""
+"""The time limit for cleanup commands of a cancelled task."""
 
 
 class AsyncShell:
-    """Carries out steps for the tasks of one event loop.
+    """Executes steps for the tasks of one event loop.
 
     Args:
-        client: the cluster to ask.
+        client: The client that sends the commands.
     """
 
     def __init__(self, client: AsyncCluster[Any]) -> None:
@@ -54,7 +54,7 @@ class AsyncShell:
         loader: Callable[[], Awaitable[Any]] | None = None,
         hurry: Hurry | None = None,
     ) -> R:
-        """Carry steps through, and return their result; see :meth:`BlockingShell.run`."""
+        """Run ``steps`` to completion and return their result. See :meth:`BlockingShell.run`."""
         try:
             step = next(steps)
             while True:
@@ -63,7 +63,7 @@ class AsyncShell:
                         answer = await self.client.run(step.request, step.hurry or hurry)
                     else:
                         answer = await self._do(step, loader, hurry)
-                except BaseException as exc:  # the steps decide what to do, and clean up
+                except BaseException as exc:  # let the generator handle it and clean up
                     step = steps.throw(exc)
                 else:
                     step = steps.send(answer)
@@ -100,7 +100,7 @@ class AsyncShell:
         return True
 
     async def _load(self, step: Load, loader: Callable[[], Awaitable[Any]], hurry: Hurry | None) -> Any:
-        """Call the loader, and renew its claim meanwhile."""
+        """Call the loader, renewing its claim in the background."""
         if step.renewal is None:
             return await loader()
         error: BaseException | None = None
@@ -111,7 +111,7 @@ class AsyncShell:
                 result = await loader()
             except anyio.get_cancelled_exc_class():
                 raise
-            except BaseException as exc:  # outside the group, which would wrap it
+            except BaseException as exc:  # re-raised outside the task group, which would wrap it
                 error = exc
             beside.cancel_scope.cancel()
         if error is not None:
@@ -134,16 +134,16 @@ class AsyncShell:
             pipeline.run(request)
         return await pipeline.execute(timeout_s=limit_s(step.hurry or hurry, self.client.options))
 
-    # Work beside the callers, between `open` and `close` only: no task outlives its owner.
+    # Background work runs only between `open` and `close`, so no task outlives its owner.
 
     async def open(self) -> None:
-        """Start to accept tasks in the background."""
+        """Start accepting background tasks."""
         self._tasks = await anyio.create_task_group().__aenter__()
 
     async def close(self) -> None:
-        """Cancel the tasks in the background."""
+        """Cancel all background tasks."""
         tasks, self._tasks = self._tasks, None
         if tasks is not None:
             tasks.cancel_scope.cancel()
-            # Without our error, which the group would wrap: it is raised by itself.
+            # Do not pass on the block's exception, which the task group would wrap. It propagates by itself.
             await tasks.__aexit__(None, None, None)

@@ -1,4 +1,4 @@
-"""Carries out the steps of patterns for blocking callers."""
+"""The blocking driver, which executes the steps of patterns in the calling thread."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ R = TypeVar("R")
 
 BACKGROUND_THREADS: Final = 4
 BACKGROUND_MAX: Final = 64
-"""How many tasks may wait for a thread in the background; further callers do the work themselves."""
+"""Maximum number of pending background jobs. Beyond that, callers do the work themselves."""
 
 
 class BlockingShell:
-    """Carries out steps for threads, which may share it.
+    """Executes steps for blocking callers. Thread-safe.
 
     Args:
-        client: the cluster to ask.
+        client: The client that sends the commands.
     """
 
     def __init__(self, client: Cluster[Any]) -> None:
@@ -38,12 +38,12 @@ class BlockingShell:
         self._process = 0
 
     def run(self, steps: Steps[R], loader: Callable[[], Any] | None = None, hurry: Hurry | None = None) -> R:
-        """Carry steps out, and return their result.
+        """Run ``steps`` to completion and return their result.
 
         Args:
-            steps: Those of a pattern.
-            loader: Called by :class:`~pycluster.client.patterns.steps.steps.Load`.
-            hurry: When to give up commands, for patterns that can do without the cluster.
+            steps: The pattern's generator.
+            loader: The function that a :class:`~pycluster.client.patterns.steps.steps.Load` step calls.
+            hurry: Fail-fast limits for commands, for patterns that can work without the cluster.
         """
         do = self._do
         try:
@@ -51,7 +51,7 @@ class BlockingShell:
             while True:
                 try:
                     answer = do(step, loader, hurry)
-                except BaseException as exc:  # the steps decide what to do, and clean up
+                except BaseException as exc:  # let the generator handle it and clean up
                     step = steps.throw(exc)
                 else:
                     step = steps.send(answer)
@@ -86,15 +86,15 @@ class BlockingShell:
             pipeline.run(request)
         return pipeline.execute(timeout_s=limit_s(step.hurry or hurry, self.client.options))
 
-    # Work beside the callers, between `open` and `close` only: no thread outlives its owner.
+    # Background work runs only between `open` and `close`, so no thread outlives its owner.
 
     def open(self) -> None:
-        """Start threads for the background."""
+        """Start the background thread pool."""
         self._threads = ThreadPoolExecutor(BACKGROUND_THREADS, thread_name_prefix="pycluster-cache")
         self._process = os.getpid()
 
     def close(self) -> None:
-        """Wait for running work in the background; work that has not begun is dropped."""
+        """Wait for running background jobs, and cancel those that have not started."""
         threads, self._threads = self._threads, None
         if threads is not None and self._process == os.getpid():
             threads.shutdown(cancel_futures=True)
@@ -102,13 +102,13 @@ class BlockingShell:
     def _begin(self, step: InBackground, loader: Callable[[], Any] | None, hurry: Hurry | None) -> bool:
         if self._threads is None or not self._places.acquire(blocking=False):
             return False
-        if self._process != os.getpid():  # forked: the threads are in the parent
+        if self._process != os.getpid():  # after a fork, the threads exist only in the parent
             self._places = threading.BoundedSemaphore(BACKGROUND_MAX)
             self._places.acquire()
             self.open()
         try:
             done = self._threads.submit(self.run, step.steps(), loader, hurry)
-        except RuntimeError:  # closed at this very moment
+        except RuntimeError:  # the pool was shut down concurrently
             self._places.release()
             return False
         places = self._places

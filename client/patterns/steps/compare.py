@@ -1,6 +1,6 @@
-"""Compare-and-set: replaces or deletes a key only if it has the expected value, in one step.
+"""Compare-and-set: atomically replaces or deletes a key only if it has the expected value.
 
-Valkey and pycluster have commands for it (SET with IFEQ, DELIFEQ); older servers get a script.
+Valkey and pycluster support this natively (SET with IFEQ, and DELIFEQ). Older servers use a Lua script.
 """
 
 from __future__ import annotations
@@ -31,13 +31,13 @@ return redis.call('DEL', KEYS[1])
 
 @attrs.frozen
 class Swap:
-    """A change of a key that has the expected value.
+    """One compare-and-set operation.
 
     Attributes:
         key: The key.
-        expected: Its value; None: it has none.
-        value: The new one; None: delete the key.
-        ttl_ms: How long it lives; None: as long as the old value would have.
+        expected: The expected value, or None if the key must not exist.
+        value: The new value, or None to delete the key.
+        ttl_ms: The new TTL, or None to keep the current TTL.
     """
 
     key: str
@@ -48,21 +48,25 @@ class Swap:
 
 @attrs.define
 class Comparing:
-    """Chooses the way that the servers support; shared by all callers with the same servers."""
+    """Compare-and-set using native commands or scripts, as the servers support. Shared by their callers."""
 
     _has_commands: bool = attrs.field(default=True, init=False)
 
     def replace(self, key: str, expected: bytes, value: bytes, ttl_ms: int | None) -> Steps[bool]:
-        """Set ``key`` if its value is ``expected``, and return whether it was. With ``ttl_ms`` None it keeps
-        its expiry."""
+        """Set ``key`` if its value is ``expected``, and return whether it was set.
+
+        If ``ttl_ms`` is None, the key keeps its expiry.
+        """
         (reply, *_) = yield from self.replace_and(key, expected, value, ttl_ms, ())
         return bool(reply)
 
     def replace_and(
         self, key: str, expected: bytes, value: bytes, ttl_ms: int | None, others: Sequence[Request[Any]]
     ) -> Steps[list[Any]]:
-        """Set ``key`` if its value is ``expected``, and execute other commands, of which those of the same
-        slot come after it. Returns all replies."""
+        """Like :meth:`replace`, but also pipeline the commands in ``others`` and return all replies.
+
+        Commands for the same slot run after the replacement.
+        """
         expiry = ("KEEPTTL",) if ttl_ms is None else ("PX", ttl_ms)
         return self._ask(
             lambda: write("SET", key, value, "IFEQ", expected, *expiry),
@@ -71,7 +75,7 @@ class Comparing:
         )
 
     def swap_many(self, many: Sequence[Swap], *, closing: bool = False) -> Steps[list[bool]]:
-        """Make many changes at once; returns for each whether it was made."""
+        """Apply several swaps in one batch, and return whether each succeeded."""
         if not many:
             return []
         replies: list[Any] = yield AskAll([self._request(swap) for swap in many], closing)
@@ -97,8 +101,9 @@ class Comparing:
         return _SET.request([swap.key], swap.expected, swap.value, *expiry)
 
     def delete_and(self, key: str, expected: bytes, others: Sequence[Request[Any]]) -> Steps[list[Any]]:
-        """Delete ``key`` if its value is ``expected``, and execute other commands, even after a
-        cancellation."""
+        """Delete ``key`` if its value is ``expected``, and pipeline ``others``. Runs even after a
+        cancellation.
+        """
         return self._ask(
             lambda: write("DELIFEQ", key, expected),
             lambda: _DELETE.request([key], expected),
@@ -126,7 +131,7 @@ class Comparing:
 
 
 def _is_unknown(reply: Any) -> bool:
-    """Whether a server refused because it does not know the command or its option."""
+    """Return whether the reply is an error for an unsupported command or option."""
     if not isinstance(reply, ResponseError):
         return False
     message = reply.message.lower()

@@ -1,4 +1,4 @@
-"""Durations as callers give them: seconds, as in Redis's TTL, or a timedelta."""
+"""Duration arguments: seconds, as in Redis TTLs, or a timedelta."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ SECONDS_MAX: Final = 10**11
 
 
 def milliseconds(duration: Duration, name: str, *, zero: bool = False) -> int:
-    """A duration in whole milliseconds.
+    """Validate a duration and convert it to whole milliseconds.
 
     Args:
-        duration: What the caller gave.
-        name: The argument's name, for the error.
-        zero: Whether it may be 0.
+        duration: The caller's argument.
+        name: The argument's name, for error messages.
+        zero: Whether 0 is allowed.
 
     Raises:
-        UsageError: it is too short or too long.
+        UsageError: the duration has the wrong type or is out of range.
     """
     seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
     if isinstance(seconds, bool) or not isinstance(seconds, (int, float)):
@@ -31,6 +31,6 @@ def milliseconds(duration: Duration, name: str, *, zero: bool = False) -> int:
         return 0
     if seconds >= SECONDS_MAX:
         raise UsageError(f"{name} is {seconds} s, and has to be less than {SECONDS_MAX}")
-    if not seconds > 0:  # also refuses NaN
+    if not seconds > 0:  # also rejects NaN
         raise UsageError(f"{name} is {seconds} s, and has to be {'0 or more' if zero else 'more than 0'}")
     return max(1, round(seconds * 1_000))

@@ -1,4 +1,4 @@
-"""Lets patterns continue while the cluster is away; see :mod:`~pycluster.client.routing.circuit_breaker`."""
+"""Graceful degradation during cluster outages. See :mod:`~pycluster.client.routing.circuit_breaker`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from pycluster.client.routing.circuit_breaker import LOOKING, CircuitBreaker, Hu
 log: Final = logging.getLogger(__name__)
 
 InOutage: TypeAlias = Literal["raise", "allow", "refuse"]
-"""What happens while the cluster is away: callers get the error, continue, or are refused."""
+"""The behaviour while the cluster is unavailable: raise the error, fail open, or fail closed."""
 
 AnyCluster: TypeAlias = Cluster[Any] | AsyncCluster[Any]
 
@@ -25,7 +25,7 @@ R = TypeVar("R")
 
 
 def is_there(breaker: CircuitBreaker, key: str) -> Steps[bool]:
-    """Whether it is worth asking for a key. If it is this caller's turn, it finds out."""
+    """Return whether the circuit breaker allows a request for ``key``, sending a probe if one is due."""
     look = breaker.ask(key)
     if isinstance(look, bool):
         return look
@@ -43,18 +43,18 @@ def is_there(breaker: CircuitBreaker, key: str) -> Steps[bool]:
 
 
 def met(breaker: CircuitBreaker, key: str, error: ClusterError) -> None:
-    """Let others know of an error that says that the cluster is away."""
+    """Trip the circuit breaker if ``error`` indicates a cluster outage."""
     if is_outage(error) and not is_crowded(error) and breaker.trip(key):
         log.warning("%s: the cluster is away, and not waited for: %s", key, error)
 
 
 @attrs.frozen(eq=False)
 class Outage:
-    """What a pattern does while its cluster is away.
+    """A pattern's policy for cluster outages.
 
     Attributes:
-        breaker: The client's.
-        choice: The user's choice.
+        breaker: The client's circuit breaker.
+        choice: The user's ``outage`` setting.
     """
 
     breaker: CircuitBreaker
@@ -62,15 +62,15 @@ class Outage:
 
     @classmethod
     def of(cls, client: AnyCluster, choice: InOutage) -> Outage:
-        """Check the choice; raises UsageError."""
+        """Validate the ``outage`` setting. Raises UsageError."""
         if choice not in get_args(InOutage):
             raise UsageError(f"outage is {choice!r}, and can be {', '.join(get_args(InOutage))}")
         return cls(client.breaker, choice)
 
     def survive(self, key: str, steps: Steps[R], without: Callable[[bool], R]) -> Steps[R]:
-        """Carry out steps for a key; without the cluster, the result is that of ``without(allowed)``.
+        """Run ``steps`` for ``key``. If the cluster is unavailable, return ``without(allowed)``.
 
-        If the user wants the error, this waits as long as any other command: a replica may take over.
+        In "raise" mode, this waits as long as any other command, because a failover may complete in time.
         """
         if self.choice == "raise":
             return (yield from steps)
@@ -84,7 +84,7 @@ class Outage:
         return without(self.choice == "allow")
 
     def soon(self, key: str, steps: Steps[R]) -> Steps[R]:
-        """Carry out steps, and give them up soon, unless the user wants the error, which is raised."""
+        """Run ``steps`` with fail-fast limits, except in "raise" mode. Errors are always raised."""
         if self.choice == "raise":
             return (yield from steps)
         try:
@@ -95,7 +95,7 @@ class Outage:
 
 
 def hurried(steps: Steps[R], hurry: Hurry) -> Steps[R]:
-    """The same steps, but single commands, and those that clean up, are given up soon."""
+    """Wrap ``steps`` so that single commands and cleanup commands fail fast."""
     try:
         step = next(steps)
         while True:

@@ -1,4 +1,4 @@
-"""Renews the locks of blocking callers while they are busy, by one thread for the whole process."""
+"""Renews the load locks of blocking callers from one background thread per process."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ log = logging.getLogger(__name__)
 
 TICK_MS: Final = 250
 IDLE_MS: Final = 10_000
-"""The thread ends when there has been nothing to renew for this long."""
+"""The thread exits after having nothing to renew for this long."""
 
 
 @attrs.define(eq=False)
 class _Turn:
-    """A function to be called again, and when."""
+    """A periodic renewal and its next due time."""
 
     renew: Callable[[], object]
     interval_ms: int
@@ -32,16 +32,16 @@ class _Turn:
 
 
 class Renewer:
-    """Calls functions again and again, each while its block lasts. Threads share it.
+    """Calls each registered function periodically until its ``with`` block exits. Thread-safe.
 
-    Nearly all blocks end before their first call, so they cost no more than an entry in a dict.
+    Nearly all blocks exit before the first call, so they cost only a dict entry.
     """
 
     def __init__(self) -> None:
         self._reset()
 
     def _reset(self) -> None:
-        """Also in a forked child: the thread is in the parent, and so are the callers that it works for."""
+        """Reset the state. Also called in a forked child, where neither the thread nor its callers exist."""
         self._turns: dict[object, _Turn] = {}
         self._lock = threading.Lock()
         self._thread: threading.Thread | None = None
@@ -50,8 +50,10 @@ class Renewer:
     def during(
         self, renew: Callable[[], object], interval_ms: int, first_ms: int | None = None
     ) -> Iterator[None]:
-        """Call ``renew`` every ``interval_ms`` until the block ends, at first after ``first_ms`` if that
-        is given; its errors are logged."""
+        """Call ``renew`` every ``interval_ms`` until the block exits, and log its errors.
+
+        If ``first_ms`` is given, the first call happens after that delay instead.
+        """
         me = object()
         self._turns[me] = _Turn(renew, interval_ms, clock.monotonic_ms() + (first_ms or interval_ms))
         try:
@@ -70,7 +72,8 @@ class Renewer:
     def _serve(self) -> None:
         idle_ms = 0
         while True:
-            # Not woken by events: most blocks are over before anything is due, and would pay for it.
+            # Poll instead of using an event: most blocks exit before a renewal is due and would pay for the
+            # wakeup.
             time.sleep(TICK_MS / 1_000)
             self._renew_due()
             idle_ms = 0 if self._turns else idle_ms + TICK_MS
@@ -79,7 +82,7 @@ class Renewer:
 
     def _may_end(self) -> bool:
         with self._lock:
-            # In this order, so that a new caller either sees that there is no thread, or is seen by it.
+            # Clear `_thread` first, so that a new caller either starts a new thread or is seen by this one.
             thread, self._thread = self._thread, None
             if self._turns:
                 self._thread = thread

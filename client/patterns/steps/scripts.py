@@ -1,4 +1,4 @@
-"""Lua scripts, which are called by their digest, and sent whole where a server does not know them yet."""
+"""Lua scripts, called with EVALSHA and falling back to EVAL if the server has not cached them."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from pycluster.client.protocol.resp import Argument
 
 @attrs.frozen(eq=False)
 class Script:
-    """A script that runs on one node, as one step for all other clients.
+    """A script that runs atomically on one node.
 
     Attributes:
         source: The Lua code.
-        repeatable: Whether it may be sent again after a lost reply.
+        repeatable: Whether the script is safe to retry after a lost reply.
     """
 
     source: str
@@ -35,12 +35,12 @@ class Script:
         """Run the script.
 
         Args:
-            keys: KEYS in the script, all in one hash slot.
-            args: ARGV in the script.
+            keys: The script's KEYS, all in one hash slot.
+            args: The script's ARGV.
             closing: See :class:`~pycluster.client.patterns.steps.steps.AskAll`.
 
         Returns:
-            The script's reply; its error is raised.
+            The script's reply. An error reply is raised.
         """
         request = self.request(keys, *args)
         if not closing:
@@ -51,7 +51,7 @@ class Script:
         return reply
 
     def request(self, keys: Sequence[str], *args: Argument) -> Request[Any]:
-        """The command that runs it, for a pipeline."""
+        """Return the request that runs the script, for use in a pipeline."""
         words: tuple[Argument, ...] = (len(keys), *keys, *args)
         access = Access.IDEMPOTENT if self.repeatable else Access.WRITE
         whole = ("EVAL", self.source, *words)

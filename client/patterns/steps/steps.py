@@ -1,7 +1,7 @@
-"""The steps of patterns: each pattern is written once, as a generator that yields steps and gets the answers.
+"""Sans-I/O steps: each pattern is written once, as a generator that yields steps and receives their results.
 
-:class:`BlockingShell` and :class:`AsyncShell` carry them out, one with threads, the other with tasks. A
-generator does no I/O and never waits, so a test can play the cluster, and choose every reply and the time.
+:class:`BlockingShell` executes the steps with threads, and :class:`AsyncShell` with tasks. A generator never
+does I/O or waits, so a test can simulate the cluster and control every reply and the clock.
 """
 
 from __future__ import annotations
@@ -19,14 +19,15 @@ from pycluster.client.routing.circuit_breaker import Hurry
 R = TypeVar("R")
 
 
-# Steps are not frozen, though nothing changes them: each call makes some, and frozen ones take longer.
+# Steps are never mutated, but they are not frozen: every call creates some, and frozen classes are slower to
+# build.
 @attrs.define(eq=False)
 class Ask:
-    """Send one command; the answer is its reply. Its error is raised.
+    """Send one command. The result is its reply, and an error reply is raised.
 
     Attributes:
         request: The command.
-        hurry: When to give it up; None: as for all other steps.
+        hurry: Fail-fast limits for this command, or None for the driver's default.
     """
 
     request: Request[Any]
@@ -35,16 +36,16 @@ class Ask:
 
 @attrs.define(eq=False)
 class AskAll:
-    """Send many commands at once; the answer is the list of replies, with errors in their places.
+    """Send several commands in one batch. The result is the list of replies, including errors.
 
-    Commands on keys of one slot are executed in their order, unless told otherwise.
+    Commands for the same slot run in order, unless ``any_order`` is set.
 
     Attributes:
         requests: The commands.
-        closing: They clean up after an error or a cancellation, so they are sent in any case, and given up
-            soon.
-        any_order: They may be executed in any order.
-        hurry: When to give them up; None: as for all other steps.
+        closing: Whether they clean up after an error or cancellation. Such commands are shielded from
+            cancellation and fail fast.
+        any_order: Whether they may run in any order.
+        hurry: Fail-fast limits for these commands, or None for the driver's default.
     """
 
     requests: Sequence[Request[Any]]
@@ -55,12 +56,12 @@ class AskAll:
 
 @attrs.define(eq=False)
 class Renewal:
-    """What has to be repeated while a loader is at work.
+    """Steps to repeat periodically while a loader is running.
 
     Attributes:
-        steps: Makes the steps of one turn. Their errors do not matter: there will be another turn.
-        interval_ms: The time between two turns.
-        first_ms: The time before the first; None: the same.
+        steps: Returns the steps of one renewal. Their errors are not fatal, because another renewal follows.
+        interval_ms: The time between renewals.
+        first_ms: The delay before the first renewal, or None for ``interval_ms``.
     """
 
     steps: Callable[[], Generator[Any, Any, Any]]
@@ -70,14 +71,13 @@ class Renewal:
 
 @attrs.define(eq=False)
 class Load:
-    """Call the loader; the answer is what it returned, and its exception is raised.
+    """Call the loader. The result is its return value, and its exception is raised.
 
     Attributes:
-        key: The key that it loads.
-        timeout_ms: When to give it up, where that is possible: a blocking call cannot be ended from outside.
-            None:
-            never.
-        renewal: Repeated meanwhile.
+        key: The key being loaded.
+        timeout_ms: The loader's timeout, or None for no limit. Blocking loaders cannot be interrupted and
+            ignore it.
+        renewal: Repeated while the loader runs.
     """
 
     key: str
@@ -87,7 +87,7 @@ class Load:
 
 @attrs.define(eq=False)
 class WaitFor:
-    """Wait for an event; the answer is whether it happened in time."""
+    """Wait for an event. The result is False on timeout."""
 
     event: Any
     timeout_ms: int
@@ -95,14 +95,14 @@ class WaitFor:
 
 @attrs.define(eq=False)
 class Pause:
-    """Do nothing for a while."""
+    """Sleep for the given duration."""
 
     duration_ms: int
 
 
 @attrs.define(eq=False)
 class InBackground:
-    """Start these steps beside the caller; the answer is False if there is no background."""
+    """Run ``steps`` in the background. The result is False if background execution is unavailable."""
 
     steps: Callable[[], Generator[Any, Any, Any]]
 
@@ -112,27 +112,27 @@ Steps: TypeAlias = Generator[Step, Any, R]
 
 
 def read(*args: Argument) -> Request[Any]:
-    """Make a command that reads the key after its name.
+    """Build a read request whose first argument is the key.
 
-    The primary answers, whatever the client's reads use: a replica may not know of a load lock or a deletion
-    yet. The reply stays bytes, whatever the client decodes.
+    It always goes to the primary, regardless of the client's read preference, because a replica may not have
+    seen a load lock or a deletion yet. The reply is never decoded.
     """
     return Request(args, args[1], Access.IDEMPOTENT, binary=True)
 
 
 def block(*args: Argument, key: str, for_ms: int) -> Request[Any]:
-    """Make a command that may block at the server for ``for_ms``; it does so on a connection of its own.
+    """Build a request that may block on the server for ``for_ms``. It does not use a multiplexed connection.
 
-    It must not matter if what it takes is lost with the reply.
+    Losing the popped element along with the reply must be harmless.
     """
     return Request(args, key, Access.IDEMPOTENT, binary=True, block_ms=for_ms)
 
 
 def write(*args: Argument, repeatable: bool = False) -> Request[Any]:
-    """Make a command that writes to the key after its name.
+    """Build a write request whose first argument is the key.
 
     Args:
-        args: The command.
-        repeatable: Whether it may be sent again after a lost reply.
+        args: The command and its arguments.
+        repeatable: Whether the command is safe to retry after a lost reply.
     """
     return Request(args, args[1], Access.IDEMPOTENT if repeatable else Access.WRITE, binary=True)

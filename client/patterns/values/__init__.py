@@ -1,1 +1,1 @@
-"""Cached values as bytes: serializers, compression, and the format that they are stored in."""
+"""Encoding of cached values: serializers, compression and the storage format."""

@@ -46,7 +46,7 @@ def return_type(function: Callable[..., Any], receiver: type | None = None, *, a
         raise UnresolvedAnnotationError(f"{owner} is not defined yet")
     names = {one.__name__: one for one in getattr(function, "__type_params__", ())}
     try:
-        names |= inspect.getclosurevars(function).nonlocals  # where a local class is found
+        names |= inspect.getclosurevars(function).nonlocals  # local classes are found in the closure
         defining = [base for base in receiver.__mro__ if base.__qualname__ == owner] if receiver else []
         if defining:
             names[owner_name] = defining[0]
@@ -62,7 +62,7 @@ def field_types(kind: type) -> dict[str, Any]:
     try:
         try:
             hints = typing.get_type_hints(kind)
-        except NameError:  # a local class that refers to itself is not in its module
+        except NameError:  # a self-referential local class is not in its module's namespace
             hints = typing.get_type_hints(kind, localns={kind.__name__: kind})
     except NameError as exc:
         raise UnresolvedAnnotationError(f"{kind.__qualname__}: {exc}") from exc

@@ -1,5 +1,4 @@
-"""Compression by zstd, if a package for it is installed: Python 3.14 has one, before that there is
-``zstandard``."""
+"""zstd compression, using the standard library on Python 3.14+ or else ``zstandard`` if it is installed."""
 
 from __future__ import annotations
 
@@ -12,12 +11,12 @@ import attrs
 from pycluster.client.patterns.errors import UnreadableValueError
 
 WORTH_IT = 0.9
-"""A value is stored compressed only if that makes it smaller than this share of the original."""
+"""A value is stored compressed only if it shrinks below this fraction of its original size."""
 
 
 @attrs.frozen
 class Zstd:
-    """The two functions of a package."""
+    """The compress and decompress functions of a zstd implementation."""
 
     compress: Callable[[bytes], bytes]
     decompress: Callable[[bytes], bytes]
@@ -35,7 +34,7 @@ def _zstd() -> Zstd | None:
 
 
 def compress(data: bytes) -> bytes | None:
-    """Compress data; None if that gains little, or no package is installed."""
+    """Compress ``data``. Return None if the saving is small or zstd is unavailable."""
     zstd = _zstd()
     if zstd is None:
         return None
@@ -44,11 +43,11 @@ def compress(data: bytes) -> bytes | None:
 
 
 def decompress(data: bytes) -> bytes:
-    """Decompress data; raises UnreadableValueError."""
+    """Decompress ``data``. Raises UnreadableValueError."""
     zstd = _zstd()
     if zstd is None:
         raise UnreadableValueError("it is compressed with zstd: pip install zstandard")
     try:
         return zstd.decompress(data)
-    except Exception as exc:  # each package has an error class of its own
+    except Exception as exc:  # each implementation has its own exception class
         raise UnreadableValueError(f"it does not decompress: {exc}") from exc

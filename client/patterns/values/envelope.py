@@ -1,20 +1,20 @@
-"""The format of cached values: a value with a few facts about it, or the load lock of a caller who loads it.
+"""The storage format of a cache key: either a value with its metadata, or a load lock.
 
 ::
 
-    byte  0       0xFC, which no text begins with
-          1       version of this format, 1
-          2       flags: compressed, in parts, an error, of a journal, made plain
-          3       the serializer's code, or ``l``: a load lock
-          4-11    until when the value is fresh, in ms since 1970
-          12-15   how long loading took, in us
-          16-17   length of the list of tags
-          18-     the list: a line for each tag, of its version when loading began, and its name
-          then    16 bytes with the id of its journal entry, if the flags say so
+    byte  0       0xFC, which never starts valid UTF-8
+          1       format version, 1
+          2       flags: COMPRESSED, IN_PARTS, ERROR, JOURNALED, SHAPED
+          3       the serializer's code, or ``l`` for a load lock
+          4-11    the time until which the value is fresh, in Unix ms
+          12-15   the duration of the load, in microseconds
+          16-17   the length of the tag list
+          18-     the tag list: one line per tag, with its version at load start and its name
+          then    the 16-byte journal entry ID, if JOURNALED is set
           then    the value
 
-The server removes a value when its key expires. So if clocks differ, a value may be fresh for longer or
-shorter, but is never kept beyond its end.
+The server removes a value when its key expires. Clock skew can therefore lengthen or shorten a value's
+freshness, but the value never outlives its TTL.
 """
 
 from __future__ import annotations
@@ -48,15 +48,15 @@ HEADER_BYTES: Final = _HEADER.size
 
 @attrs.define(eq=False)
 class Entry:
-    """A stored value, not decoded yet.
+    """A stored value that has not been decoded yet.
 
     Attributes:
-        raw: All of its bytes, as stored.
-        flags: What was done to the value.
-        code: The serializer's.
-        fresh_until_ms: When it should be loaded again.
-        cost_us: How long loading took.
-        tags: The list of its tags, see :mod:`~pycluster.client.patterns.cache.tags`.
+        raw: The complete envelope, as stored.
+        flags: The header's flag bits.
+        code: The serializer's code.
+        fresh_until_ms: The Unix time at which the value becomes stale.
+        cost_us: The duration of the load.
+        tags: The encoded tag list. See :mod:`~pycluster.client.patterns.cache.tags`.
     """
 
     raw: bytes
@@ -68,46 +68,47 @@ class Entry:
 
     @property
     def body_at(self) -> int:
-        """The position of the value."""
+        """The offset of the value in ``raw``."""
         return HEADER_BYTES + len(self.tags) + (_ENTRY_ID.size if self.flags & JOURNALED else 0)
 
     @property
     def body(self) -> bytes:
-        """The value as it was stored, still compressed or as a list of parts."""
+        """The value as stored: possibly compressed, or a reference to its parts."""
         return self.raw[self.body_at :]
 
     @property
     def entry_id(self) -> tuple[int, int] | None:
-        """The id of the journal entry that it came with, if any; see
-        :mod:`~pycluster.client.patterns.writing.journal`."""
+        """The ID of the value's journal entry, if any. See
+        :mod:`~pycluster.client.patterns.writing.journal`.
+        """
         if not self.flags & JOURNALED:
             return None
         time_ms, number = _ENTRY_ID.unpack_from(self.raw, HEADER_BYTES + len(self.tags))
         return time_ms, number
 
     def payload(self) -> bytes:
-        """The serialized value; raises UnreadableValueError."""
+        """Return the serialized value, decompressed if necessary. Raises UnreadableValueError."""
         return compression.decompress(self.body) if self.flags & COMPRESSED else self.body
 
 
 @attrs.frozen
 class LoadLock:
-    """The load lock of a caller who is loading the value.
+    """The lock of a caller that is loading the value.
 
     Attributes:
-        token: Identifies the load; callers who wait for it wait at a key with this name.
+        token: Identifies the load. Waiters block on a key derived from it.
     """
 
     token: bytes
 
     @classmethod
     def of(cls, raw: bytes) -> LoadLock:
-        """The lock that is stored as these bytes."""
+        """Parse a lock from its stored bytes."""
         return cls(raw[len(_LOAD_LOCK) :])
 
     @property
     def raw(self) -> bytes:
-        """The bytes as stored."""
+        """The lock as stored."""
         return _LOAD_LOCK + self.token
 
 
@@ -122,7 +123,7 @@ def seal(
     entry_id: tuple[int, int] | None = None,
     compress_above: int | None = None,
 ) -> bytes:
-    """Put a serialized value into an envelope, compressed if it is larger than ``compress_above`` bytes."""
+    """Wrap a serialized value in an envelope, compressing it if it exceeds ``compress_above`` bytes."""
     if compress_above is not None and len(payload) > compress_above:
         smaller = compression.compress(payload)
         if smaller is not None:
@@ -135,10 +136,10 @@ def seal(
 
 
 def open_envelope(raw: bytes) -> Entry | LoadLock:
-    """Read the bytes under a key.
+    """Parse the bytes stored under a key.
 
     Raises:
-        UnreadableValueError: it was written by something else, or by a later version.
+        UnreadableValueError: the data was written by another program or by a later version.
     """
     if raw[:4] == _LOAD_LOCK:
         return LoadLock(raw[4:])
@@ -155,15 +156,15 @@ def open_envelope(raw: bytes) -> Entry | LoadLock:
 
 
 def same_but_fresh(raw: bytes, other: bytes) -> bool:
-    """Whether two envelopes differ only in ``fresh_until_ms``."""
+    """Return whether two envelopes are equal except for ``fresh_until_ms``."""
     return raw[:4] == other[:4] and raw[12:] == other[12:]
 
 
 def in_parts(start: bytes) -> bool:
-    """Whether an envelope that begins with these three bytes has its value in other keys."""
+    """Return whether an envelope's first three bytes indicate a value that is split into parts."""
     return len(start) > 2 and start[0] == MAGIC and bool(start[2] & IN_PARTS)
 
 
 def fresh_for_longer(raw: bytes, until_ms: int) -> bytes:
-    """The same envelope with another ``fresh_until_ms``."""
+    """Return a copy of the envelope with a new ``fresh_until_ms``."""
     return raw[:4] + _FRESH_UNTIL.pack(until_ms) + raw[12:]

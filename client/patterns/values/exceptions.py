@@ -1,7 +1,7 @@
-"""Keeps exceptions as text, from which they are built again: same class, same ``args``, same attributes.
+"""Serializes exceptions as JSON and rebuilds them with the same class, ``args`` and attributes.
 
-Their ``__init__`` is not called, as it may take other arguments than those that an exception has kept. Text
-from a cache must not run anything: classes are looked up among those that are loaded, and never imported.
+``__init__`` is not called, because its parameters may differ from the exception's ``args``. Cached data must
+never execute code, so classes are looked up among the loaded modules and never imported.
 """
 
 from __future__ import annotations
@@ -19,21 +19,21 @@ T = TypeVar("T")
 
 _PLAIN: Final = (str, int, float, bool, type(None))
 _MARK: Final = "\0"
-"""The beginning of the only key of a dict that stands for something that JSON does not know."""
+"""Prefix of the single key of a dict that encodes a non-JSON type."""
 _ARGS: Final = vars(BaseException)["args"]
 _NOT_KEPT: Final = vars(AttributeError)["obj"]
-"""The object that lacks an attribute is nearly never plain, and nobody asks an exception for it."""
+"""`AttributeError.obj` is skipped: it is almost never serializable, and handlers do not use it."""
 
 
 def text_of(error: Exception, known: Iterable[type[Exception]] = ()) -> str | None:
-    """The exception as text; None if it would not come back as it is.
+    """Serialize an exception. Return None if it would not round-trip exactly.
 
-    Without its traceback and its cause. Programs of earlier versions read the text of those that consist of
-    nothing but what JSON knows.
+    The traceback and the cause are dropped. Earlier versions can read the result if the exception contains
+    only JSON types.
 
     Args:
         error: The exception.
-        known: Classes that readers know, even if they are not found by their names.
+        known: Classes that readers can resolve even if lookup by name fails.
     """
     try:
         text = json.dumps(_record(error))
@@ -43,7 +43,7 @@ def text_of(error: Exception, known: Iterable[type[Exception]] = ()) -> str | No
 
 
 def built_again(text: str | bytes, known: Iterable[type[Exception]] = ()) -> Exception | None:
-    """The exception that a text stands for; None if it cannot be built as it was."""
+    """Deserialize an exception. Return None if it cannot be rebuilt exactly."""
     try:
         return _built(json.loads(text), {(one.__module__, one.__qualname__): one for one in known})
     except (TypeError, ValueError, LookupError, AttributeError, RecursionError):
@@ -51,7 +51,7 @@ def built_again(text: str | bytes, known: Iterable[type[Exception]] = ()) -> Exc
 
 
 def is_simple(kind: type[Exception]) -> bool:
-    """Whether calling the class with an exception's ``args`` makes the same exception."""
+    """Return whether calling the class with an exception's ``args`` recreates that exception."""
     return not any(isinstance(getattr(kind, name), types.FunctionType) for name in ("__init__", "__new__"))
 
 
@@ -67,10 +67,10 @@ def _record(error: Exception) -> list[Any]:
 
 
 def _built(record: list[Any], known: Mapping[tuple[str, str], type[Exception]]) -> Exception:
-    """Build an exception; raises one of several exceptions if that can't be done."""
+    """Build an exception from its record. Raises one of several exception types on failure."""
     module, name, _, args, state, *more = record
     kind = known.get((module, name)) or _loaded(module, name, Exception)
-    # The first that is written in C: those of Python classes may take other arguments.
+    # Use the first `__new__` implemented in C, because those of Python classes may take different arguments.
     makers = (vars(one).get("__new__") for one in kind.__mro__)
     error: Exception = next(one for one in makers if isinstance(one, types.BuiltinFunctionType))(kind)
     _ARGS.__set__(error, tuple(_restored(one, known) for one in args))
@@ -82,7 +82,7 @@ def _built(record: list[Any], known: Mapping[tuple[str, str], type[Exception]]) 
 
 
 def _slots(kind: type) -> dict[str, Any]:
-    """The attributes that an exception does not keep in its dict, such as a FileNotFoundError's filename."""
+    """Return the attributes stored outside an exception's ``__dict__``, such as ``OSError.filename``."""
     return {
         name: slot
         for one in reversed(kind.__mro__)
@@ -94,7 +94,7 @@ def _slots(kind: type) -> dict[str, Any]:
 
 
 def _loaded(module: str, name: str, base: type[T]) -> type[T]:
-    """A class that this process has loaded; raises LookupError."""
+    """Find a class in an already imported module. Raises LookupError."""
     found: Any = sys.modules.get(module)
     for part in name.split("."):
         found = getattr(found, part, None)
@@ -104,7 +104,7 @@ def _loaded(module: str, name: str, base: type[T]) -> type[T]:
 
 
 def _plain(value: Any) -> Any:
-    """The value in JSON's types; raises TypeError if it would not come back as it is."""
+    """Convert a value to JSON types. Raises TypeError if it would not round-trip exactly."""
     kind = type(value)
     if kind in _PLAIN:
         return value

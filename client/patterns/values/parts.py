@@ -1,4 +1,6 @@
-"""Splits large values over several keys: one of many megabytes would delay all other clients of its node."""
+"""Splits large values across several keys, because a multi-megabyte value would stall its node's other
+clients.
+"""
 
 from __future__ import annotations
 
@@ -13,10 +15,10 @@ from pycluster.client.patterns.errors import SerializationError, UnreadableValue
 from pycluster.client.patterns.values.envelope import HEADER_BYTES, IN_PARTS, Entry
 
 PART_BYTES: Final = 1024 * 1024
-"""Values up to this size stay in one piece; larger ones are split into pieces of it."""
+"""The size of each part. Values up to this size are not split."""
 
 PARTS_MAX: Final = 512
-"""With more parts, it would hardly be a cache any more."""
+"""Maximum number of parts per value. Anything larger is unsuitable for a cache."""
 
 _PART: Final = re.compile(rb":part:[0-9a-f]{16}:[0-9]+$").search
 _LIST: Final = struct.Struct(">16sH")
@@ -24,11 +26,11 @@ _LIST: Final = struct.Struct(">16sH")
 
 @attrs.frozen
 class Parts:
-    """A value that was split.
+    """A value that has been split into parts.
 
     Attributes:
-        head: Stored under the value's own key; names the parts that belong to it.
-        rest: The parts, by their keys. They have to be stored before the head.
+        head: Stored under the value's own key. It identifies the value's parts.
+        rest: The parts, by key. They must be stored before the head.
     """
 
     head: bytes
@@ -36,13 +38,13 @@ class Parts:
 
 
 def cut(key: str, envelope: bytes, lead_size: int, new_token: Callable[[], str]) -> Parts | None:
-    """Split an envelope that is too large; None if it is not.
+    """Split an envelope into parts. Return None if it is small enough for one key.
 
     Args:
         key: The value's key.
-        envelope: From :func:`~pycluster.client.patterns.values.envelope.seal`.
-        lead_size: How many bytes are between its header and the value.
-        new_token: Makes 16 characters that no other value has: parts of two values are never mixed.
+        envelope: The result of :func:`~pycluster.client.patterns.values.envelope.seal`.
+        lead_size: The number of bytes between the header and the value.
+        new_token: Returns a unique 16-character token, so that the parts of two values are never mixed.
     """
     if len(envelope) <= PART_BYTES:
         return None
@@ -62,7 +64,7 @@ def cut(key: str, envelope: bytes, lead_size: int, new_token: Callable[[], str])
 
 
 def keys_of(key: str, entry: Entry) -> list[str]:
-    """The keys of a value's parts; none if it is in one piece."""
+    """Return the keys of a value's parts, or an empty list if it is not split."""
     if not entry.flags & IN_PARTS:
         return []
     try:
@@ -73,7 +75,7 @@ def keys_of(key: str, entry: Entry) -> list[str]:
 
 
 def joined(entry: Entry, pieces: Sequence[bytes | None]) -> Entry | None:
-    """The value in one piece; None if a part is missing: evicted, or replaced by another value's."""
+    """Reassemble a value. Return None if a part is missing, for example after an eviction."""
     if None in pieces:
         return None
     header = bytearray(entry.raw[: entry.body_at])
@@ -83,7 +85,7 @@ def joined(entry: Entry, pieces: Sequence[bytes | None]) -> Entry | None:
 
 
 def is_part(name: bytes | str) -> bool:
-    """Whether a key in the cluster has a part of a value, rather than a value."""
+    """Return whether a key holds a part of a value rather than a value."""
     return _PART(name if isinstance(name, bytes) else name.encode("utf-8", "surrogateescape")) is not None
 
 

@@ -1,8 +1,8 @@
-"""Turns values into bytes and back. A value that would not come back equal is refused.
+"""Serializers for cached values. A value that would not round-trip to an equal value is rejected.
 
-JSON is the default: every language reads it. MessagePack is smaller and knows more of Python's types. Pickle
-knows nearly all of them, but whoever can write to the cache can run code in a program that reads it, so only
-a cache that was made with :data:`PICKLE` does.
+JSON is the default, because every language can read it. MessagePack is more compact and supports more Python
+types. Pickle supports nearly all types, but lets anyone who can write to the cache execute code in its
+readers. Only a cache created with :data:`PICKLE` therefore reads pickles.
 """
 
 from __future__ import annotations
@@ -21,25 +21,27 @@ from pycluster.client.patterns.values.times import moment_from, moment_text, tim
 
 
 class Serializer(Protocol):
-    """Turns values into bytes and back. One of your own needs another ``code`` than ``b``, ``j``, ``m`` and
-    ``p``."""
+    """Converts values to and from bytes.
+
+    A custom serializer needs a ``code`` other than ``b``, ``j``, ``m`` and ``p``.
+    """
 
     @property
     def code(self) -> bytes:
-        """One byte before the stored value that identifies its serializer."""
+        """A single byte, stored with each value, that identifies the serializer."""
 
     def dumps(self, value: Any) -> bytes:
-        """Turn a value into bytes; raises SerializationError if it would not come back equal."""
+        """Serialize a value. Raises SerializationError if it would not round-trip to an equal value."""
 
     def loads(self, data: bytes) -> Any:
-        """Turn bytes into the value; any exception means that they are damaged."""
+        """Deserialize a value. Any exception is treated as corrupt data."""
 
 
 class JsonSerializer:
-    """JSON; refuses what JSON would change silently: tuples, subclasses, keys that are not strings, NaN.
+    """JSON. Rejects values that JSON would silently change: tuples, subclasses, non-string keys and NaN.
 
     Args:
-        exact: False: subclasses are accepted, and come back as their base types.
+        exact: If False, subclasses are accepted and are read back as their base types.
     """
 
     code = b"j"
@@ -51,7 +53,7 @@ class JsonSerializer:
         try:
             text = json.dumps(value, ensure_ascii=False, separators=(",", ":"), allow_nan=False)
             data = text.encode("utf-8")
-            # The first call returns what the loader made, all others what was stored: they must not differ.
+            # A miss returns the loader's value and a hit returns the decoded one, so the two must not differ.
             is_kept = _is_kept(value) if self._exact else json.loads(text) == value
         except (TypeError, ValueError, RecursionError) as exc:
             raise SerializationError(value, f"{_first_odd(value) or exc}; {_ADVICE}") from exc
@@ -60,7 +62,7 @@ class JsonSerializer:
         return data
 
     def loads(self, data: bytes) -> Any:
-        # json.loads would first check for other encodings, and for options.
+        # Bypass `json.loads`, which would first check for options and other encodings.
         return _decode_json(data.decode("utf-8"))
 
 
@@ -70,7 +72,7 @@ _ADVICE: Final = "return what JSON knows, or give the cache serializer=MSGPACK o
 
 
 def _is_kept(value: Any) -> bool:
-    """Whether JSON preserves all types in a value."""
+    """Return whether JSON preserves all the types in a value."""
     if type(value) is dict:
         if not set(map(type, value)) <= {str}:
             return False
@@ -81,7 +83,7 @@ def _is_kept(value: Any) -> bool:
 
 
 def _first_odd(value: Any, path: str = "value") -> str | None:
-    """The path to the first part of a value that JSON does not preserve; None if there is none."""
+    """Describe the first part of a value that JSON does not preserve, or return None if there is none."""
     if type(value) is dict:
         for key, item in value.items():
             if type(key) is not str:
@@ -98,7 +100,9 @@ def _first_odd(value: Any, path: str = "value") -> str | None:
 
 
 class MsgpackSerializer:
-    """MessagePack, with tuples, sets, dates, decimals and UUIDs as well. Needs the package ``msgpack``."""
+    """MessagePack, extended with tuples, sets, dates, decimals and UUIDs. Requires the ``msgpack``
+    package.
+    """
 
     code = b"m"
 
@@ -155,19 +159,20 @@ EXTENSIONS: Final[dict[int, tuple[type, Callable[[Any], Any], Callable[[Any], An
     8: (datetime.timedelta, lambda d: [d.days, d.seconds, d.microseconds], lambda d: datetime.timedelta(*d)),
     9: (datetime.time, time_text, datetime.time.fromisoformat),
 }
-"""By the code they are stored with: a type, and how it is converted to plain values and back. Codes are never
-reused."""
+"""Maps each extension code to a type and its conversions to and from plain values. Codes are never reused."""
 
 
 class PickleSerializer:
-    """Pickle: any Python object, but also any code that others put into the cache."""
+    """Pickle. Supports any Python object, but lets anyone who can write to the cache execute code in
+    readers.
+    """
 
     code = b"p"
 
     def dumps(self, value: Any) -> bytes:
         try:
             return pickle.dumps(value, protocol=5)
-        except Exception as exc:  # objects may raise anything while they are pickled
+        except Exception as exc:  # pickling an object can raise any exception
             raise SerializationError(value, str(exc) or repr(exc)) from exc
 
     def loads(self, data: bytes) -> Any:
@@ -182,7 +187,7 @@ _BY_NAME: Final[Mapping[str, Serializer]] = {"json": JSON, "msgpack": MSGPACK, "
 
 
 def serializer_of(given: Serializer | str, by_name: Mapping[str, Serializer] = _BY_NAME) -> Serializer:
-    """A serializer that is given itself or by its name; raises UsageError for anything else."""
+    """Resolve a serializer object or name. Raises UsageError for anything else."""
     serializer = by_name.get(given) if isinstance(given, str) else given
     if serializer is None or not all(hasattr(serializer, name) for name in ("code", "dumps", "loads")):
         raise UsageError(f"serializer is {given!r}, and can be {', '.join(by_name)} or an object")
@@ -190,21 +195,23 @@ def serializer_of(given: Serializer | str, by_name: Mapping[str, Serializer] = _
 
 
 BYTES_CODE: Final = b"b"
-"""Values that are bytes are stored as they are, whatever the serializer."""
+"""The code for bytes values, which are stored unchanged regardless of the serializer."""
 
 
 NATIVE: Final = {
     MSGPACK.code: frozenset(kind for kind, _, _ in EXTENSIONS.values()) | {bytes},
     JSON.code: frozenset[type](),
 }
-"""The types that serializers know beyond JSON's, for those that do not know all types."""
+"""The non-JSON types that each serializer supports natively. Serializers not listed handle all types."""
 
 
 class Codec:
-    """Writes with a cache's serializer, and reads with all that are safe: programs may differ, or change.
+    """Writes with the cache's serializer, and reads with it or any safe built-in serializer.
+
+    This lets programs that share a cache use different serializers, or switch to another.
 
     Args:
-        serializer: Used for all values but bytes.
+        serializer: Used for all values except bytes.
     """
 
     def __init__(self, serializer: Serializer) -> None:
@@ -219,18 +226,18 @@ class Codec:
         }
 
     def dumps(self, value: Any) -> tuple[int, bytes]:
-        """The code and the bytes of a value; raises SerializationError."""
+        """Return the serializer code and the serialized value. Raises SerializationError."""
         if type(value) is bytes:
             return BYTES_CODE[0], value
         return self.serializer.code[0], self.serializer.dumps(value)
 
     def loads(self, code: int, data: bytes) -> Any:
-        """The value; raises UnreadableValueError."""
+        """Deserialize a value. Raises UnreadableValueError."""
         reader = self._readers.get(code)
         if reader is None:
             name = "pickle" if code == PICKLE.code[0] else repr(chr(code))
             raise UnreadableValueError(f"its serializer is {name}, which this cache was not given")
         try:
             return reader(data)
-        except Exception as exc:  # a serializer of the user's may raise anything
+        except Exception as exc:  # a custom serializer can raise any exception
             raise UnreadableValueError(f"{type(exc).__name__}: {exc}") from exc

@@ -1,7 +1,7 @@
-"""Converts results of types that a serializer does not know, by the function's return annotation.
+"""Converts results whose types the serializer does not support, guided by the function's return annotation.
 
-``-> User`` and ``-> dict[str, list[User]]`` are stored as plain values, and get their classes back when they
-come from the cache. Types that cannot be restored are refused when the function is decorated.
+Results of ``-> User`` or ``-> dict[str, list[User]]`` are stored as plain values and rebuilt as their classes
+on a cache hit. Types that cannot be rebuilt are rejected when the function is decorated.
 """
 
 from __future__ import annotations
@@ -33,29 +33,33 @@ Change: TypeAlias = Callable[[Any], Any]
 
 @attrs.frozen
 class Shape:
-    """How values of one type are converted.
+    """The conversion of one type to and from plain values.
 
     Attributes:
-        to_plain: Converts one to something that the serializer knows.
-        from_plain: Converts it back.
+        to_plain: Converts a value to types that the serializer supports.
+        from_plain: Converts a plain value back.
     """
 
     to_plain: Change
     from_plain: Change
 
     def stored(self, value: Any) -> Any:
-        """The plain value; raises SerializationError if it would not come back equal."""
+        """Convert to a plain value. Raises SerializationError if it would not round-trip to an equal
+        value.
+        """
         try:
             plain = self.to_plain(value)
             again = self.from_plain(plain)
-        except Exception as exc:  # the value's own methods may raise anything
+        except Exception as exc:  # the value's own methods can raise any exception
             raise SerializationError(value, f"it is not what its function says it returns: {exc!r}") from exc
         if type(again) is not type(value) or again != value:
             raise SerializationError(value, f"it would come back as {again!r:.200}")
         return plain
 
     def built(self, plain: Any) -> Any:
-        """Convert a plain value back; raises UnreadableValueError, as when its class has changed since."""
+        """Rebuild a value from its plain form. Raises UnreadableValueError, for example if its class has
+        changed.
+        """
         try:
             return self.from_plain(plain)
         except Exception as exc:
@@ -84,20 +88,20 @@ def _bytes_from_plain(plain: Any) -> Any:
 
 
 _BYTES: Final = Shape(_bytes_to_plain, _bytes_from_plain)
-"""Bytes within other values, for JSON. Anything else stays as it is, so that earlier versions read it."""
+"""Encodes nested bytes for JSON. Other values are left unchanged, so that earlier versions can read them."""
 _LISTS: Final = (list, tuple, set, frozenset)
 _SCALARS: Final[Mapping[type, Change]] = {str: str.__str__, int: int.__int__, float: float.__float__}
 
 
 def shape_of_result(function: Callable[..., Any], native: frozenset[type]) -> Shape | None:
-    """The conversion for a function's results; None: none is needed.
+    """Return the conversion for a function's results, or None if none is needed.
 
     Args:
-        function: Has the annotations; without any, values are stored as they are.
-        native: The types that the serializer knows beyond JSON's.
+        function: The function. Without a return annotation, values are stored unconverted.
+        native: The non-JSON types that the serializer supports.
 
     Raises:
-        UsageError: its results cannot be restored.
+        UsageError: the results cannot be rebuilt.
         UnresolvedAnnotationError: the result type is not defined yet; use :func:`shape_of_loaded` later.
     """
     try:
@@ -116,13 +120,13 @@ def shape_of_loaded(
     many: bool = False,
     receiver: type | None = None,
 ) -> Shape | None:
-    """:func:`shape_of_result` for a function that is called at once, and judged by what it returns.
+    """Like :func:`shape_of_result`, but evaluated at call time. Returns None for unsupported annotations.
 
     Args:
-        loader: the function.
-        native: as there; None: the serializer knows all.
-        many: it returns a mapping, whose values are meant.
-        receiver: for an unbound method, the class that it is called on.
+        loader: The function.
+        native: The non-JSON types that the serializer supports, or None if it supports all types.
+        many: Whether the loader returns a mapping, in which case the shape applies to its values.
+        receiver: For an unbound method, the class that it is called on.
     """
     if native is None:
         return None
@@ -137,25 +141,27 @@ def shape_of_loaded(
 
 
 def unshaped() -> None:
-    """For values that the serializer knows."""
+    """Return no shape, for values that the serializer supports natively."""
 
 
 def _shape_of(hint: Any, native: frozenset[type]) -> Shape | None:
     try:
         shape = _known_shape(hint, repr(hint), native)
-    except TypeError:  # it cannot be hashed
+    except TypeError:  # the annotation is unhashable
         shape = _Shapes(native).of(hint)
-    return None if shape is _BYTES else shape  # values that are bytes need no serializer
+    return None if shape is _BYTES else shape  # top-level bytes are stored without a serializer
 
 
 @functools.lru_cache(maxsize=256)
 def _known_shape(hint: Any, _text: str, native: frozenset[type]) -> Shape | None:
-    """The text tells ``A | B`` from ``B | A``: they are equal, but values are stored by that order."""
+    """Memoize a shape. ``_text`` distinguishes ``A | B`` from ``B | A``, which are equal but encode
+    differently.
+    """
     return _Shapes(native).of(hint)
 
 
 class _UnknownError(Exception):
-    """A type that cannot be restored."""
+    """Raised for a type that cannot be rebuilt."""
 
 
 class _Shapes:
@@ -164,8 +170,8 @@ class _Shapes:
         self._open: dict[Any, Shape | None] = {}
 
     def of(self, hint: Any) -> Shape | None:
-        """The conversion for a type; raises _UnknownError."""
-        if hint in self._open:  # it contains itself
+        """Return the conversion for a type. Raises _UnknownError."""
+        if hint in self._open:  # recursive type
             return Shape(
                 lambda one: self._known(hint).to_plain(one), lambda one: self._known(hint).from_plain(one)
             )
@@ -242,7 +248,7 @@ class _Shapes:
         pair = [shape or Shape(_same, _same) for shape in (key, value)]
         return _exactly(
             kind,
-            Shape(  # keys that are not text would become text
+            Shape(  # stored as pairs, because JSON would turn non-string keys into strings
                 lambda many: [[pair[0].to_plain(name), pair[1].to_plain(one)] for name, one in many.items()],
                 lambda many: kind({pair[0].from_plain(name): pair[1].from_plain(one) for name, one in many}),
             ),
@@ -273,7 +279,7 @@ class _Shapes:
         return Shape(to_plain, lambda plain: None if plain is None else each[plain[0]].from_plain(plain[1]))
 
     def _class(self, hint: Any, kind: type) -> Shape | None:
-        if hasattr(kind, "model_validate") and hasattr(kind, "model_dump"):  # pydantic's
+        if hasattr(kind, "model_validate") and hasattr(kind, "model_dump"):  # a pydantic model
             model: Any = hint
             return Shape(
                 lambda one: one.model_dump(mode="json", by_alias=True, round_trip=True), model.model_validate
@@ -321,8 +327,10 @@ class _Shapes:
         return shape
 
     def _record(self, hint: Any, kind: Any, arguments: Mapping[str, str]) -> Shape:
-        """A class with fields: their names, and those of its arguments; an empty one is set by the class
-        itself."""
+        """Return the shape of a dataclass or attrs class.
+
+        ``arguments`` maps each field to its ``__init__`` parameter, or to "" if the field has ``init=False``.
+        """
         self._open[hint] = None
         hints = _hints(hint, kind)
         fields = {name: self.of(hints.get(name, Any)) or Shape(_same, _same) for name in arguments}
@@ -343,13 +351,13 @@ class _Shapes:
 
 
 def _hints(hint: Any, kind: type) -> dict[str, Any]:
-    """The types of a class's fields; for ``Page[User]`` with the argument in place of the type variable."""
+    """Return a class's field types, substituting type arguments such as ``User`` in ``Page[User]``."""
     given = _given(kind, typing.get_args(hint))
     return {name: _filled(one, given) for name, one in field_types(kind).items()}
 
 
 def _given(kind: type, args: tuple[Any, ...]) -> dict[Any, Any]:
-    """The types that the type variables of a class and its bases stand for."""
+    """Map the type variables of a class and its bases to their type arguments."""
     given = dict(zip(getattr(kind, "__parameters__", ()), args, strict=False))
     for base in vars(kind).get("__orig_bases__", kind.__bases__):
         origin = typing.get_origin(base) or base
@@ -359,7 +367,7 @@ def _given(kind: type, args: tuple[Any, ...]) -> dict[Any, Any]:
 
 
 def _filled(hint: Any, given: Mapping[Any, Any]) -> Any:
-    """A type with its type variables replaced."""
+    """Substitute the type variables in ``hint``."""
     if isinstance(hint, typing.TypeVar):
         return given.get(hint, Any)
     variables = () if isinstance(hint, type) else getattr(hint, "__parameters__", ())
@@ -367,7 +375,9 @@ def _filled(hint: Any, given: Mapping[Any, Any]) -> Any:
 
 
 def _exactly(kind: type, shape: Shape) -> Shape:
-    """The same conversion for values of exactly this class: a subclass would come back as its base."""
+    """Restrict a shape to instances of exactly ``kind``, because a subclass would be read back as its
+    base.
+    """
 
     def to_plain(value: Any) -> Any:
         if type(value) is not kind:

@@ -1,5 +1,7 @@
-"""Converts times to text that includes the time zone: ``2026-05-04T03:02:01+02:00[Europe/Berlin]`` (RFC
-9557)."""
+"""Formats times as strings that preserve the time zone.
+
+For example: ``2026-05-04T03:02:01+02:00[Europe/Berlin]`` (RFC 9557).
+"""
 
 from __future__ import annotations
 
@@ -8,26 +10,26 @@ from zoneinfo import ZoneInfo
 
 
 def moment_text(moment: datetime) -> str:
-    """The text for a datetime; raises ValueError if its time zone would be lost."""
+    """Format a datetime. Raises ValueError if its time zone would be lost."""
     text, zone = moment.isoformat(), moment.tzinfo
     if zone is None or type(zone) is timezone:
         return text
     if type(zone) is ZoneInfo and zone.key is not None:
         text = f"{text}[{zone.key}]"
-        if moment_from(text).isoformat() == moment.isoformat():  # not an hour that the zone skips
+        if moment_from(text).isoformat() == moment.isoformat():  # false for a time in a DST gap
             return text
     raise ValueError(f"the time zone of {moment!r} would be lost: use zoneinfo or datetime.timezone")
 
 
 def moment_from(text: str) -> datetime:
-    """The datetime for a text."""
+    """Parse a string produced by :func:`moment_text`."""
     text, _, zone = text.partition("[")
     moment = datetime.fromisoformat(text)
     return moment.astimezone(ZoneInfo(zone.removesuffix("]"))) if zone else moment
 
 
 def time_text(of_day: time) -> str:
-    """The text for a time of day; raises ValueError if its time zone would be lost."""
+    """Format a time of day. Raises ValueError if its time zone would be lost."""
     if of_day.tzinfo is None or type(of_day.tzinfo) is timezone:
         return of_day.isoformat()
     raise ValueError(f"the time zone of {of_day!r} would be lost: use datetime.timezone")

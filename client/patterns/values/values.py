@@ -1,4 +1,4 @@
-"""How values are stored: serialized, compressed if large, in parts if very large."""
+"""Value encoding: values are serialized, compressed if large, and split into parts if very large."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ COMPRESS_ABOVE_DEFAULT: Final = 4 * 1024
 
 @attrs.frozen(eq=False)
 class Sealed:
-    """A value that is ready to be stored.
+    """An encoded value, ready to be stored.
 
     Attributes:
-        head: The bytes for its key.
-        parts: What has to be stored before, by key.
-        entry: The value as readers get it.
+        head: The bytes to store under the value's key.
+        parts: The parts, by key, which must be stored first.
+        entry: The value as readers will see it.
     """
 
     head: bytes
@@ -32,11 +32,11 @@ class Sealed:
 
 @attrs.frozen(eq=False)
 class Values:
-    """Stores the values of a cache.
+    """Encodes and decodes the values of a cache.
 
     Attributes:
-        codec: Serializes them.
-        compress_above: Larger ones are compressed; None: none is.
+        codec: Serializes the values.
+        compress_above: Values larger than this many bytes are compressed. None disables compression.
     """
 
     codec: Codec
@@ -54,14 +54,15 @@ class Values:
         entry_id: tuple[int, int] | None = None,
         whole: bool = False,
     ) -> Sealed:
-        """Prepare a value; raises SerializationError.
+        """Encode a value for storage. Raises SerializationError.
 
         Args:
-            key: Its key.
-            value: Any value that the serializer knows.
+            key: The value's key.
+            value: Any value that the serializer supports.
             fresh_until_ms, cost_us, tags, flags, entry_id: See
-                :mod:`~pycluster.client.patterns.values.envelope`.
-            whole: Do not split it, however large: parts are removed by their expiry, so there has to be one.
+            :mod:`~pycluster.client.patterns.values.envelope`.
+            whole: Never split the value. Required for values without a TTL, because parts are only removed by
+                expiry.
         """
         code, payload = self.codec.dumps(value)
         envelope = seal(
@@ -80,7 +81,7 @@ class Values:
         return Sealed(envelope, {}, entry) if parts is None else Sealed(parts.head, parts.rest, entry)
 
     def store_parts(self, sealed: Sealed, ttl_ms: int | None) -> Steps[None]:
-        """Store the parts of a value, if it has any; its head may be stored next."""
+        """Store the value's parts, if any. Call this before storing its head."""
         if sealed.parts:
             expiry = () if ttl_ms is None else ("PX", ttl_ms)
             requests = [
@@ -91,7 +92,7 @@ class Values:
                     raise reply
 
     def gathered(self, key: str, entry: Entry) -> Steps[Entry | None]:
-        """The value in one piece; None if a part is missing."""
+        """Fetch the value's parts, if any, and reassemble it. Return None if a part is missing."""
         keys = keys_of(key, entry)
         if not keys:
             return entry
@@ -102,5 +103,5 @@ class Values:
         return joined(entry, pieces)
 
     def decoded(self, entry: Entry) -> Any:
-        """The value; raises UnreadableValueError."""
+        """Decode an entry. Raises UnreadableValueError."""
         return self.codec.loads(entry.code, entry.payload())

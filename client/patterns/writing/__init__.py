@@ -1,1 +1,1 @@
-"""Writing to a database and to the cache."""
+"""Patterns that write to both a database and the cache: write-through and write-behind."""

@@ -1,8 +1,8 @@
-"""Accepts changes that will be written to a database later: into the journal, then into the cache.
+"""The write path of write-behind: appends a change to the journal, then updates the cache.
 
-Several callers may set the same key at the same time. The journal decides whose change is the later one,
-which the database will have in the end. So each value in the cache has the id of its journal entry, and never
-replaces one with a higher id.
+Several callers may set the same key concurrently. The journal order decides which change is the latest and
+ends up in the database. Each cached value therefore carries its journal entry ID, and never replaces a value
+with a higher ID.
 """
 
 from __future__ import annotations
@@ -26,18 +26,20 @@ from pycluster.runtime import clock
 log = logging.getLogger(__name__)
 
 ATTEMPTS_MAX: Final = 32
-"""How often a value may change between reading and replacing it; after that, it is replaced in any case.
-Other changes in the journal cannot cause that, only writers of the key that do not use it."""
+"""Maximum number of compare-and-set attempts before the value is overwritten unconditionally.
+
+Only writers that bypass the journal can exhaust the attempts.
+"""
 
 
 @attrs.frozen(eq=False)
 class Accepting:
-    """Accepts changes.
+    """Accepts write-behind changes.
 
     Attributes:
-        journal: Keeps them until they are written.
-        store: The cache for readers.
-        ttl_ms: How long they stay there.
+        journal: Holds the changes until they are written to the database.
+        store: The cache that readers use.
+        ttl_ms: The TTL of the cached values.
     """
 
     journal: Journal
@@ -46,7 +48,7 @@ class Accepting:
     _comparing: Comparing = attrs.field(factory=Comparing, init=False)
 
     def accept(self, key: str, value: Any, names: Iterable[str]) -> Steps[None]:
-        """Accept one change; raises JournalFullError and SerializationError."""
+        """Accept one change. Raises JournalFullError or SerializationError."""
         store, full_key = self.store, self.store.prefix + key
         tags = Tags.of(store.prefix, names)
         entry_id = yield from self.journal.add(key, value)
@@ -77,7 +79,7 @@ class Accepting:
 
 
 def _entry_id_of(raw: bytes) -> EntryId | None:
-    """The id of a value's journal entry."""
+    """Return the journal entry ID of a stored value, or None if it has none."""
     try:
         found = open_envelope(raw)
     except UnreadableValueError:

@@ -1,5 +1,4 @@
-"""The journal of changes for a database: a stream keeps them until they are written, by one process at a
-time."""
+"""The write-behind journal: a stream that holds changes until one process at a time writes them."""
 
 from __future__ import annotations
 
@@ -20,7 +19,7 @@ from pycluster.runtime import clock
 log = logging.getLogger(__name__)
 
 LOCK_TTL_S: Final = 10.0
-"""How long changes wait after the death of the process that wrote them."""
+"""TTL of the writer lock, which is how long changes wait after the writing process dies."""
 RENEW_MS: Final = 2_000
 PAUSE_MS: Final = 100
 WAIT_MS: Final = 500
@@ -28,19 +27,19 @@ RETRY_MS_MAX: Final = 30_000
 
 
 EntryId: TypeAlias = tuple[int, int]
-"""The id of a change in the journal, which is that of its stream entry; later ones are higher."""
+"""A change's ID in the journal, which is its stream entry ID. IDs increase over time."""
 
 
 @attrs.frozen
 class Change:
-    """A value to be written.
+    """A change to be written to the database.
 
     Attributes:
-        id: Its id in the journal. Ids grow in the order of the changes: a database that stores the id with
-            each row,
-            and refuses lower ones, is safe from writers that were believed dead.
+        id: The journal entry ID. IDs increase in the order of the changes and can serve as fencing tokens: a
+            database that stores the ID with each row and rejects lower IDs is safe from a stalled writer that
+            resumes.
         key: The key.
-        value: Its new value.
+        value: The new value.
     """
 
     id: EntryId
@@ -49,14 +48,14 @@ class Change:
 
 
 class Journal:
-    """The steps of writing behind.
+    """The steps of write-behind: appending changes to the journal and flushing them.
 
     Args:
         key: The stream's key.
-        codec: Serializes values.
-        batch: How many changes are written at once at most.
-        interval: How long changes may wait for others, to be written together.
-        pending_max: How many may wait.
+        codec: Serializes the values.
+        batch: The maximum number of changes per write.
+        interval: How long to wait for a batch to fill.
+        pending_max: The maximum number of unwritten changes.
     """
 
     def __init__(self, key: str, codec: Codec, batch: int, interval: Duration, pending_max: int) -> None:
@@ -74,7 +73,7 @@ class Journal:
         self._is_over = False
 
     def add(self, key: str, value: Any) -> Steps[EntryId]:
-        """Accept a change; returns its id. Raises JournalFullError and SerializationError."""
+        """Append a change and return its ID. Raises JournalFullError or SerializationError."""
         code, payload = self._codec.dumps(value)
         if self._pending >= self._pending_max:
             self._pending = yield Ask(read("XLEN", self._key))
@@ -87,12 +86,12 @@ class Journal:
         if not isinstance(pending, Exception):
             self._pending = pending
         if self._is_over:
-            self._is_over = False  # said once for each block
+            self._is_over = False  # warn only once per block
             log.warning("%s: what is set after the end of the block waits for a process in one", self._key)
         return _entry_id(added)
 
     def serve(self) -> Steps[None]:
-        """Write changes until :attr:`closing`, while no other process does."""
+        """Flush changes whenever this process holds the writer lock, until :attr:`closing` is set."""
         self._leave_at_ms, self._is_over = None, False
         while True:
             try:
@@ -114,7 +113,10 @@ class Journal:
                 yield Pause(PAUSE_MS)
 
     def _is_left_to_another(self) -> Steps[bool]:
-        """Whether nothing is left, or a living process writes it: a dead one does not renew its lock."""
+        """Return whether the journal is empty or a live process is flushing it.
+
+        The lock's holder is alive if the lock outlasts its TTL, because a dead process cannot renew it.
+        """
         if not (yield Ask(read("XLEN", self._key))):
             return True
         now_ms = clock.monotonic_ms()
@@ -145,8 +147,9 @@ class Journal:
                 return
 
     def _waiting(self) -> Steps[Sequence[Any]]:
-        """The oldest changes; waits a while for the first one, and then for others to write together with
-        it."""
+        """Return the oldest journal entries. Waits briefly for the first entry, then for the batch to
+        fill.
+        """
         if not self.closing:
             words = ("XREAD", "COUNT", self._size, "BLOCK", WAIT_MS, "STREAMS", self._key, "0")
             found = yield Ask(block(*words, key=self._key, for_ms=WAIT_MS))
@@ -163,7 +166,7 @@ class Journal:
         return oldest
 
     def _latest(self, entries: Sequence[Any]) -> tuple[Change, ...]:
-        """The last change of each key, in the order of the journal."""
+        """Return the latest change of each key, in journal order."""
         latest: dict[str, Change] = {}
         for identity, (_, key, _, stored) in entries:
             name = key.decode("utf-8", "surrogateescape")
@@ -180,7 +183,7 @@ class Journal:
             yield Pause(PAUSE_MS)
 
     def ended(self) -> Steps[None]:
-        """Raise WriteBehindError if changes are left that nobody could write."""
+        """Mark the block as exited. Raises WriteBehindError if a failure left changes unwritten."""
         self._is_over = True
         if self.failure is None:
             return

@@ -1,4 +1,4 @@
-"""Writes values to a database later, in batches."""
+"""Write-behind caching: writes values to a database asynchronously, in batches."""
 
 from __future__ import annotations
 
@@ -21,22 +21,23 @@ PENDING_MAX_DEFAULT: Final = 100_000
 
 
 class WriteBehind:
-    """Values that are in the cache at once, and in the database soon.
+    """Stores values in the cache immediately and writes them to a database in the background.
 
-    A change is accepted when it is in a stream of the cluster, and removed from there when it is written.
-    Whatever process dies, each change is written at least once, and those of one key in their order. In the
-    ``with`` block of each process a thread is ready to write; one of them does so at a time. The end of the
-    block writes what is left.
+    A change is accepted once it is appended to a journal (a stream in the cluster), and is removed from the
+    journal once it is written. Each change is written at least once, in order per key, even if a process
+    dies. Every process runs a writer thread inside its ``with`` block, and one of these threads is active at
+    a time. Exiting the block flushes the remaining changes.
 
     Args:
-        cache: The cache for readers.
-        name: The journal's name; the same in all processes.
-        write: Writes changes to the database, the last one of each key. After an error it may get a change
-            again.
-        ttl: How long values stay in the cache; longer than writing them may take, or readers load old ones.
-        batch: How many changes are written at once at most.
-        interval: How long changes may wait for others, to be written together.
-        pending_max: How many may wait to be written.
+        cache: The cache that readers use.
+        name: The journal's name, which must be the same in all processes.
+        write: Writes a batch of changes, the latest for each key, to the database. After an error it may
+            receive the same change again.
+        ttl: How long values stay in the cache. It must exceed the longest write delay, or readers will load
+            stale values.
+        batch: The maximum number of changes per write.
+        interval: How long to wait for a batch to fill.
+        pending_max: The maximum number of unwritten changes.
     """
 
     def __init__(
@@ -57,11 +58,13 @@ class WriteBehind:
         self._thread: threading.Thread | None = None
 
     def set(self, key: str, value: Any, *, tags: Iterable[str] = ()) -> None:
-        """Accept a change. Outside the block it waits for a process that is in one.
+        """Cache a value and queue it for writing.
+
+        Outside the ``with`` block, the change stays in the journal until some process is inside its block.
 
         Raises:
-            JournalFullError: too many wait to be written; this one was not accepted.
-            SerializationError: it cannot be stored.
+            JournalFullError: too many changes are pending, and this change was rejected.
+            SerializationError: the value cannot be serialized.
         """
         self._cache.run(self._accepting.accept(key, value, tags))
         self._cache.drop_copies([key])
@@ -76,7 +79,7 @@ class WriteBehind:
         return self
 
     def __exit__(self, *exc_info: object) -> None:
-        """Write what is left; raises WriteBehindError if that is not possible."""
+        """Flush the remaining changes. Raises WriteBehindError if they cannot be written."""
         self._journal.closing = True
         if self._thread is not None:
             self._thread.join()
@@ -84,7 +87,7 @@ class WriteBehind:
 
 
 class AsyncWriteBehind:
-    """:class:`WriteBehind` for async code, with a task instead of the thread."""
+    """Async version of :class:`WriteBehind`, which uses a task instead of a thread."""
 
     def __init__(
         self,
@@ -104,7 +107,7 @@ class AsyncWriteBehind:
         self._tasks: TaskGroup | None = None
 
     async def set(self, key: str, value: Any, *, tags: Iterable[str] = ()) -> None:
-        """Accept a change; raises as :meth:`WriteBehind.set`."""
+        """Cache a value and queue it for writing. See :meth:`WriteBehind.set`."""
         await self._cache.run(self._accepting.accept(key, value, tags))
         self._cache.drop_copies([key])
 
@@ -118,7 +121,7 @@ class AsyncWriteBehind:
         return self
 
     async def __aexit__(self, *exc_info: object) -> None:
-        """Write what is left; raises WriteBehindError if that is not possible."""
+        """Flush the remaining changes. Raises WriteBehindError if they cannot be written."""
         self._journal.closing = True
         assert self._tasks is not None
         await self._tasks.__aexit__(None, None, None)

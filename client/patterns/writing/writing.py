@@ -1,4 +1,4 @@
-"""The steps of writing through the cache: a writer's load lock keeps others from storing older values."""
+"""The steps of write-through. The writer holds a load lock, which stops readers from caching older values."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from pycluster.runtime import clock
 log = logging.getLogger(__name__)
 
 _WRITER: Final = b"w"
-"""The beginning of the token in a writer's lock; those of readers are hexadecimal."""
+"""Token prefix of a writer's load lock, which distinguishes it from a reader's."""
 
 
 def write_through(
@@ -32,10 +32,10 @@ def write_through(
     ttl_ms: int,
     timeout_ms: int,
 ) -> Steps[None]:
-    """Save a value by the loader, and have it in the cache afterwards."""
+    """Save a value by calling the loader, then store it in the cache."""
     full_key = store.prefix + key
     tags = Tags.of(store.prefix, names)
-    store.values.codec.dumps(value)  # a value that cannot be cached is not saved either
+    store.values.codec.dumps(value)  # fail before saving if the value cannot be cached
     load_lock, alone, listed = LoadLock(_WRITER + clock.new_token().encode()), False, b""
     try:
         try:
@@ -43,7 +43,7 @@ def write_through(
             before = yield Ask(
                 write("SET", full_key, load_lock.raw, "PX", timeout_ms, "GET", repeatable=True)
             )
-            # Two callers who save at once cannot know whose value came last.
+            # With two concurrent writers, neither can know whose value was saved last.
             alone = before is None or not before.startswith(LoadLock(_WRITER).raw)
         except ClusterError as exc:
             log.warning("%s is saved without the cache: %s", full_key, exc)
@@ -75,7 +75,9 @@ def _store(
     listed: bytes,
     load_lock: LoadLock,
 ) -> Steps[bool]:
-    """Store the value in place of our lock; False if the lock is gone, or the cluster does not answer."""
+    """Replace the load lock with the value. Return False if the lock is gone or the cluster is
+    unavailable.
+    """
     sealed = store.values.sealed(full_key, value, fresh_until_ms=clock.unix_ms() + ttl_ms, tags=listed)
     try:
         yield from store.values.store_parts(sealed, ttl_ms)
@@ -88,8 +90,9 @@ def _store(
 
 
 def _leave_empty(full_key: str, load_lock: LoadLock) -> Steps[None]:
-    """Delete the lock, so that the next reader loads the value, which is unknown here. Raises
-    StaleCacheError."""
+    """Delete the key so that the next reader reloads it, as the saved value is unknown. Raises
+    StaleCacheError.
+    """
     commands = [write("UNLINK", full_key, repeatable=True), *waking(full_key, load_lock)]
     try:
         reply = (yield AskAll(commands, closing=True))[0]
