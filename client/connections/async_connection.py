@@ -84,7 +84,7 @@ class AsyncConnection(Channel):
             await connection._greet(options)
         except ConnectionLostError as exc:
             sock.close()
-            raise ConnectionFailedError(address, f"no greeting: {exc}") from exc
+            raise ConnectionFailedError(address, f"handshake failed: {exc}") from exc
         except BaseException:
             sock.close()
             raise

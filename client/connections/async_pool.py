@@ -54,7 +54,7 @@ class AsyncConnectionPool:
         if self._waiters or not self._entries.take(borrowed):
             await self._wait(borrowed)
         if self._closed:
-            raise ConnectionFailedError(self.address, "its pool is closed")
+            raise ConnectionFailedError(self.address, "the connection pool is closed")
         entry = borrowed[0]
         connection = entry.connection
         if connection is None or not (

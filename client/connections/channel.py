@@ -168,7 +168,9 @@ class Channel:
     def _keep(self, pushes: deque[list[Any]], message: list[Any]) -> None:
         if len(pushes) >= PUSHES_MAX:
             self.close()
-            raise ConnectionLostError(self.address, f"{PUSHES_MAX} push messages were not taken")
+            raise ConnectionLostError(
+                self.address, f"too many unread push messages (the limit is {PUSHES_MAX})"
+            )
         pushes.append(message)
 
     def next_push(self) -> list[Any] | None:

@@ -114,7 +114,7 @@ class Connection(Channel):
             connection._greet(options, deadline_ms)
         except (ConnectionLostError, DeadlineExceededError) as exc:
             sock.close()
-            raise ConnectionFailedError(address, f"no greeting: {exc}") from exc
+            raise ConnectionFailedError(address, f"handshake failed: {exc}") from exc
         except BaseException:
             sock.close()
             raise

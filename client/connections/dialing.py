@@ -61,7 +61,7 @@ class Dialer:
         self._attempts: dict[int, socket.socket] = {}
         self._poller: select.epoll = system_select("epoll")()
         self._next_ms = 0
-        self._reason = "the name has no address"
+        self._reason = "the host name resolved to no addresses"
 
     def __enter__(self) -> Self:
         return self

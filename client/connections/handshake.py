@@ -76,7 +76,7 @@ def _log_in_as_member(secret: str) -> Generator[list[tuple[str | int, ...]], lis
         reply = reply.decode("utf-8", "replace") if isinstance(reply, bytes) else reply
         words = login.feed(reply if isinstance(reply, str) else "")
     if not login.is_let_in:
-        raise AuthenticationError("WRONGPASS the node does not take us for one of its cluster")
+        raise AuthenticationError("WRONGPASS the node rejected the cluster secret")
 
 
 def _refusal(error: ResponseError, address: Address) -> Exception:

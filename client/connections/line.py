@@ -198,7 +198,7 @@ class Line(ABC):
                 self._settle(call, reply)
                 waiting.popleft()
             if connection.has_data() and connection.next_reply(False) is not INCOMPLETE:
-                self.end(self._lost("a reply that nobody asked for"))
+                self.end(self._lost("received an unexpected reply"))
             elif self._closing and not self._queue:
                 self.end(self._lost("closed"))
         except ClusterError as exc:
@@ -216,7 +216,7 @@ class Line(ABC):
         self._abandoned_receives = self._abandoned_receives + 1 if call is self._abandoned else 1
         self._abandoned = call
         if self._abandoned_receives > ABANDONED_RECEIVES_MAX:
-            self.end(self._lost("the reply to an earlier command does not end"))
+            self.end(self._lost("the reply to an earlier, timed-out command is blocking the connection"))
 
     def _look(self) -> int:
         """Fail the calls that have timed out. Return the number of milliseconds until the next check."""
@@ -235,14 +235,14 @@ class Line(ABC):
         if waited_ms >= limit_ms:
             self._fail(first, self._late())
             if self.silent:
-                self.end(self._lost("the node does not answer"))
+                self.end(self._lost("the node is not responding"))
             return 1
         if waited_ms < half_ms:
             return min(half_ms - waited_ms, LOOK_MS)
         if self.silent:
             for call in self._waiting:
                 if call.is_repeatable():
-                    self._fail(call, self._lost("the node does not answer"))
+                    self._fail(call, self._lost("the node is not responding"))
         return min(limit_ms - waited_ms, LOOK_MS)
 
     def _late(self) -> DeadlineExceededError:

@@ -47,7 +47,7 @@ class ConnectionPool:
         if not self._entries.take(borrowed):
             self._wait(borrowed, deadline_ms)
         if self._closed:
-            raise ConnectionFailedError(self.address, "its pool is closed")
+            raise ConnectionFailedError(self.address, "the connection pool is closed")
         entry = borrowed[0]
         connection = entry.connection
         if connection is None or not (

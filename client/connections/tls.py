@@ -37,7 +37,7 @@ def verify_mode(given: str | int | None) -> ssl.VerifyMode:
             return _MODES[str(given).lower().removeprefix("cert_")]
         return ssl.VerifyMode(given)
     except (KeyError, ValueError):
-        raise UsageError(f"ssl_cert_reqs is {given!r}, and can be {', '.join(_MODES)}") from None
+        raise UsageError(f"invalid ssl_cert_reqs {given!r}; expected one of {', '.join(_MODES)}") from None
 
 
 def make_context(

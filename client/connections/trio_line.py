@@ -85,7 +85,7 @@ class TrioLine(Line):
                     with contextlib.suppress(trio.ClosedResourceError):
                         await trio.lowlevel.wait_writable(self._connection)
                     continue
-                self.end(self._lost("the node reads nothing"))
+                self.end(self._lost("the node stopped reading from the connection"))
         finally:
             self._sending = False
 

@@ -72,7 +72,7 @@ class AsyncExecutor:
         """Bind the executor to the running event loop, replacing the previous loop."""
         loop = running_loop()
         if isinstance(self._loop, asyncio.AbstractEventLoop) and self._loop.is_running():
-            raise UsageError("the client is in use in another event loop: each needs a client of its own")
+            raise UsageError("the client is in use in another event loop; create one client per event loop")
         self._forget_connections()
         self._loop, self._is_here = loop, recognizer()
 

@@ -91,7 +91,9 @@ class StaleCacheError(PatternError):
     """
 
     def __init__(self, names: Sequence[str], cause: Exception) -> None:
-        super().__init__(f"saved, but the cache may have old values of {', '.join(names)}: {cause}")
+        super().__init__(
+            f"the change was saved, but the cache may hold stale values for {', '.join(names)}: {cause}"
+        )
         self.names, self.cause = tuple(names), cause
 
 
@@ -127,7 +129,7 @@ class RateLimitedError(PatternError):
     """
 
     def __init__(self, name: str, retry_after_s: float) -> None:
-        super().__init__(f"{name!r} is at its limit; try again in {retry_after_s:.3g} s")
+        super().__init__(f"rate limit {name!r} exceeded; try again in {retry_after_s:.3g} s")
         self.name, self.retry_after_s = name, retry_after_s
 
 
@@ -140,7 +142,7 @@ class WriteBehindError(PatternError):
     """
 
     def __init__(self, pending: int, cause: Any) -> None:
-        super().__init__(f"{pending} changes are not written yet, and stay in the journal: {cause}")
+        super().__init__(f"{pending} changes could not be written and remain in the journal: {cause}")
         self.pending, self.cause = pending, cause
 
 
@@ -153,5 +155,8 @@ class JournalFullError(PatternError):
     """
 
     def __init__(self, pending: int, cause: Exception | None) -> None:
-        super().__init__(f"{pending} changes wait to be written" + (f": {cause!r}" if cause else ""))
+        super().__init__(
+            f"the journal is full: {pending} changes are waiting to be written"
+            + (f": {cause!r}" if cause else "")
+        )
         self.pending, self.cause = pending, cause

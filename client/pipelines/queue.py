@@ -143,7 +143,7 @@ def merged(operation: Operation[R], parts: Sequence[Part], replies: Sequence[Any
     if failed:
         if len(parts) > 1:
             failed[0].add_note(
-                f"{len(failed)} of the {len(parts)} parts of this command failed, the others did not"
+                f"{len(failed)} of the {len(parts)} parts of this command failed; the rest succeeded"
             )
         return failed[0]
     return _result(operation, parts, replies)
@@ -257,7 +257,11 @@ def leave_unanswered(queued: Iterable[Queued[Any]]) -> None:
     """Set UnansweredError on each command that has no result, because it may have been sent."""
     for one in queued:
         if one.outcome is UNANSWERED:
-            one.settle(UnansweredError("execute() ended before the reply came: it may have been executed"))
+            one.settle(
+                UnansweredError(
+                    "execute() ended before the reply arrived; the command may have been executed"
+                )
+            )
 
 
 def results_of(queued: Sequence[Queued[Any]], *, raise_on_error: bool) -> list[Any]:

@@ -68,7 +68,7 @@ class Repetition:
     def pause_s(self, error: Exception, watch_delay_s: float | None) -> float:
         """Return the delay before the next attempt, or raise ``error`` if the timeout has expired."""
         if clock.monotonic_ms() >= self._end_ms:
-            error.add_note(f"given up after {self._count + 1} tries")
+            error.add_note(f"gave up after {self._count + 1} attempts")
             raise error
         self._count += 1
         return backoff_ms(self._count, self._rng) / 1_000 if watch_delay_s is None else watch_delay_s
@@ -110,7 +110,7 @@ class TransactionSteps(Target):
         """Queue an arbitrary command, or execute it immediately between :meth:`watch` and :meth:`multi`."""
         request = self._router.request_for(args)
         if request is None:
-            raise UsageError(f"where the keys of {args[0]!r} are is not known")
+            raise UsageError(f"cannot use {args[0]!r} in a transaction: its key positions are unknown")
         return self.run(request)
 
     def execute_command(self, *args: Argument) -> Any:
@@ -120,7 +120,7 @@ class TransactionSteps(Target):
     def multi(self) -> None:
         """Start queueing commands, which :meth:`execute` then runs atomically."""
         if self._queue is not None and self._watched_at is not None:
-            raise UsageError("multi was called before")
+            raise UsageError("multi() has already been called")
         self._queue = self._new_queue()
 
     def _single(self, operation: Operation[Any]) -> Request[Any]:
@@ -130,7 +130,7 @@ class TransactionSteps(Target):
         else:
             parts = operation.parts(self._router.slots)
             if len(parts) != 1 or parts[0].node is not None:
-                raise UsageError("a transaction works on keys of one slot: give them a common hash tag")
+                raise UsageError("all keys in a transaction must be in one slot; give them a common hash tag")
             single = parts[0].request
             request = Request(single.args, single.key, single.access, _merging(operation, parts))
         self._check_slot(self._router.slot_of(request))
@@ -140,7 +140,7 @@ class TransactionSteps(Target):
         if slot is None or not (self._router.slots.loaded and self._router.slots.sharded):
             return
         if self._slot not in (None, slot):
-            raise UsageError("a transaction works on keys of one slot: give them a common hash tag")
+            raise UsageError("all keys in a transaction must be in one slot; give them a common hash tag")
         self._slot = slot
 
     def _asking(self, request: Request[R]) -> Steps[R]:
@@ -152,9 +152,9 @@ class TransactionSteps(Target):
 
     def _watching(self, keys: tuple[Argument, ...]) -> Steps[None]:
         if self._queue is None:
-            raise UsageError("watch all keys at once")
+            raise UsageError("watch() has already been called; pass all keys in one call")
         if self._queue:
-            raise UsageError("keys are watched before the first command")
+            raise UsageError("watch() must be called before the first command is queued")
         for key in keys:
             self._check_slot(self._router.slot_of(Request(("WATCH", key), key, Access.READ)))
         hops = []

@@ -45,11 +45,11 @@ class CallKeys:
         known: KnownNames | None = None,
     ) -> None:
         if isinstance(tags, str):
-            raise UsageError(f"tags are a list of templates; give [{tags!r}]")
+            raise UsageError(f"tags must be a list of templates, not a string; use [{tags!r}]")
         try:
             self._signature = inspect.signature(function)
         except ValueError as exc:  # some functions implemented in C have no signature
-            raise UsageError(f"{function!r} does not say which arguments it takes: {exc}") from exc
+            raise UsageError(f"cannot inspect the signature of {function!r}: {exc}") from exc
         named = FunctionName.of(function)
         self._function = name = named.text
         parameters = self._signature.parameters
@@ -57,7 +57,9 @@ class CallKeys:
             _check(text, parameters, name)
         if template is None and next(iter(parameters), None) in ("self", "cls"):
             short = name.rpartition(".")[2]
-            raise UsageError(f'{name} is a method: say what it depends on, as in key="{short}:{{self.id}}"')
+            raise UsageError(
+                f'{name} is a method and needs an explicit key, such as key="{short}:{{self.id}}"'
+            )
         if template is None:
             _check_nameable(named, parameters)
         if known is not None:
@@ -109,8 +111,8 @@ class CallKeys:
             text = None
         if text is None:
             raise UsageError(
-                f"{self._function} was called with a {type(value).__name__}, which has no text of its own: "
-                'name what counts, as in key="user:{user.id}"'
+                f"cannot derive a cache key for {self._function} from an argument of type "
+                f'{type(value).__name__}; pass an explicit key, such as key="user:{{user.id}}"'
             )
         return text
 
@@ -119,7 +121,7 @@ def _check_nameable(named: FunctionName, parameters: Mapping[str, inspect.Parame
     """Raise UsageError if a function's results depend on an object that may differ between processes."""
     if "self" in named.unnamed:
         raise UsageError(
-            f'{named.text} belongs to an object: say what it depends on, as in key="user:{{user_id}}"'
+            f'{named.text} is bound to an object and needs an explicit key, such as key="user:{{user_id}}"'
         )
     defaults = [
         name
@@ -130,15 +132,15 @@ def _check_nameable(named: FunctionName, parameters: Mapping[str, inspect.Parame
         # Only warn: this is usually a connection whose identity is irrelevant, and existing programs must
         # keep working.
         log.warning(
-            "%s depends on %s: processes that have another one there share its results, unless a key says "
-            "what counts",
+            "%s depends on %s, which is not part of its cache key: processes with a different "
+            "value will share its results unless you pass an explicit key",
             named.text,
             " and ".join(named.around),
         )
     if odd := [*named.unnamed, *defaults]:
         raise UsageError(
-            f"{named.text} depends on {' and '.join(odd)}, which may be another object in each process: "
-            'say what counts, as in key="user:{user_id}"'
+            f"{named.text} depends on {' and '.join(odd)}, which may differ between processes; "
+            'pass an explicit key, such as key="user:{user_id}"'
         )
 
 
@@ -146,7 +148,9 @@ def _check(template: str, parameters: Mapping[str, inspect.Parameter], function:
     for field in _fields(template):
         name = field.partition(".")[0].partition("[")[0]
         if name not in parameters:
-            raise UsageError(f"{template!r} has {{{field}}}, and {function} has no such parameter")
+            raise UsageError(
+                f"template {template!r} refers to {{{field}}}, but {function} has no such parameter"
+            )
 
 
 @functools.lru_cache(maxsize=256)
@@ -155,14 +159,19 @@ def check_identified(template: str) -> None:
     fields = _fields(template)
     names = [re.split(r"[.\[]", field, maxsplit=1)[0] for field in fields]
     if names != [""] and not (names and set(names) == {"0"}):
-        raise UsageError(f'{template!r} has to name each value by braces without a name, as in "user:{{}}"')
+        raise UsageError(
+            f"key template {template!r} must identify each value with an unnamed placeholder, such as "
+            f'"user:{{}}"'
+        )
 
 
 def _fields(template: str) -> list[str]:
     """Return the placeholder names in a template. Raises UsageError if the template is invalid."""
     if not isinstance(template, str):
-        raise UsageError(f'key and tags are texts, as in "user:{{user_id}}", not {type(template).__name__}')
+        raise UsageError(
+            f'key and tags must be strings, such as "user:{{user_id}}", not {type(template).__name__}'
+        )
     try:
         return [field for _, field, _, _ in string.Formatter().parse(template) if field is not None]
     except ValueError as exc:
-        raise UsageError(f"{template!r} is no template: {exc}") from exc
+        raise UsageError(f"invalid template {template!r}: {exc}") from exc

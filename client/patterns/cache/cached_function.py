@@ -52,19 +52,19 @@ def check_async(function: Callable[..., object]) -> None:
     """Raise UsageError unless ``function`` is a coroutine function, as the async cache requires."""
     _check_returns(function)
     if not inspect.iscoroutinefunction(function):
-        raise UsageError(f"{function} is not async: it needs a Cache")
+        raise UsageError(f"{function} is not async; use Cache instead of AsyncCache")
 
 
 def check_blocking(function: Callable[..., object]) -> None:
     """Raise UsageError if ``function`` is async or a generator, which the blocking cache cannot handle."""
     _check_returns(function)
     if inspect.iscoroutinefunction(function):
-        raise UsageError(f"{function} is async: it needs an AsyncCache")
+        raise UsageError(f"{function} is async; use AsyncCache instead of Cache")
 
 
 def _check_returns(function: Callable[..., object]) -> None:
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-        raise UsageError(f"{function} yields its results one by one: return a list of them")
+        raise UsageError(f"{function} is a generator and cannot be cached; return a list instead")
 
 
 def wrap(decorated: Decorated, function: Callable[..., Any]) -> None:

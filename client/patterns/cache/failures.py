@@ -48,7 +48,7 @@ def raised_elsewhere(said: bytes) -> Exception | None:
         return None
     error = built_again(said)
     if error is None:
-        return LoadFailedError("an exception", "it can't be passed on")
+        return LoadFailedError("an exception", "it cannot be transferred between processes")
     error.add_note("raised by the loader of another process")
     return error
 
@@ -82,9 +82,9 @@ def remembered(value: Any, known: tuple[type[Exception], ...]) -> Exception:
             for kind in known:
                 if kind.__qualname__ == name and is_simple(kind):
                     return kind(*args)
-    raise UnreadableValueError("it stands for an exception that is not among absent_errors")
+    raise UnreadableValueError("the cached exception is not listed in absent_errors")
 
 
 @functools.lru_cache(maxsize=256)
 def _warn_once(kind: str) -> None:
-    log.warning("%s is not cached: it has attributes that can't be stored", kind)
+    log.warning("%s is not cached: it has attributes that cannot be serialized", kind)

@@ -140,7 +140,7 @@ class LoadingMany:
                 tags = yield from first.tags.ensured(first.policy.ttl_ms + first.policy.stale_ms)
                 yield from self._load(list(claims), ours, claims, tags)
         except Exception as exc:
-            log.warning("%d values could not be loaded again, and are used as they are: %r", len(ours), exc)
+            log.warning("failed to refresh %d values; serving the cached values: %r", len(ours), exc)
         finally:
             self._land(list(ours), ours, {})
 

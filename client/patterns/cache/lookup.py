@@ -198,10 +198,10 @@ class Lookup:
                 return Seen(raw, (yield from self.values.gathered(wanted.key, found)))
         except UnreadableValueError as exc:
             if is_others_lock(raw):
-                log.warning("%s is not cached while a lock has its name", wanted.key)
+                log.warning("not caching %s: a lock with the same name exists", wanted.key)
                 return None
             if not raw.startswith(OWNER.encode()):
-                log.warning("%s is loaded again: %s", wanted.key, exc)
+                log.warning("reloading %s: %s", wanted.key, exc)
         return Seen(raw)
 
     def result(self, entry: Entry, wanted: Wanted) -> Result | None:
@@ -214,7 +214,7 @@ class Lookup:
                 return None
             return Result(error=remembered(value, wanted.policy.absent_errors))
         except UnreadableValueError as exc:
-            log.warning("%s is loaded again: %s", wanted.key, exc)
+            log.warning("reloading %s: %s", wanted.key, exc)
             return None
 
     def is_left_out(self, entry: Entry) -> bool:
@@ -239,4 +239,4 @@ class Lookup:
         if is_outage(error):
             met(self._breaker, key, error)
         else:
-            log.warning("%s: the cache does not help: %s", key, error)
+            log.warning("bypassing the cache for %s: %s", key, error)

@@ -240,13 +240,13 @@ class _Known:
         Redefinition is common in notebooks.
         """
         if self.inner is other.inner is not None and self.wrappers != other.wrappers:
-            return "what wraps them"
+            return "their decorators"
         if self.source is None or other.source is None or self.source[0] != other.source[0]:
             return ""
         if any(one is not another for one, another in zip(self.loaded, other.loaded, strict=True)):
             return ""
         if self.source != other.source:
-            return "what they do"
+            return "their code"
         return "" if self.around == other.around else " and ".join(self.around | other.around)
 
 
@@ -263,8 +263,8 @@ class KnownNames:
         known = _Known(name.source, name.loaded, around, name.inner, name.wrappers)
         if differing := self._known.get(name.text, known).difference(known):
             raise UsageError(
-                f"two functions are called {name.text}, and differ in {differing}: "
-                'give each a key of its own, as in key="user:{user_id}"'
+                f"two cached functions are named {name.text} but differ in {differing}; give each "
+                f'an explicit key, such as key="user:{{user_id}}"'
             )
         self._known[name.text] = known
 
@@ -277,7 +277,8 @@ class KnownNames:
         other = self._templates.setdefault(re.sub(r"{[^{}]*}", "{}", template), function)
         if other != function:
             log.warning(
-                "%s and %s share their results, by the key %r: name in it what each returns",
+                "%s and %s share cached results because both use the key %r; use distinct keys if "
+                "they return different data",
                 other,
                 function,
                 template,

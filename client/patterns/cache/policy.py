@@ -80,13 +80,13 @@ class Policy:
     ) -> Policy:
         """Validate the caller's arguments and build a policy. Raises UsageError."""
         if callable(ttl):
-            raise UsageError("say how long results are good: @cache.cached(ttl=60)")
+            raise UsageError("cached() requires a ttl, such as @cache.cached(ttl=60)")
         ttl_ms = milliseconds(ttl, "ttl")
         ahead_ms = milliseconds(refresh_ahead, "refresh_ahead", zero=True)
         if ahead_ms >= ttl_ms:
-            raise UsageError("refresh_ahead has to be shorter than ttl")
+            raise UsageError("refresh_ahead must be shorter than ttl")
         if not (math.isfinite(early) and early >= 0):
-            raise UsageError(f"early is {early}, and has to be 0 or more")
+            raise UsageError(f"early must be a finite number of at least 0, got {early}")
         absent_ttl_ms = None if absent_ttl is None else milliseconds(absent_ttl, "absent_ttl", zero=True)
         given_ms = None if load_timeout is None else milliseconds(load_timeout, "load_timeout")
         return cls(
@@ -107,7 +107,7 @@ class Policy:
         kept = True if self.keep is None else self.keep(value)
         if isinstance(kept, bool):
             return self.ttl_ms if kept else 0
-        return milliseconds(kept, "what keep returned", zero=True)
+        return milliseconds(kept, "the return value of keep", zero=True)
 
     def wants_refresh(self, entry: Entry, now_ms: int, random_share: float) -> bool:
         """Return whether this caller should refresh a value that is still usable.
@@ -133,5 +133,5 @@ def _classes(errors: type[Exception] | Iterable[type[Exception]]) -> tuple[type[
     classes: tuple[Any, ...] = tuple(given)
     for one in classes:
         if not (isinstance(one, type) and issubclass(one, Exception)):
-            raise UsageError(f"absent_errors has {one!r}, and can have only classes of exceptions")
+            raise UsageError(f"absent_errors must contain only exception classes, got {one!r}")
     return classes

@@ -295,7 +295,7 @@ class ReadThrough(Lookup):
                 flags=flags,
             )
         except SerializationError as exc:
-            hint = "" if flags else ", or say exactly what the function returns, as in `-> list[User]`"
+            hint = "" if flags else ", or annotate the function's exact return type, such as `-> list[User]`"
             raise odd or SerializationError(value, exc.reason + hint) from None
         return sealed, fresh_ms
 
@@ -317,7 +317,7 @@ class ReadThrough(Lookup):
             yield from self.load_locks.give_up(claim, said)
         except ClusterError as exc:
             log.warning(
-                "%s: others may wait for a few seconds, as the load lock cannot be deleted: %s",
+                "failed to release the load lock of %s; other callers may wait a few seconds: %s",
                 claim.key,
                 exc,
             )
@@ -351,7 +351,7 @@ class ReadThrough(Lookup):
         except Exception as exc:
             # The old value remains usable until it expires. It stays marked as fresh for a while, so the
             # loader is not retried immediately.
-            log.warning("%s could not be loaded again, and is used as it is: %r", wanted.key, exc)
+            log.warning("failed to refresh %s; serving the cached value: %r", wanted.key, exc)
             landed = Landed(error=exc)
             return None
         finally:

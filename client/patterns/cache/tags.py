@@ -40,14 +40,16 @@ class Tags:
     def of(cls, prefix: str, names: Iterable[str]) -> Tags:
         """Validate and deduplicate tag names. Raises UsageError."""
         if isinstance(names, str):
-            raise UsageError(f"tags are a list of names; give [{names!r}]")
+            raise UsageError(f"tags must be a list of names, not a string; use [{names!r}]")
         names, size = tuple(names), 0
         for name in names:
             if not isinstance(name, str) or not name or "\n" in name:
-                raise UsageError(f"{name!r} is no tag: a tag is a text of one line")
+                raise UsageError(f"invalid tag {name!r}: a tag must be a non-empty, single-line string")
             size += 4 * len(name) + VERSION_CHARACTERS + 1  # at most four UTF-8 bytes per character
         if size > LIST_BYTES_MAX:
-            raise UsageError(f"{len(names)} tags of {size} bytes are too many: {LIST_BYTES_MAX} is the most")
+            raise UsageError(
+                f"too many tags: {len(names)} tags take up to {size} bytes, and the limit is {LIST_BYTES_MAX}"
+            )
         return cls(prefix, tuple(dict.fromkeys(names)))
 
     @property

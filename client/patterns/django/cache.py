@@ -270,7 +270,7 @@ def _text(name: bytes | str) -> str:
 
 def _only(nx: bool, xx: bool) -> str:
     if nx and xx:
-        raise UsageError("nx and xx exclude each other")
+        raise UsageError("nx and xx are mutually exclusive")
     return "NX" if nx else "XX" if xx else ""
 
 

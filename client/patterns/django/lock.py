@@ -34,7 +34,7 @@ class _Remembered(threading.local):
     def get(self, name: str, done: str) -> Held:
         """Return the lock held by this thread. Raises LockError if there is none."""
         if self.held is None:
-            raise LockError(name, f"is not held here, and cannot be {done}")
+            raise LockError(name, f"is not held by this caller and cannot be {done}")
         return self.held
 
     def is_good(self) -> bool:

@@ -48,7 +48,7 @@ class PlainValues:
             raw = yield Ask(read("GET", key))
             return default if raw is None else (yield from self._value(key, raw, default))
         except (UnreadableValueError, WrongTypeError) as exc:
-            log.warning("%s is taken for missing: %s", key, exc)
+            log.warning("treating %s as a cache miss: %s", key, exc)
             return default
 
     def get_many(self, keys: Mapping[str, Any]) -> Steps[dict[Any, Any]]:
@@ -65,7 +65,7 @@ class PlainValues:
                     raise raw
                 value = _MISSING if raw is None else (yield from self._value(full_key, raw, _MISSING))
             except (UnreadableValueError, WrongTypeError) as exc:
-                log.warning("%s is taken for missing: %s", full_key, exc)
+                log.warning("treating %s as a cache miss: %s", full_key, exc)
                 continue
             if value is not _MISSING:
                 found[name] = value

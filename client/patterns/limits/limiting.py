@@ -98,7 +98,7 @@ class Limiting:
 
     def take(self, key: str, cost: int) -> Steps[Permit]:
         if not 0 < cost <= self.size:
-            raise UsageError(f"{cost} at once can never be allowed by a limit of {self.size}")
+            raise UsageError(f"cost must be between 1 and the limit of {self.size}, got {cost}")
         name = f"limit:{self.name}:{key}"
         return (yield from self.outage.survive(name, self._asking(name, cost), self._without))
 
@@ -124,11 +124,11 @@ def window(client: AnyCluster, name: str, limit: int, period: Duration, outage: 
 
 def bucket(client: AnyCluster, name: str, size: int, rate: float, outage: InOutage) -> Limiting:
     if not 0 < rate <= 1e6:
-        raise UsageError(f"rate is {rate} a second, and has to be more than 0, and 1,000,000 at most")
+        raise UsageError(f"rate must be greater than 0 and at most 1,000,000 per second, got {rate}")
     return Limiting(name, _BUCKET, _count(size, "size"), round(1e6 / rate), Outage.of(client, outage))
 
 
 def _count(value: int, name: str) -> int:
     if type(value) is not int or value < 1:
-        raise UsageError(f"{name} is {value!r}, and has to be a whole number from 1")
+        raise UsageError(f"{name} must be a positive integer, got {value!r}")
     return value

@@ -111,7 +111,7 @@ class Lock:
             except LockLostError:
                 return  # the holder detects the loss on check or release
             except ClusterError as exc:
-                log.warning("lock %r is not renewed yet: %s", held.name, exc)
+                log.warning("failed to renew lock %r, will retry: %s", held.name, exc)
 
 
 def _end(keeper: threading.Thread, over: threading.Event) -> None:
@@ -123,7 +123,7 @@ def _end(keeper: threading.Thread, over: threading.Event) -> None:
 class AsyncLock:
     """Async version of :class:`Lock`.
 
-    If the lock is lost, the ``async with`` block is cancelled immediately and raises LockLostError.
+    When a renewal finds the lock lost, the ``async with`` block is cancelled and raises LockLostError.
     """
 
     def __init__(
@@ -199,5 +199,5 @@ class AsyncLock:
             except LockLostError:
                 held.lost = True
             except ClusterError as exc:
-                log.warning("lock %r is not renewed yet: %s", held.name, exc)
+                log.warning("failed to renew lock %r, will retry: %s", held.name, exc)
         block.cancel()

@@ -109,7 +109,7 @@ class Held:
         detected at the next renewal. Call ``lock.renew(held)`` to check with the server immediately.
         """
         if self.lost or clock.monotonic_ms() >= self.until_ms:
-            raise LockLostError(self.name, "ran out while it was held; others may have had it since")
+            raise LockLostError(self.name, "expired while it was held; another caller may have acquired it")
 
 
 class Locking:
@@ -143,8 +143,8 @@ class Locking:
 
     def _without(self, allowed: bool) -> Held:
         if not allowed:
-            raise LockTimeoutError(self.name, "cannot be had, as the cluster is away")
-        log.info("lock %r is not held by anybody, as the cluster is away", self.name)
+            raise LockTimeoutError(self.name, "cannot be acquired because the cluster is unavailable")
+        log.info("continuing without lock %r because the cluster is unavailable", self.name)
         return Held(self.name, 0, "", FOREVER_MS)
 
     def _acquire(self, wait_ms: int, now_ms: Callable[[], int]) -> Steps[Held]:
@@ -157,7 +157,9 @@ class Locking:
                 return Held(self.name, int(detail), owner, asked_ms + self.ttl_ms)
             left_ms = end_ms - now_ms()
             if left_ms <= 0:
-                raise LockTimeoutError(self.name, f"is still held by another after {wait_ms / 1_000:g} s")
+                raise LockTimeoutError(
+                    self.name, f"is still held by another caller after {wait_ms / 1_000:g} s"
+                )
             # Wait until the holder releases the lock or, if the holder died, until the lock expires.
             ends_ms = (
                 detail + 1 if detail >= 0 else self._wait_slice_ms
@@ -176,7 +178,9 @@ class Locking:
             try:  # the script may have acquired the lock anyway
                 yield from self._give_back(owner)
             except ClusterError as exc:
-                log.warning("lock %r may be ours until it runs out: %s", self.name, exc)
+                log.warning(
+                    "lock %r may have been acquired and stays locked until it expires: %s", self.name, exc
+                )
             raise
         return int(taken), int(detail)
 
@@ -210,13 +214,13 @@ class Locking:
                 giving if self._outage is None else self._outage.survive(self.name, giving, self._left)
             )
         except ClusterError as exc:
-            log.warning("lock %r stays until it runs out, as it cannot be given back: %s", self.name, exc)
+            log.warning("failed to release lock %r; it stays locked until it expires: %s", self.name, exc)
             ours = True
         held.lost = held.lost or not ours
         held.check()
 
     def _left(self, _: bool) -> bool:
-        log.info("lock %r stays until it runs out, as the cluster is away", self.name)
+        log.info("lock %r stays locked until it expires because the cluster is unavailable", self.name)
         return True
 
     def _give_back(self, owner: str) -> Steps[bool]:

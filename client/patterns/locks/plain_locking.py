@@ -110,7 +110,9 @@ class PlainLocking:
             try:  # the script may have acquired the lock anyway
                 yield from _GIVE_BACK.call([self.name], token, closing=True)
             except ClusterError as exc:
-                log.warning("lock %r may be taken until it runs out: %s", self.name, exc)
+                log.warning(
+                    "lock %r may have been acquired and stays locked until it expires: %s", self.name, exc
+                )
             raise
 
     def _releasing(self) -> Steps[None]:
@@ -119,20 +121,24 @@ class PlainLocking:
         if self._token == token:  # keep the token of another thread that has since acquired the lock
             self.local.token = None
         if not ours:
-            raise LockLostError(self.name, "is no longer ours: it ran out, and others may have had it since")
+            raise LockLostError(
+                self.name, "is no longer held: it expired, and another caller may have acquired it"
+            )
 
     def _extending(self, by_s: float | None, replace: bool) -> Steps[Literal[True]]:
         token = self._held("extended")
         if self.timeout is None:
-            raise LockError(self.name, "has no timeout that could be extended")
+            raise LockError(self.name, "cannot be extended because it has no timeout")
         by_ms = round(1_000 * (self.timeout if by_s is None else by_s))
         if not (yield from _EXTEND.call([self.name], token, by_ms, int(replace))):
-            raise LockLostError(self.name, "is no longer ours: it ran out, and others may have had it since")
+            raise LockLostError(
+                self.name, "is no longer held: it expired, and another caller may have acquired it"
+            )
         return True
 
     def _held(self, done: str) -> bytes:
         if self._token is None:
-            raise LockError(self.name, f"is not held here, and cannot be {done}")
+            raise LockError(self.name, f"is not held by this caller and cannot be {done}")
         return self._token
 
     def _holder(self) -> Steps[bytes | None]:
@@ -141,7 +147,7 @@ class PlainLocking:
 
     def _entered(self, taken: bool) -> Self:
         if not taken:
-            raise LockTimeoutError(self.name, "is still held by another")
+            raise LockTimeoutError(self.name, "is still held by another caller")
         return self
 
     def _left(self, lost: LockError, failed: bool) -> None:

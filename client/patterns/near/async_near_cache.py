@@ -101,7 +101,7 @@ class AsyncNearCache(NearState):
                 self._store.put(copy, made[0], self._until_ns(made[1], now_ms, healths))
                 kept = True
         except ClusterError as exc:
-            log.info("%s gets no copy: %s", keys[0], exc)
+            log.info("not caching %s locally: %s", keys[0], exc)
         finally:
             if not kept:
                 self._store.abandon(copy)
@@ -167,7 +167,7 @@ class AsyncNearCache(NearState):
                         self._heard([one.health for one in self._links.values()] or [link.health])
                         beat_ms = clock.monotonic_ms() + self._beat_ms
         except ClusterError as exc:
-            log.warning("copies are dropped: %s", exc)
+            log.warning("clearing the near cache after a tracking connection failed: %s", exc)
         finally:
             await self._lose(node, link)
 
@@ -179,7 +179,7 @@ class AsyncNearCache(NearState):
                 for node in by_node(self._cluster.primary_of, self._hot.candidates()):
                     await self._link(node)
             except ClusterError as exc:
-                log.info("a server does not say which keys are hot: %s", exc)
+                log.info("failed to query a server for hot keys: %s", exc)
 
     async def __aenter__(self) -> Self:
         await self._cluster.__aenter__()

@@ -97,7 +97,7 @@ class NearCache(NearState):
                 self._store.put(copy, made[0], self._until_ns(made[1], now_ms, healths))
                 kept = True
         except ClusterError as exc:
-            log.info("%s gets no copy: %s", keys[0], exc)
+            log.info("not caching %s locally: %s", keys[0], exc)
         finally:
             if not kept:
                 self._store.abandon(copy)
@@ -187,7 +187,7 @@ class NearCache(NearState):
             for node in by_node(self._cluster.primary_of, self._hot.candidates()):
                 self._link(node)
         except ClusterError as exc:
-            log.info("a server does not say which keys are hot: %s", exc)
+            log.info("failed to query a server for hot keys: %s", exc)
 
     def _hear(self, node: Address, link: Link, *, beat: bool) -> None:
         try:
@@ -200,7 +200,7 @@ class NearCache(NearState):
                     self._take_beat(link.health, replies, sent_ms)
                 self._take_pushes(link)
         except ClusterError as exc:
-            log.warning("copies are dropped: %s", exc)
+            log.warning("clearing the near cache after a tracking connection failed: %s", exc)
             self._lose(node, link)
 
     def __enter__(self) -> Self:

@@ -96,7 +96,7 @@ class NearState:
         hot_reads: int = HOT_READS_DEFAULT,
     ) -> None:
         if size < 1 or hot_reads < 0:
-            raise UsageError("size has to be 1 or more, and hot_reads 0 or more")
+            raise UsageError("size must be at least 1, and hot_reads at least 0")
         self._store = NearStore(size)
         self.lookup = self._store.get
         """Returns the local copy of a key's value, or

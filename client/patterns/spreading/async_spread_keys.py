@@ -35,7 +35,7 @@ class _Spread:
 
     def __init__(self, copies: int, hot_reads: int) -> None:
         if copies < 1 or hot_reads < 0:
-            raise UsageError("copies has to be 1 or more, and hot_reads 0 or more")
+            raise UsageError("copies must be at least 1, and hot_reads at least 0")
         self._copies = copies
         self._hot = HotKeys(hot_reads)
         self._asked_ms = -ASK_INTERVAL_MS
@@ -84,7 +84,9 @@ class _Spread:
     def _everywhere(self, requests: list[Any]) -> Steps[None]:
         failed = [reply for reply in (yield AskAll(requests)) if isinstance(reply, Exception)]
         if failed:
-            failed[0].add_note(f"{len(failed)} of {len(requests)} copies were not reached, and may be old")
+            failed[0].add_note(
+                f"{len(failed)} of {len(requests)} copies could not be updated and may be stale"
+            )
             raise failed[0]
 
     # On-demand copies, for hot keys only.
@@ -104,7 +106,7 @@ class _Spread:
         except ResponseError as exc:
             self._silent += 1
             self._asked_ms = now_ms + SILENCE_MS
-            log.info("a server does not say which keys are hot: %s", exc)
+            log.info("failed to query a server for hot keys: %s", exc)
         return self._hot.is_told(home, now_ms)
 
     def _copy(self, home: str, name: str) -> Steps[bytes | None]:

@@ -37,7 +37,7 @@ class Ring(Generic[N]):
     def __init__(self, nodes: Iterable[N] | Mapping[N, int], *, points: int = POINTS_PER_NODE) -> None:
         weights = dict(nodes) if isinstance(nodes, Mapping) else dict.fromkeys(nodes, 1)
         if points < 1 or any(weight < 1 for weight in weights.values()):
-            raise UsageError("points and weights have to be 1 or more")
+            raise UsageError("points and weights must be at least 1")
         self.weights: Final[Mapping[N, int]] = weights
         self.points: Final = points
         circle: list[tuple[int, str, N]] = sorted(

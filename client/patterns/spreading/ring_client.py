@@ -40,7 +40,9 @@ class RingClient:
         weights = nodes if isinstance(nodes, Mapping) else dict.fromkeys(nodes, 1)
         self.ring: Final = Ring({Address(*node): weight for node, weight in weights.items()})
         if not 1 <= copies <= len(self.ring):
-            raise UsageError(f"{len(self.ring)} servers cannot have {copies} copies of a key")
+            raise UsageError(
+                f"copies must be between 1 and the number of servers ({len(self.ring)}), got {copies}"
+            )
         self._copies = copies
         # Fail over to the next server immediately. Retries would only wait for the dead one.
         self._settings: Any = {"retries_max": 0, **settings}
@@ -91,7 +93,7 @@ class RingClient:
     def execute(self, *args: Argument) -> Any:
         """Execute a command whose first argument is a key, on the first reachable server for that key."""
         if len(args) < 2:
-            raise UsageError("a command without a key belongs to no server; use client(key)")
+            raise UsageError("cannot route a command without a key; use client(key) to choose a server")
         return next(self._each(args[1], *args))
 
     def _servers_of(self, key: Argument) -> Iterator[Address]:

@@ -44,7 +44,7 @@ class AsyncShell:
 
     def __init__(self, client: AsyncCluster[Any]) -> None:
         if not isinstance(client, AsyncCluster):
-            raise UsageError(f"an AsyncCluster is needed here, not {type(client).__name__}")
+            raise UsageError(f"expected an AsyncCluster, got {type(client).__name__}")
         self.client = client
         self._tasks: TaskGroup | None = None
 
@@ -126,7 +126,7 @@ class AsyncShell:
             try:
                 await self.run(renewal.steps(), hurry=hurry)
             except ClusterError as exc:
-                log.info("not renewed this time: %s", exc)
+                log.info("failed to renew a load lock, will retry: %s", exc)
 
     async def _ask_all(self, step: AskAll, hurry: Hurry | None) -> list[Any]:
         pipeline = self.client.pipeline(raise_on_error=False)

@@ -31,7 +31,7 @@ class BlockingShell:
 
     def __init__(self, client: Cluster[Any]) -> None:
         if not isinstance(client, Cluster):
-            raise UsageError(f"a Cluster is needed here, not {type(client).__name__}")
+            raise UsageError(f"expected a Cluster, got {type(client).__name__}")
         self.client = client
         self._threads: ThreadPoolExecutor | None = None
         self._places = threading.BoundedSemaphore(BACKGROUND_MAX)

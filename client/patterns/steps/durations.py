@@ -26,11 +26,11 @@ def milliseconds(duration: Duration, name: str, *, zero: bool = False) -> int:
     """
     seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
     if isinstance(seconds, bool) or not isinstance(seconds, (int, float)):
-        raise UsageError(f"{name} is {type(duration).__name__}; give seconds or a timedelta")
+        raise UsageError(f"{name} must be a number of seconds or a timedelta, got {type(duration).__name__}")
     if seconds == 0 and zero:
         return 0
     if seconds >= SECONDS_MAX:
-        raise UsageError(f"{name} is {seconds} s, and has to be less than {SECONDS_MAX}")
+        raise UsageError(f"{name} must be less than {SECONDS_MAX} s, got {seconds} s")
     if not seconds > 0:  # also rejects NaN
-        raise UsageError(f"{name} is {seconds} s, and has to be {'0 or more' if zero else 'more than 0'}")
+        raise UsageError(f"{name} must be {'0 or more' if zero else 'more than 0'}, got {seconds} s")
     return max(1, round(seconds * 1_000))

@@ -38,14 +38,14 @@ def is_there(breaker: CircuitBreaker, key: str) -> Steps[bool]:
     finally:
         breaker.looked(look, found=found)
     if found:
-        log.info("the cluster answers again for %s", key)
+        log.info("the cluster is available again for %s", key)
     return found
 
 
 def met(breaker: CircuitBreaker, key: str, error: ClusterError) -> None:
     """Trip the circuit breaker if ``error`` indicates a cluster outage."""
     if is_outage(error) and not is_crowded(error) and breaker.trip(key):
-        log.warning("%s: the cluster is away, and not waited for: %s", key, error)
+        log.warning("the cluster is unavailable for %s; failing fast until it recovers: %s", key, error)
 
 
 @attrs.frozen(eq=False)
@@ -64,7 +64,7 @@ class Outage:
     def of(cls, client: AnyCluster, choice: InOutage) -> Outage:
         """Validate the ``outage`` setting. Raises UsageError."""
         if choice not in get_args(InOutage):
-            raise UsageError(f"outage is {choice!r}, and can be {', '.join(get_args(InOutage))}")
+            raise UsageError(f"invalid outage {choice!r}; expected one of {', '.join(get_args(InOutage))}")
         return cls(client.breaker, choice)
 
     def survive(self, key: str, steps: Steps[R], without: Callable[[bool], R]) -> Steps[R]:

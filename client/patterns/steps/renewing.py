@@ -95,7 +95,7 @@ class Renewer:
             try:
                 turn.renew()
             except ClusterError as exc:
-                log.info("not renewed this time: %s", exc)
+                log.info("failed to renew a load lock, will retry: %s", exc)
             turn.due_ms = clock.monotonic_ms() + turn.interval_ms
 
 

@@ -50,4 +50,4 @@ def decompress(data: bytes) -> bytes:
     try:
         return zstd.decompress(data)
     except Exception as exc:  # each implementation has its own exception class
-        raise UnreadableValueError(f"it does not decompress: {exc}") from exc
+        raise UnreadableValueError(f"zstd decompression failed: {exc}") from exc

@@ -148,9 +148,11 @@ def open_envelope(raw: bytes) -> Entry | LoadLock:
     except struct.error:
         magic = version = None
     if magic != MAGIC:
-        raise UnreadableValueError("it was not written by these patterns")
+        raise UnreadableValueError("it was not written by a pycluster cache")
     if version != VERSION:
-        raise UnreadableValueError(f"its format is version {version}, this program knows {VERSION}")
+        raise UnreadableValueError(
+            f"it has format version {version}, but this client supports version {VERSION}"
+        )
     tags = raw[HEADER_BYTES : HEADER_BYTES + tags_size] if tags_size else b""
     return Entry(raw, flags, code, fresh_until_ms, cost_us, tags)
 

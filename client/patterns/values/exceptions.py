@@ -123,7 +123,7 @@ def _plain(value: Any) -> Any:
     for code, (known, to_plain, _) in EXTENSIONS.items():
         if kind is known:
             return {f"{_MARK}{code}": _plain(to_plain(value))}
-    raise TypeError(f"{kind.__qualname__} is not kept")
+    raise TypeError(f"{kind.__qualname__} cannot be serialized")
 
 
 def _restored(plain: Any, known: Mapping[tuple[str, str], type[Exception]]) -> Any:

@@ -52,7 +52,7 @@ def cut(key: str, envelope: bytes, lead_size: int, new_token: Callable[[], str])
     count = -(-(len(envelope) - start) // PART_BYTES)
     if count > PARTS_MAX:
         size = len(envelope) // PART_BYTES
-        raise SerializationError(envelope, f"it has {size} MiB, and {PARTS_MAX} MiB are the most")
+        raise SerializationError(envelope, f"its size of {size} MiB exceeds the limit of {PARTS_MAX} MiB")
     token = new_token().encode("ascii")
     header = bytearray(envelope[:start])
     header[2] |= IN_PARTS
@@ -70,7 +70,7 @@ def keys_of(key: str, entry: Entry) -> list[str]:
     try:
         token, count = _LIST.unpack(entry.body)
     except struct.error as exc:
-        raise UnreadableValueError("its list of parts is broken") from exc
+        raise UnreadableValueError("its list of parts is corrupt") from exc
     return _keys(key, token, count)
 
 

@@ -68,7 +68,7 @@ class JsonSerializer:
 
 _decode_json: Final = json.JSONDecoder().decode
 _PLAIN: Final = frozenset({str, int, float, bool, type(None)})
-_ADVICE: Final = "return what JSON knows, or give the cache serializer=MSGPACK or PICKLE"
+_ADVICE: Final = "return JSON types only, or create the cache with serializer=MSGPACK or PICKLE"
 
 
 def _is_kept(value: Any) -> bool:
@@ -87,7 +87,7 @@ def _first_odd(value: Any, path: str = "value") -> str | None:
     if type(value) is dict:
         for key, item in value.items():
             if type(key) is not str:
-                return f"a key of {path} is {type(key).__name__}, which JSON makes a string of"
+                return f"a key of {path} is {type(key).__name__}, which JSON would convert to a string"
             if (found := _first_odd(item, f"{path}[{key!r}]")) is not None:
                 return found
         return None
@@ -95,7 +95,7 @@ def _first_odd(value: Any, path: str = "value") -> str | None:
         odd = (_first_odd(item, f"{path}[{index}]") for index, item in enumerate(value))
         return next((found for found in odd if found is not None), None)
     if isinstance(value, float) and (value != value or value in (float("inf"), float("-inf"))):
-        return f"{path} is {value}, which JSON does not have"
+        return f"{path} is {value}, which JSON cannot represent"
     return None if type(value) in _PLAIN else f"{path} is {type(value).__name__}"
 
 
@@ -131,7 +131,7 @@ class MsgpackSerializer:
         try:
             import msgpack
         except ImportError as exc:
-            raise UsageError("MSGPACK needs a package: pip install msgpack") from exc
+            raise UsageError("MSGPACK requires the msgpack package: pip install msgpack") from exc
         self._pack, self._unpack, self._ext_type = msgpack.packb, msgpack.unpackb, msgpack.ExtType
 
     def _extension(self, value: Any) -> Any:
@@ -139,12 +139,12 @@ class MsgpackSerializer:
             if type(value) is kind:
                 return self._ext_type(code, self.dumps(to_plain(value)))
         raise SerializationError(
-            value, f"it contains {type(value).__name__}, which MessagePack does not know"
+            value, f"it contains {type(value).__name__}, which MessagePack does not support"
         )
 
     def _from_extension(self, code: int, data: bytes) -> Any:
         if code not in EXTENSIONS:
-            raise ValueError(f"extension {code} is unknown")
+            raise ValueError(f"unknown MessagePack extension code {code}")
         return EXTENSIONS[code][2](self.loads(data))
 
 
@@ -190,7 +190,9 @@ def serializer_of(given: Serializer | str, by_name: Mapping[str, Serializer] = _
     """Resolve a serializer object or name. Raises UsageError for anything else."""
     serializer = by_name.get(given) if isinstance(given, str) else given
     if serializer is None or not all(hasattr(serializer, name) for name in ("code", "dumps", "loads")):
-        raise UsageError(f"serializer is {given!r}, and can be {', '.join(by_name)} or an object")
+        raise UsageError(
+            f"invalid serializer {given!r}; expected {', '.join(by_name)} or a Serializer object"
+        )
     return serializer
 
 
@@ -216,7 +218,7 @@ class Codec:
 
     def __init__(self, serializer: Serializer) -> None:
         if len(serializer.code) != 1:
-            raise UsageError(f"a serializer's code is one byte, not {serializer.code!r}")
+            raise UsageError(f"a serializer's code must be one byte, got {serializer.code!r}")
         self.serializer = serializer
         self._readers: dict[int, Callable[[bytes], Any]] = {
             BYTES_CODE[0]: bytes,
@@ -236,7 +238,9 @@ class Codec:
         reader = self._readers.get(code)
         if reader is None:
             name = "pickle" if code == PICKLE.code[0] else repr(chr(code))
-            raise UnreadableValueError(f"its serializer is {name}, which this cache was not given")
+            raise UnreadableValueError(
+                f"it was written with serializer {name}, which this cache is not configured to read"
+            )
         try:
             return reader(data)
         except Exception as exc:  # a custom serializer can raise any exception

@@ -51,9 +51,11 @@ class Shape:
             plain = self.to_plain(value)
             again = self.from_plain(plain)
         except Exception as exc:  # the value's own methods can raise any exception
-            raise SerializationError(value, f"it is not what its function says it returns: {exc!r}") from exc
+            raise SerializationError(
+                value, f"it does not match the function's return annotation: {exc!r}"
+            ) from exc
         if type(again) is not type(value) or again != value:
-            raise SerializationError(value, f"it would come back as {again!r:.200}")
+            raise SerializationError(value, f"it would be read back as {again!r:.200}")
         return plain
 
     def built(self, plain: Any) -> Any:
@@ -63,7 +65,7 @@ class Shape:
         try:
             return self.from_plain(plain)
         except Exception as exc:
-            raise UnreadableValueError(f"it cannot be built again: {exc!r}") from exc
+            raise UnreadableValueError(f"it cannot be converted to the annotated type: {exc!r}") from exc
 
 
 _TEXTUAL: Final[Mapping[type, Shape]] = {
@@ -108,8 +110,8 @@ def shape_of_result(function: Callable[..., Any], native: frozenset[type]) -> Sh
         return _shape_of(return_type(function), native)
     except _UnknownError as exc:
         raise UsageError(
-            f"{function} returns {exc}, which cannot be built again from JSON or MessagePack: "
-            "return a dataclass or plain values, or give the cache serializer=PICKLE"
+            f"{function} returns {exc}, which cannot be rebuilt from JSON or MessagePack; return a "
+            "dataclass or plain values, or create the cache with serializer=PICKLE"
         ) from None
 
 
@@ -381,7 +383,7 @@ def _exactly(kind: type, shape: Shape) -> Shape:
 
     def to_plain(value: Any) -> Any:
         if type(value) is not kind:
-            raise TypeError(f"a {type(value).__name__} would come back as {kind.__name__}")
+            raise TypeError(f"a {type(value).__name__} would be read back as {kind.__name__}")
         return shape.to_plain(value)
 
     return Shape(to_plain, shape.from_plain)

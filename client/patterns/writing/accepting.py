@@ -74,7 +74,7 @@ class Accepting:
                     if (yield from self._comparing.replace(full_key, there, head, self.ttl_ms)):
                         return
                 except ConnectionLostError as exc:
-                    log.info("%s is looked at again: %s", full_key, exc)
+                    log.info("re-reading %s after a lost connection: %s", full_key, exc)
         yield Ask(write("SET", full_key, head, "PX", self.ttl_ms, repeatable=True))
 
 

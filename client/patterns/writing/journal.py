@@ -60,7 +60,7 @@ class Journal:
 
     def __init__(self, key: str, codec: Codec, batch: int, interval: Duration, pending_max: int) -> None:
         if batch < 1 or pending_max < 1:
-            raise UsageError("batch and pending_max have to be 1 or more")
+            raise UsageError("batch and pending_max must be at least 1")
         self.batch: Sequence[Change] = ()
         self.closing = False
         self.failure: Exception | None = None
@@ -87,7 +87,11 @@ class Journal:
             self._pending = pending
         if self._is_over:
             self._is_over = False  # warn only once per block
-            log.warning("%s: what is set after the end of the block waits for a process in one", self._key)
+            log.warning(
+                "%s: set() was called after the with block exited; the change is not written until a "
+                "process is inside such a block",
+                self._key,
+            )
         return _entry_id(added)
 
     def serve(self) -> Steps[None]:
@@ -109,7 +113,7 @@ class Journal:
                 if self.closing:
                     self.failure = self.failure or exc
                     return
-                log.warning("%s: changes wait: %s", self._key, exc)
+                log.warning("%s: cannot flush the journal, will retry: %s", self._key, exc)
                 yield Pause(PAUSE_MS)
 
     def _is_left_to_another(self) -> Steps[bool]:
@@ -134,7 +138,12 @@ class Journal:
                 try:
                     yield Load(self._key, None, Renewal(lambda: self._locking.renew(held), RENEW_MS))
                 except Exception as exc:
-                    log.warning("%s: %d changes are not written yet: %r", self._key, len(self.batch), exc)
+                    log.warning(
+                        "%s: failed to write %d changes; they remain in the journal: %r",
+                        self._key,
+                        len(self.batch),
+                        exc,
+                    )
                     self.failure = exc
                     if self.closing:
                         return
@@ -191,7 +200,7 @@ class Journal:
         try:
             pending = yield Ask(read("XLEN", self._key))
         except ClusterError as exc:
-            log.warning("%s: nobody knows how many changes are left: %s", self._key, exc)
+            log.warning("%s: failed to count the unwritten changes: %s", self._key, exc)
         if pending:
             raise WriteBehindError(pending, self.failure) from self.failure
 

@@ -46,7 +46,7 @@ def write_through(
             # With two concurrent writers, neither can know whose value was saved last.
             alone = before is None or not before.startswith(LoadLock(_WRITER).raw)
         except ClusterError as exc:
-            log.warning("%s is saved without the cache: %s", full_key, exc)
+            log.warning("saving %s without caching it: %s", full_key, exc)
         store.flights.forget(full_key)
 
         def renew() -> Steps[bool]:
@@ -84,7 +84,7 @@ def _store(
         others = waking(full_key, load_lock)
         reply, *_ = yield from comparing.replace_and(full_key, load_lock.raw, sealed.head, ttl_ms, others)
     except ClusterError as exc:
-        log.warning("%s was saved, and is not in the cache: %s", full_key, exc)
+        log.warning("saved %s but failed to cache it: %s", full_key, exc)
         return False
     return bool(reply)
 
