@@ -119,6 +119,7 @@ USES_ENGINE = {
     "up": True,
     "down": False,
     "status": False,
+    "cli": False,
     "doctor": False,
     "restart": False,
     "add-node": False,

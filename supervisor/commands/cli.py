@@ -1,0 +1,126 @@
+"""`pycluster cli`: runs Redis commands through the Python client."""
+
+import itertools
+import os
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+from click.core import ParameterSource
+
+from pycluster.supervisor.commands.options import directory_option
+from pycluster.supervisor.errors import InputError
+
+if TYPE_CHECKING:
+    from pycluster.transfer.ends import End
+
+
+@click.command("cli", context_settings={"allow_interspersed_args": False})
+@directory_option
+@click.option(
+    "-p",
+    "--port",
+    type=click.IntRange(1, 65_535),
+    help="Use this plain port, or send commands without a key to the node on this port.",
+)
+@click.option(
+    "-u",
+    "--url",
+    metavar="URL",
+    help="Connect to redis://[USER:PASSWORD@]HOST:PORT[/DB] instead of the local cluster. The password "
+    "defaults to $REDISCLI_AUTH.",
+)
+@click.option(
+    "--raw/--no-raw",
+    default=None,
+    help="Print values unquoted, one per line.  [default: raw unless the output is a terminal]",
+)
+@click.argument("command", nargs=-1)
+def cli(*, path: Path, port: int | None, url: str | None, raw: bool | None, command: tuple[str, ...]) -> None:
+    """Run a Redis command, or read commands from standard input.
+
+    Each command goes to the shard that owns its key. DBSIZE, KEYS, FLUSHALL, FLUSHDB and SCRIPT LOAD cover
+    all shards. Input has one command per line, quoted as for redis-cli. Unless the input is a terminal, the
+    first error stops the run with exit status 1. Options must precede the command.
+
+    \b
+    Examples:
+      pycluster cli SET greeting hello EX 60
+      pycluster cli --port 7001 INFO memory
+      pycluster cli --url redis://cache.example:6379 < commands.txt
+    """
+    from pycluster.client import Address
+    from pycluster.client.errors import ClusterError
+    from pycluster.supervisor.shell.session import Session
+    from pycluster.transfer.ends import connected
+
+    if url is None:
+        endpoint, node = _local_endpoint(path, port)
+    elif port or click.get_current_context().get_parameter_source("path") is ParameterSource.COMMANDLINE:
+        raise InputError("--url cannot be combined with --dir or --port")
+    else:
+        endpoint, node = _url_endpoint(url), None
+
+    from pycluster.supervisor.shell.input import prompt_commands, read_commands
+    from pycluster.supervisor.shell.output import format_raw, format_readable
+
+    is_interactive = not command and sys.stdin.isatty()
+    commands: Iterator[list[bytes]]
+    if command:
+        commands = iter([[os.fsencode(arg) for arg in command]])
+    else:
+        commands = prompt_commands() if is_interactive else read_commands(sys.stdin.buffer)
+    is_raw = not sys.stdout.isatty() if raw is None else raw
+    with connected("server" if url else "cluster", endpoint, protocol=2) as client:
+        session = Session(client, None if node is None else Address(*node))
+        for args in itertools.takewhile(lambda args: args[0].upper() not in (b"QUIT", b"EXIT"), commands):
+            try:
+                for reply in session.run(args):
+                    sys.stdout.buffer.write(format_raw(reply) if is_raw else format_readable(reply).encode())
+                    sys.stdout.buffer.flush()
+            except ClusterError as exc:
+                click.echo(f"(error) {exc}", err=True)
+                if not is_interactive:
+                    sys.exit(1)
+        if session.is_in_transaction:
+            raise InputError("the input ended before EXEC, so the transaction was not executed")
+
+
+def _local_endpoint(path: Path, port: int | None) -> tuple["End", tuple[str, int] | None]:
+    """Return the endpoint of the cluster in `path`, and the address of the node that `port` selects."""
+    from pycluster.supervisor.directory.opening import open_running_cluster
+    from pycluster.supervisor.links.probe import Target
+    from pycluster.transfer.ends import ends_by_port
+
+    _directory, config = open_running_cluster(path)
+    endpoints = ends_by_port(path)
+    if port is None:
+        if not endpoints:
+            raise InputError(f"the host in {path} has no nodes; use --url with the address of another host")
+        return endpoints[min(endpoints)], None
+    if port in endpoints:
+        return endpoints[port], None
+    node_ports = [plan.port for plan in config.nodes]
+    if port not in node_ports:
+        ports = ", ".join(map(str, sorted({*node_ports, *endpoints} - {0})))
+        raise InputError(f"this cluster has no port {port}; its ports are {ports}")
+    target = Target.of(config.host, port)
+    address = (target.host, target.port)
+    return ([address], endpoints[min(endpoints)][1]), address
+
+
+def _url_endpoint(url: str) -> "End":
+    from pycluster.client.errors import UsageError
+    from pycluster.client.url import parse_url
+    from pycluster.runtime.secret_settings import client_password
+
+    try:
+        parsed = parse_url(url if "://" in url else f"redis://{url}")
+    except UsageError as exc:
+        raise InputError(f"invalid --url: {exc}") from exc
+    settings = dict(parsed.settings)
+    if settings.get("password") is None and (password := client_password(None)) is not None:
+        settings["password"] = password
+    return list(parsed.seeds), settings
