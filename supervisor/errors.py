@@ -2,6 +2,9 @@
 
 import errno
 
+NOTHING_CHANGED = ". Nothing has changed"
+"""Ends the message of a cluster-wide change that was rejected before any host applied it."""
+
 _WRONG_NAMES = frozenset(
     {errno.ENOENT, errno.ENOTDIR, errno.EISDIR, errno.EEXIST, errno.ENAMETOOLONG, errno.ELOOP}
 )

@@ -25,7 +25,7 @@ from pycluster.supervisor.links.bus_watch import NoStatusError, ask
 from pycluster.supervisor.look.examination import examine
 from pycluster.supervisor.look.findings import Finding, lasting
 from pycluster.supervisor.look.remedies import Remedy, Words
-from pycluster.supervisor.plan.exposure import notes_on_exposure
+from pycluster.supervisor.plan.exposure import LEGACY_SECRET_WARNING, notes_on_exposure
 
 LOOK_AGAIN_S = 2.0
 """Delay before the second check. Only findings that persist are reported, as a change in progress causes
@@ -85,7 +85,7 @@ def doctor(*, fix: bool, path: Path, as_json: bool) -> None:
 
 def _exposure(warning: str, words: Words) -> Finding:
     """Convert a warning of `notes_on_exposure` to a finding."""
-    if "run this version" in warning:
+    if warning == LEGACY_SECRET_WARNING:
         command = words("restart --rolling --all-hosts")
         remedy = Remedy(f"install this release on all hosts, then run `{command}`")
     else:

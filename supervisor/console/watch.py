@@ -141,7 +141,7 @@ def event_fields(event: Happening) -> dict[str, Any]:
     names.
     """
     reason = {"restart": event.reason.partition(": ")[0], "backup": ""}.get(event.kind, event.reason)
-    return {**attrs.asdict(event, filter=attrs.filters.exclude("passage")), "reason": reason}
+    return {**event.to_plain(), "reason": reason}
 
 
 def _slots_of(now: Gathered[NodeFigures]) -> dict[str, str]:

@@ -11,7 +11,7 @@ from pycluster.supervisor.directory.adoption import bus_facts
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import NOEVICTION, POLICY, check_share, settings_of
-from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.errors import NOTHING_CHANGED, InputError
 from pycluster.supervisor.links.probe import Target, execute, fields_of
 from pycluster.supervisor.plan.machine import notes_on_memory
 from pycluster.supervisor.plan.policies import check_none_begins_to_evict
@@ -135,7 +135,7 @@ def check_shares(directory: ClusterDirectory, before: ClusterConfig, after: Clus
     try:
         check_nodes(directory, after, ["maxmemory"], only=plans)
     except InputError as exc:
-        raise InputError(f"{exc}. Nothing has changed") from exc
+        raise InputError(f"{exc}{NOTHING_CHANGED}") from exc
 
 
 def _is_tighter(before: ClusterConfig, after: ClusterConfig, plan: NodePlan) -> bool:

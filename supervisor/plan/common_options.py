@@ -18,7 +18,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.member_names import name_of_member
 from pycluster.supervisor.directory.state import load_charter
-from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.errors import NOTHING_CHANGED, SupervisorError
 from pycluster.supervisor.look.common_settings import look_at_settings
 from pycluster.supervisor.plan.common_change import why_not_common
 from pycluster.supervisor.plan.common_request import HalfWayError, SilentHostsError, change_all
@@ -60,7 +60,7 @@ def give_all(directory: ClusterDirectory, config: ClusterConfig, given: Mapping[
         # credentials indefinitely.
         if config.common.keys() & {*settings, *users} or (users and isinstance(exc, SilentHostsError)):
             raise
-        reason = str(exc).removesuffix(". Nothing has changed")
+        reason = str(exc).removesuffix(NOTHING_CHANGED)
         return [
             f"applying {listed([*settings, *users])} to this host only, because the cluster-wide change "
             f"failed: {reason}"

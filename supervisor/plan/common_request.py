@@ -21,7 +21,7 @@ from pycluster.cluster.messages.settings import (
 )
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.state import load_charter
-from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.errors import NOTHING_CHANGED, InputError, SupervisorError
 from pycluster.supervisor.links.bus_watch import NoStatusError, ask
 from pycluster.supervisor.wording import by_reason, listed
 
@@ -129,16 +129,16 @@ def error_of_trial(charter: Charter, tried: Mapping[HostId, SettingsAnswer]) -> 
         is_failure = all(each.is_failure for each in refusals.values())
         text = "; ".join(_lines(charter, refusals))
         text = text if text.endswith("...") else text.removesuffix(".")
-        return (SupervisorError if is_failure else InputError)(f"{text}. Nothing has changed")
+        return (SupervisorError if is_failure else InputError)(f"{text}{NOTHING_CHANGED}")
     silent = [host for host in charter.hosts if host.host_id in tried and tried[host.host_id].is_silent]
     if not silent:
         return None
     names = listed([f"host {name_of(host)}" for host in silent])
     missing = {host.host_id for host in charter.hosts if host.is_out or host in silent}
     if 2 * len(missing.intersection(charter.voters)) >= len(charter.voters):
-        return SilentHostsError(f"no quorum of voting hosts: no response from {names}. Nothing has changed")
+        return SilentHostsError(f"no quorum of voting hosts: no response from {names}{NOTHING_CHANGED}")
     return SilentHostsError(
-        f"no response from {names}. Nothing has changed; retry in a few seconds, once the cluster "
+        f"no response from {names}{NOTHING_CHANGED}; retry in a few seconds, once the cluster "
         "has marked the missing hosts as unreachable"
     )
 

@@ -19,6 +19,11 @@ from pycluster.supervisor.settings.open_users import (
 )
 from pycluster.supervisor.wording import few, listed
 
+LEGACY_SECRET_WARNING = (
+    "until all nodes run this version, anyone who knows the nodes' password can "
+    "authenticate as a cluster node"
+)
+
 
 def notes_on_password(config: ClusterConfig) -> list[str]:
     """Return a warning if a password is set for a disabled default user."""
@@ -47,10 +52,7 @@ def notes_on_exposure(directory: ClusterDirectory, config: ClusterConfig) -> lis
     """Return warnings about unintended access to the nodes or the console. Blocks."""
     notes = [*_notes_on_strangers(directory, config), *_notes_on_console(directory, config)]
     if len(secrets_of(config.secret)) > 1:
-        notes.append(
-            "until all nodes run this version, anyone who knows the nodes' password can "
-            "authenticate as a cluster node"
-        )
+        notes.append(LEGACY_SECRET_WARNING)
     return notes
 
 

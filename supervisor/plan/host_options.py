@@ -110,7 +110,7 @@ def read_secret(path: Path | None) -> str:
     try:
         secret = read_secret_text(path).strip()
     except SecretFileError as exc:
-        raise InputError(str(exc).replace("cannot read", "cannot read --secret-file", 1)) from exc
+        raise InputError(f"--secret-file: {exc}") from exc
     if len(secret) < SECRET_CHARS_MIN or not secret.isprintable():
         raise InputError(
             f"--secret-file {path} must contain one line of at least {SECRET_CHARS_MIN} characters"

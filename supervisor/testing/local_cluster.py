@@ -22,12 +22,12 @@ from pycluster.supervisor.links import control
 from pycluster.supervisor.plan.ports import free_port_range
 from pycluster.supervisor.processes.tied import last_complaint, start_tied
 from pycluster.supervisor.report.report import ClusterReport, NodeReport
+from pycluster.supervisor.testing.port_retries import PortRetries
 
 # Longer than the supervisor's own startup timeout for any number of nodes, so that its error is reported.
 START_TIMEOUT_S = 150
 STOP_TIMEOUT_S = 35
 # How many port ranges are tried, as another process may take a free port before the cluster binds it.
-PORT_ATTEMPTS_MAX = 10
 
 
 class LocalCluster:
@@ -218,19 +218,17 @@ class LocalCluster:
             await anyio.to_thread.run_sync(self.stop)
 
     def _start_on_some_port(self) -> None:
-        attempts = 1 if self._port else PORT_ATTEMPTS_MAX
+        retries = PortRetries(is_port_fixed=bool(self._port))
         while True:
-            attempts -= 1
-            port = self._port or free_port_range(self._nodes)
             try:
-                self._report = self._launch(port)
+                self._report = self._launch(self._port or free_port_range(self._nodes))
             except InputError as exc:
-                if not attempts or "in use" not in str(exc):
+                if not retries.allow(exc):
                     raise
             except StartError as exc:
-                # The port was taken after it had been written to the directory, so retry with a new
-                # directory.
-                if not attempts or "in use" not in str(exc) or not self._is_temporary:
+                # The ports have been written to the directory by now, so a retry needs a new directory.
+                has_exited = self._supervisor is None
+                if not (has_exited and self._is_temporary and retries.allow(exc)):
                     raise
                 shutil.rmtree(self._opened().path, ignore_errors=True)
                 self._directory = _temporary_directory()

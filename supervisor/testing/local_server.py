@@ -13,13 +13,13 @@ from urllib.parse import quote
 
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
 from pycluster.supervisor.processes.tied import start_tied
+from pycluster.supervisor.testing.port_retries import PortRetries
 
 HOST = "127.0.0.1"
 READY = "Ready to accept connections"
 STOP_TIMEOUT_S = 10
 TIMEOUT_S = 30
 # How many ports are tried, as another process may take a free port before the server binds it.
-PORT_ATTEMPTS_MAX = 10
 
 
 class LocalServer:
@@ -63,15 +63,14 @@ class LocalServer:
 
     def start(self) -> Self:
         """Start the server and wait until it accepts connections. Does nothing if it is already running."""
-        attempts = 1 if self._wanted_port else PORT_ATTEMPTS_MAX
+        retries = PortRetries(is_port_fixed=bool(self._wanted_port))
         while self._process is None:
-            attempts -= 1
             self._port = self._wanted_port or _free_port()
             try:
                 self._launch()
             except InputError as exc:
                 self.stop()
-                if not attempts or "in use" not in str(exc):
+                if not retries.allow(exc):
                     raise
             except BaseException:
                 self.stop()
