@@ -1,1 +1,1 @@
-"""The bus of a host: the process that runs the cluster's rules, with a clock, a disk and sockets."""
+"""The per-host bus process, which drives the I/O-free cluster logic with a real clock, disk and sockets."""

@@ -1,4 +1,4 @@
-"""Renews the certificate that a host makes itself, as its time or its addresses change."""
+"""Renews the host's auto-generated TLS certificate when it nears expiry or the host's addresses change."""
 
 import logging
 from pathlib import Path
@@ -16,9 +16,9 @@ LOOK_S = 10.0
 
 
 async def keep_new(directory: Path, secret: str, names: tuple[str, ...]) -> None:
-    """Look after the certificate in a cluster's directory until cancelled.
+    """Periodically refresh the certificate in the cluster directory, until cancelled.
 
-    Nodes and this bus notice by themselves that it is another one.
+    The nodes and the bus detect the new certificate files on their own.
     """
     certificate = OwnCertificate(folder=directory / FOLDER_NAME, secret=secret, names=names)
     complaints = LimitedLog(log)
@@ -27,6 +27,6 @@ async def keep_new(directory: Path, secret: str, names: tuple[str, ...]) -> None
             if await trio.to_thread.run_sync(certificate.refresh, clock.unix_ms()):
                 log.info("this host has a new certificate")
         except OSError as exc:
-            # The one that is there lasts for a year yet.
+            # Not fatal: the current certificate is valid for another year.
             complaints.warning("cannot renew the certificate: %s", exc)
         await trio.sleep(LOOK_S)

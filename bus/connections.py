@@ -1,4 +1,4 @@
-"""The bus's connections: from nodes, the supervisor, the command line and other hosts."""
+"""Serves the bus's incoming connections: from nodes, the supervisor, the CLI and other hosts."""
 
 import logging
 import os
@@ -55,11 +55,11 @@ from pycluster.runtime.processes import ProcessIdentity
 log = logging.getLogger(__name__)
 
 CONNECTIONS_MAX = 4_096
-"""How many connections there may be; a thousand nodes, a supervisor and a few people need far fewer."""
+"""Connection limit. A thousand nodes, a supervisor and a few CLI sessions need far fewer."""
 
 
 class Bus:
-    """Serves all connections, and passes what they say on to the host's core."""
+    """Serves all connections and passes their messages to the host's state machine."""
 
     def __init__(
         self, host: Host, state_file: StateFile, *, node_timeout_ms: int, has_supervisor: bool = True
@@ -72,7 +72,7 @@ class Bus:
             history=HistoryFile(state_file.path.with_name(HISTORY_NAME)),
         )
         self.peers: Peers | None = None
-        """The links to other hosts; None if the bus has no port for them."""
+        """Links to other hosts, or None if there is no bus port."""
         self._members = MemberHandler(self.runner)
         self.conversations = Conversations(
             self.runner, lambda: None if self.peers is None else self.peers.call
@@ -81,7 +81,7 @@ class Bus:
         publishing = [
             member
             for member in host.charter.members
-            # Nodes behind plain ports publish by themselves, like a single server.
+            # Nodes behind plain ports keep pub/sub local, like a standalone server.
             if not host.charter.shards_by_id[member.shard_id].plain_port
         ]
         self.pubsub = PubSubHub(
@@ -94,12 +94,11 @@ class Bus:
             self.runner, self.conversations, self.pubsub, self.gives_way, self._questions.tried
         )
         self.successor: GiveWay | None = None
-        """The program that replaces this one after ``gives_way``."""
+        """The program that replaces this process once ``gives_way`` is set."""
         self._connections_count = 0
 
     async def serve_connection(self, stream: trio.SocketStream) -> None:
-        """Talk with a node, the supervisor or the command line until it closes the connection or makes an
-        error."""
+        """Serve a node, the supervisor or the CLI until it disconnects or violates the protocol."""
         if self._connections_count >= CONNECTIONS_MAX:
             log.warning("refused a connection: there are %d already", CONNECTIONS_MAX)
             await stream.aclose()
@@ -116,7 +115,7 @@ class Bus:
             self._connections_count -= 1
 
     async def _converse(self, frames: FrameStream) -> None:
-        # The first message shows who speaks: only nodes say hello.
+        # The first message identifies the peer: only nodes send `NodeHello`.
         frame = await frames.receive()
         message = None if frame is None else decode(frame)
         if isinstance(message, NodeHello):
@@ -129,7 +128,7 @@ class Bus:
                 message = await self.conversations.receive_known(frames)
 
     async def serve_host(self, stream: PeerStream, run: Run | None) -> None:
-        """Answer the requests of another host's run or supervisor, until its bus closes the connection."""
+        """Serve requests from another host's node or supervisor until that host's bus disconnects."""
         async with trio.open_nursery() as tasks:
             try:
                 with self.conversations.requests_of(answer_on(stream)) as requests:
@@ -173,11 +172,11 @@ class Bus:
         await frames.send(encode(MembersChanged(problem=problem)))
 
     async def _handle_client_message(self, frames: FrameStream, message: object) -> None:
-        """Handle a message of the supervisor or the command line."""
+        """Handle a message from the supervisor or the CLI."""
         unix_ms = clock.unix_ms()
         if isinstance(message, NodeStarted | NodeExited):
-            # Raises UnknownNodeError: a process that speaks of another cluster's nodes has found the wrong
-            # bus.
+            # Raises `UnknownNodeError` if the sender refers to another cluster's node, which means that it
+            # has connected to the wrong bus.
             self.runner.published.view.node(message.node_id)
         match message:
             case NodeStarted():
@@ -185,7 +184,7 @@ class Bus:
                 with self.runner.events() as host:
                     host.nodes.handle_started(run, message.pid, unix_ms=unix_ms)
                 if (process := ProcessIdentity.of(message.pid)) is not None:
-                    # If the process has ended already, NodeExited follows.
+                    # If the process has already exited, `NodeExited` will follow.
                     self.runner.watch(run, process)
             case NodeExited():
                 run = Run(node_id=message.node_id, run_id=message.run_id)
@@ -216,7 +215,7 @@ class Bus:
         hosts = {
             host_id: version for host_id, version in heard.items() if host_id in host.charter.hosts_by_id
         }
-        # The previous coordinator still is it, unless that was this host.
+        # Assume that the last known coordinator is still active, unless it was this host.
         is_led = host.leads or host.coordinator != host.host_id
         problems = {} if self.peers is None else dict(self.peers.problems)
         return Versions(hosts=hosts, is_led=is_led, problems=problems)

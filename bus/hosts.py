@@ -1,4 +1,4 @@
-"""The bus's connections with the other hosts of the cluster."""
+"""The bus's connections to the other hosts of the cluster."""
 
 import logging
 from collections.abc import Awaitable, Callable, Iterator, Mapping
@@ -38,20 +38,21 @@ from pycluster.runtime.release import VERSION
 log = logging.getLogger(__name__)
 
 FROM_STRANGERS = Beat | CharterNews | CharterAmended | CharterMissing | LeaseRequest
-"""Messages that are accepted from hosts that have left, or are not known here yet: either they are told the
-newest charter, or they know a newer one."""
+"""Messages accepted from hosts that have left or are not yet known here. Such a host either needs the latest
+cluster map or has a newer one.
+"""
 ADDRESSES_S = 0.25
-"""How often changed addresses are written to the charter."""
+"""Minimum interval between proposals that write changed host addresses to the cluster map."""
 
 
 class Peers:
-    """Keeps links to the other hosts, listens for theirs, and keeps their addresses up to date.
+    """Maintains links to the other hosts, accepts their connections and tracks their addresses.
 
     Args:
-        spec: This host's bus; its ``bus_port`` is not 0.
-        runner: The core, which is given what others say, and whose messages are sent.
-        hub: Knows what this host's nodes have subscribers for.
-        answer: Answers what another host's run or supervisor asks, until that closes the connection.
+        spec: This host's bus configuration. Its ``bus_port`` must not be 0.
+        runner: Drives the state machine, which receives the peers' messages and produces the outgoing ones.
+        hub: Tracks the subscriptions of this host's nodes.
+        answer: Serves requests from another host's node or supervisor until the connection closes.
     """
 
     def __init__(
@@ -78,9 +79,9 @@ class Peers:
             version=VERSION[:VERSION_CHARS_MAX],
         )
         self.versions: dict[HostId, str] = {}
-        """The version of pycluster of each host that has told it."""
+        """The pycluster version that each host has reported."""
         self._said: dict[HostId, tuple[Address, Address | None]] = {}
-        """For each host, the address that it has named, and the one that the charter had at that time."""
+        """For each host, the address it last announced and its address in the cluster map at that time."""
         self._links = PeerLinks(self._me, spec.secret, self._tls, self._address_of, clock.new_rng())
         self._reception = PeerReception(self._me, spec.secret, self._tls, self._serve, Guests(spec.directory))
         self._pubsub = PubSubHosts(hub, runner, spec.directory, self.call, clock.new_rng())
@@ -89,7 +90,7 @@ class Peers:
         runner.send = self._links.send
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Talk with the other hosts, until cancelled; started as soon as they can connect.
+        """Exchange messages with the other hosts until cancelled. Reports started once the port is listening.
 
         Raises:
             OSError: the port is in use, or the address does not belong to this machine.
@@ -105,11 +106,11 @@ class Peers:
 
     @property
     def problems(self) -> Mapping[HostId, str]:
-        """For each host that this one cannot talk to, the reason."""
+        """The connection error for each unreachable host."""
         return self._links.problems
 
     async def call(self, host_id: HostId) -> PeerStream:
-        """Connect to another host's bus; raises PeerError, OSError."""
+        """Connect to another host's bus. Raises `PeerError` or `OSError` on failure."""
         address = self._address_of(host_id)
         if address is None:
             raise PeerError(f"nobody knows where host {host_id:.8} is")
@@ -123,18 +124,18 @@ class Peers:
         return known
 
     def _entered(self, host_id: HostId) -> Address | None:
-        """A host's address in the charter."""
+        """Return a host's bus address according to the cluster map."""
         record = self._runner.host.charter.hosts_by_id.get(host_id)
         return None if record is None or not record.bus_port else (record.bus_host, record.bus_port)
 
     async def _serve(self, stream: PeerStream) -> None:
-        """Handle another host's messages, until it closes the connection."""
+        """Handle another host's messages until it disconnects."""
         peer = stream.peer
         while (frame := await stream.receive()) is not None:
             try:
                 message = decode(frame)
             except MessageError as exc:
-                # A host of a later version may send messages that this one does not know.
+                # A host running a newer version may send unknown message types.
                 self._complaints.warning("passed over a message of host %.8s: %s", peer.host_id, exc)
                 continue
             if isinstance(message, HostRequest):
@@ -162,7 +163,7 @@ class Peers:
                 host.handle_message(peer.host_id, message, now_ms=clock.boottime_ms())
 
     async def _keep_addresses(self) -> None:
-        """Write changed addresses of hosts to the charter, while this host is the coordinator."""
+        """While this host is the coordinator, write changed host addresses to the cluster map."""
         while True:
             await self._runner.until(lambda: self._runner.host.leads and any(self._moved()))
             with self._runner.events() as host:
@@ -175,7 +176,8 @@ class Peers:
             if record.host_id != self._me.host_id:
                 address = self._address_of(record.host_id)
             elif self._me.bus_host in WILDCARD_HOSTS:
-                # A joining host names the address at which it has found this one.
+                # Bound to a wildcard address: a joining host reports the address at which it reached this
+                # host.
                 address = None
             else:
                 address = self._me.bus_host, self._me.bus_port

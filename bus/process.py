@@ -1,8 +1,8 @@
-"""The process of a host's bus, which runs the cluster's rules and sends every node its view.
+"""Entry point of the bus process, which runs the cluster logic and sends each node its view.
 
-It listens on ``bus.sock`` for nodes, the supervisor and the command line, feeds their messages to the core,
-writes what must last to ``bus.state``, and then sends the new view to every node. A node that reads slowly
-gets only the newest view, so nothing piles up.
+The bus listens on ``bus.sock`` for nodes, the supervisor and the CLI. It feeds their messages to the state
+machine, persists durable state to ``bus.state``, and only then sends the new view to every node. A slow node
+gets only the latest view, so no backlog builds up.
 """
 
 import logging
@@ -38,20 +38,24 @@ log = logging.getLogger(__name__)
 SOCKET_NAME = "bus.sock"
 
 LAST_CHANGE_S = 2.0
-"""How long a bus that ends waits for the others to hear of its last change; they confirm it every 250 ms."""
+"""How long a stopping bus waits for the other hosts to acknowledge its last change. They acknowledge every
+250 ms.
+"""
 
 
 class BusError(Exception):
-    """The bus cannot start: its state is damaged or another cluster's, or another bus runs here."""
+    """The bus cannot start: its state file is corrupt or belongs to another cluster, or a bus is already
+    running.
+    """
 
 
 def run(spec: BusSpec) -> GiveWay | None:
-    """Run the bus until SIGTERM or SIGINT; blocks. If it cannot start, it logs one line and exits with 1.
+    """Run the bus, blocking until SIGTERM or SIGINT. If it cannot start, log one line and exit with status 1.
 
-    Returns the program that has to replace this one, if the bus was told to give way.
+    Returns the program that must replace this process, if a replacement was requested.
     """
     logs.setup("bus", log_format=spec.log_format, file=spec.log_file, output=logs.OUTPUT)
-    # The bus survives the end of its terminal.
+    # Keep running when the terminal closes.
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     try:
         return trio.run(serve, spec)
@@ -63,13 +67,13 @@ def run(spec: BusSpec) -> GiveWay | None:
 async def serve(
     spec: BusSpec, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
 ) -> GiveWay | None:
-    """Run the bus in trio until SIGTERM, SIGINT or cancellation; started once it listens.
+    """Run the bus until SIGTERM, SIGINT or cancellation. Reports started once it is listening.
 
     Returns the same as :func:`run`.
 
     Raises:
-        BusError: it cannot start.
-        OSError: the directory cannot be written, or the socket not be bound.
+        BusError: the bus cannot start.
+        OSError: the directory is not writable, or the socket cannot be bound.
     """
     state_file, memory = open_state(spec)
     node_timeout_ms = spec.node_timeout_ms
@@ -84,7 +88,7 @@ async def serve(
     host = Host(memory, rules, clock.new_rng(), now_ms=clock.boottime_ms())
     bus = Bus(host, state_file, node_timeout_ms=node_timeout_ms, has_supervisor=spec.has_supervisor)
     if spec.bus_port or host.lease_until_ms is not None:
-        # Even without a bus port: while others decide, nodes may not write for ever.
+        # Even without a bus port, nodes need a lease whenever other hosts are voters.
         bus.runner.lease = SharedLease(LeasePage(spec.directory / PAGE_NAME))
     else:
         remove_page(spec.directory)
@@ -114,7 +118,8 @@ async def serve(
                 )
                 tasks.start_soon(guide.run)
             if spec.certificate_names:
-                # Most clusters make no certificates, and each start waits for its imports.
+                # Imported lazily: most clusters do not generate certificates, and imports slow down every
+                # start.
                 from pycluster.bus.certificate_care import keep_new
 
                 tasks.start_soon(keep_new, spec.directory, spec.secret, spec.certificate_names)
@@ -136,9 +141,10 @@ async def serve(
 
 
 async def _say_last_change(runner: HostRunner) -> None:
-    """Wait until all hosts know the last change, such as who leads instead of this host's nodes.
+    """Wait until all hosts have the latest cluster map, which may name new primaries in place of this host's
+    nodes.
 
-    They would also learn it from the next coordinator, but only when there is one.
+    Otherwise they would only learn it once a new coordinator is elected.
     """
     with trio.move_on_after(LAST_CHANGE_S):
         await runner.until(lambda: not runner.host.uninformed)
@@ -152,13 +158,12 @@ async def _end_when(event: trio.Event, scope: trio.CancelScope) -> None:
 
 
 def open_state(spec: BusSpec) -> tuple[StateFile, Memory]:
-    """Read what an earlier bus remembered, or the supervisor has prepared.
+    """Load the persistent state written by an earlier bus or prepared by the supervisor.
 
     Raises:
-        BusError: the file is missing, damaged, of another version or another cluster's. Without it nobody
-            knows
-            who has the newest data, so a plan cannot replace it.
-        OSError: it cannot be read.
+        BusError: the file is missing, corrupt, of another version or from another cluster. It cannot be
+            rebuilt from the plan, because only this file records which nodes have the newest data.
+        OSError: the file cannot be read.
     """
     path = spec.directory / STATE_NAME
     try:

@@ -1,4 +1,4 @@
-"""The specification of a bus, which the supervisor hands to it."""
+"""The bus configuration, which the supervisor passes to the bus process."""
 
 from collections.abc import Iterable, Mapping
 from pathlib import Path
@@ -11,8 +11,9 @@ from pycluster.runtime.logs import LOG_FORMATS, LogFormat
 
 NODE_TIMEOUT_MS = 2_000
 NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN = 1_000
-"""A host's lease lasts this long, so giving it up earlier would not have another one lead any earlier. But a
-host that is silent for a moment, as on a busy machine, would be replaced for nothing, again and again."""
+"""Equal to the lease duration. A shorter timeout would not speed up failover, but would repeatedly cause
+needless failovers when a busy host is briefly silent.
+"""
 
 
 def _names(names: Iterable[str]) -> tuple[str, ...]:
@@ -21,30 +22,31 @@ def _names(names: Iterable[str]) -> tuple[str, ...]:
 
 @attrs.frozen(kw_only=True)
 class BusSpec:
-    """All that a bus needs to run.
+    """Everything that a bus needs to run.
 
     Args:
-        cluster_id: Forty hexadecimal digits; a state file of another cluster is refused.
-        directory: The cluster's directory: ``bus.sock``, ``bus.state`` and ``bus.pid`` are in it.
-        node_timeout_ms: Silence after which a node counts as PFAIL, and a host is given up. With a
-            ``bus_port``, less than ``NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN`` counts as that.
-        ack_replicas: Copies that a write needs before its reply leaves; 0 in eventual mode.
-        files_first: Every write is synced to disk before its reply.
-        copies_kept: Replicas that a shard keeps when one of them goes to a shard that has none.
+        cluster_id: Forty hexadecimal digits. A state file from another cluster is rejected.
+        directory: The cluster directory, containing ``bus.sock``, ``bus.state`` and ``bus.pid``.
+        node_timeout_ms: Silence after which a node is marked PFAIL or a host is considered lost. With a
+            ``bus_port``, it is raised to at least ``NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN``.
+        ack_replicas: The number of replicas that must acknowledge a write before the reply; 0 in eventual
+            mode.
+        files_first: Whether every write is fsynced before the reply.
+        copies_kept: The number of replicas that a shard retains when one migrates to a shard without any.
         log_format: ``text`` or ``json``.
-        log_file: Where standard output and error lead to; None: to wherever they did before.
-        plain_sockets: Descriptors of the sockets of all plain ports and of memcached's clients, which the bus
-            keeps open.
-        memcached_ports: Ports of memcached's clients, each with the plain port and database that it leads to.
-        bus_port: Where the buses of other hosts connect; 0: nowhere, and the cluster stays on this host.
-        bus_bind: Addresses to listen on there, as ``--bind`` gives them.
+        log_file: The file for stdout and stderr. None leaves them unchanged.
+        plain_sockets: File descriptors of all plain and memcached listening sockets, which the bus keeps
+            open.
+        memcached_ports: Maps each memcached port to its plain port and database.
+        bus_port: The port on which other hosts' buses connect; 0 for a single-host cluster.
+        bus_bind: The addresses on which the bus port listens, in the format of ``--bind``.
         bus_host: The address at which other hosts reach this one.
-        secret: By which the cluster's buses know each other.
-        tls: What is known of Redis's settings for TLS, by name (``HostTls``).
-        certificate_names: By which clients call this host, if it makes its own certificate: the bus then
-            renews it. None: it does not.
-        node_secret: By which nodes let each other in.
-        has_supervisor: Another process looks after this one, and has it replaced.
+        secret: The secret with which the buses authenticate each other.
+        tls: The Redis-style TLS settings by name (see ``HostTls``).
+        certificate_names: The names in this host's auto-generated certificate, which the bus renews. Empty if
+            the host does not generate one.
+        node_secret: The secret with which nodes authenticate each other.
+        has_supervisor: Whether a supervisor monitors and replaces this process.
     """
 
     cluster_id: str = attrs.field(validator=is_hex_id)
@@ -68,17 +70,17 @@ class BusSpec:
 
 
 def rules_of(settings: Mapping[str, str]) -> dict[str, int | bool]:
-    """The fields of a :class:`BusSpec` that follow from the nodes' settings.
+    """Return the :class:`BusSpec` fields that are derived from the node settings.
 
     Args:
-        settings: Redis's names and values, which the engine has accepted.
+        settings: Redis-style names and values, already validated by the engine.
     """
     is_acknowledged = settings.get("consistency") == "acknowledged"
     copies_kept = int(settings.get("cluster-migration-barrier", 1))
     if settings.get("cluster-allow-replica-migration") == "no":
         copies_kept = NODE_COUNT_MAX
     return {
-        # Left out at the default, which a bus that was started without this field uses as well.
+        # Omit the default value, which a bus started without this field also uses.
         **({"copies_kept": copies_kept} if copies_kept != 1 else {}),
         "node_timeout_ms": int(settings.get("cluster-node-timeout", NODE_TIMEOUT_MS)),
         "ack_replicas": int(settings.get("ack-replicas", 1)) if is_acknowledged else 0,
@@ -99,10 +101,12 @@ TLS_SETTINGS = (
     "tls-cluster",
     "tls-required",
 )
-"""The nodes' settings that the links between hosts follow."""
+"""The node settings that also apply to links between hosts."""
 
 
 def tls_of(settings: Mapping[str, str]) -> dict[str, str]:
-    """Those of the nodes' settings that say how hosts speak TLS; none if there is no certificate."""
+    """Return the node settings that configure TLS between hosts, or an empty dict if there is no
+    certificate.
+    """
     given = {name: settings[name] for name in TLS_SETTINGS if settings.get(name)}
     return given if "tls-cert-file" in given else {}

@@ -1,1 +1,1 @@
-"""A node's process: a trio shell around the Rust engine."""
+"""The node process: a trio driver around the Rust engine."""

@@ -1,7 +1,7 @@
-"""The Rust engine of one node: sockets, protocol, keyspace, commands, eviction.
+"""The Rust engine of one node: sockets, protocol, keyspace, commands and eviction.
 
-One :class:`Engine` belongs to one thread. It owns an epoll descriptor that holds the listening and client
-sockets; wait until :meth:`Engine.fileno` is readable, then call :meth:`Engine.turn`.
+An :class:`Engine` belongs to a single thread. It owns an epoll instance with the listening and client
+sockets. Wait until :meth:`Engine.fileno` is readable, then call :meth:`Engine.turn`.
 """
 
 from collections.abc import Mapping, Sequence, Set
@@ -10,14 +10,16 @@ from pathlib import Path
 from typing import Any, Literal, TypeAlias, TypedDict, final
 
 class EngineError(Exception):
-    """The engine could not do what was asked: a socket error, a bad setting, an unknown request id."""
+    """An engine operation failed, for example because of a socket error, an invalid setting or an unknown
+    request id.
+    """
 
 class DirectoryTakenError(EngineError):
-    """Another node keeps its files in the directory."""
+    """The data directory is locked by another node."""
 
 @final
 class Reply:
-    """A RESP value that has no natural Python type; everything else is converted as ``Engine.reply`` says."""
+    """A RESP value with no natural Python type. See ``ReplyValue`` for how other values are converted."""
 
     @staticmethod
     def simple(text: str) -> Reply:
@@ -25,11 +27,11 @@ class Reply:
 
     @staticmethod
     def error(text: str) -> Reply:
-        """An error with its code first, such as ``ERR no such node``; line breaks become spaces."""
+        """An error that starts with its code, such as ``ERR no such node``. Line breaks become spaces."""
 
     @staticmethod
     def verbatim(text: str) -> Reply:
-        """A text: a verbatim string in RESP3, a bulk string in RESP2."""
+        """A verbatim string in RESP3, or a bulk string in RESP2."""
 
     @staticmethod
     def null_array() -> Reply:
@@ -37,26 +39,28 @@ class Reply:
 
 @final
 class TlsLink:
-    """A TLS connection that was made for another server: its records, without the socket.
+    """The TLS state of an outgoing connection to another server. It does no socket I/O.
 
-    :meth:`Engine.secure` takes it over; then it is of no more use here.
+    The object is unusable after it has been passed to :meth:`Engine.secure`.
     """
 
     def encrypt(self, data: bytes) -> bytes:
-        """What to send for this; the first time also if there is no data. Raises EngineError.
+        """Encrypt `data` and return the records to send. Raises `EngineError`.
 
-        Up to 64 KiB wait here until the other side has answered for the first time.
+        The first call returns the start of the handshake, even if `data` is empty. Up to 64 KiB are buffered
+        until the server first responds.
         """
 
     def decrypt(self, records: bytes) -> tuple[bytes, bytes]:
-        """What was received, and what is to be sent in answer; raises EngineError."""
+        """Decrypt `records`. Return the plaintext and any records to send back. Raises `EngineError`."""
 
     @property
     def problem(self) -> str | None:
-        """Why the connection is over: what came was wrong, or from somebody who is not to be trusted."""
+        """The error that ended the connection, such as invalid records or an untrusted peer, or None."""
 
-# What `Engine.reply` takes. str and bytes: bulk string; dict: map (flat array in RESP2); None: null; bool,
-# int and float: their RESP3 types with Redis's RESP2 forms; list and tuple: array; set and frozenset: set.
+# Values accepted by `Engine.reply`. str and bytes: bulk string; dict: map (flat array in RESP2); None: null;
+# bool, int and float: their RESP3 types, or Redis's RESP2 equivalents; list and tuple: array; set and
+# frozenset: set.
 ReplyValue: TypeAlias = (
     Reply
     | str
@@ -71,12 +75,14 @@ ReplyValue: TypeAlias = (
 )
 
 DataPlace: TypeAlias = tuple[int, str, int, str]
-"""Version, history and offset of a ``Place``, and its shard; empty: unknown, or no cluster's."""
+"""A replication position: shard version, replication id, offset and shard id. The shard id is empty if it is
+unknown or the data is not from a cluster.
+"""
 
 PauseReason: TypeAlias = Literal["handover", "shutdown"]
 
 class LoadingProgress(TypedDict):
-    """What a job of loading has done; ``ignored`` counts invalid function libraries."""
+    """The progress of loading a file. ``ignored`` counts invalid function libraries."""
 
     total_bytes: int
     loaded_bytes: int
@@ -85,33 +91,35 @@ class LoadingProgress(TypedDict):
     ignored: int
 
 class ExportState(TypedDict):
-    """How far :meth:`Engine.export_slots` is."""
+    """The progress of :meth:`Engine.export_slots`."""
 
     keys_total: int
-    """As of the beginning."""
+    """The number of keys when the export started."""
     keys_sent: int
     bytes_behind: int
-    """Of keys and changes that were written and that the other node has not executed yet."""
+    """Bytes of keys and changes that have been written but not yet executed by the target."""
     is_level: bool
-    """The slots are paused, the other node has executed all there is, and enough of its copies have that."""
+    """True once the slots are paused, the target has executed everything, and enough of its replicas have
+    acknowledged it.
+    """
     problem: str | None
-    """Why nothing more is sent; None: all is well."""
+    """The error that stopped the export, or None."""
 
 class RdbReport(TypedDict):
-    """What :func:`check_rdb` found."""
+    """The result of :func:`check_rdb`."""
 
     version: int
-    """0: there is no header."""
+    """The RDB version, or 0 if there is no header."""
     valkey: bool
-    """Whether the version is one of Valkey's numbers."""
+    """Whether the version number is specific to Valkey."""
     aux: list[tuple[bytes, bytes]]
-    """What the file says of itself."""
+    """The file's AUX metadata fields."""
     databases: dict[int, tuple[int, int]]
-    """Keys, and how many of them expire, by database."""
+    """For each database, the number of keys and the number of keys with an expiry."""
     types: dict[str, int]
-    """Keys by type."""
+    """The number of keys of each type."""
     expired: int
-    """Keys whose time is over."""
+    """The number of keys that have already expired."""
     empty: int
     functions: int
     module_data: int
@@ -119,72 +127,72 @@ class RdbReport(TypedDict):
     good_bytes: int
     has_checksum: bool
     damage: tuple[int, str] | None
-    """Offset and reason of the first damage."""
+    """The offset and description of the first corruption."""
 
 class AofFileReport(TypedDict):
-    """What :func:`check_aof` found in a file."""
+    """The result of :func:`check_aof` for one file."""
 
     path: Path
     total_bytes: int
     good_bytes: int
-    """Where the last whole command ends, or the transaction begins that does not end."""
+    """The offset after the last complete command, or at the start of an unterminated transaction."""
     commands: int
     seconds: tuple[int, int] | None
-    """The first and the last second, since 1970, that it says its commands were written in."""
+    """The first and last timestamps recorded in the file, in Unix seconds."""
     place: DataPlace | None
-    """Where the data stands at ``good_bytes``, if that is known."""
+    """The replication position at ``good_bytes``, if known."""
     damage: str | None
     is_fixed: bool
-    """It was cut at ``good_bytes``."""
+    """Whether the file was truncated at ``good_bytes``."""
 
 class StoredAof(TypedDict):
-    """An append-only file that is there."""
+    """An existing append-only file on disk."""
 
     files: list[Path]
-    """None if its manifest makes no sense."""
+    """The files listed in the manifest. Empty if the manifest is invalid."""
     place: DataPlace | None
-    """Where its data stands, if that is known."""
+    """The replication position of the data, if known."""
 
 @final
 class ControlRequest:
-    """A command that Python answers; the connection's later commands wait for :meth:`Engine.reply`."""
+    """A command handled in Python. Later commands on the same connection wait for :meth:`Engine.reply`."""
 
     @property
     def id(self) -> int:
-        """Handed back to :meth:`Engine.reply`; never used twice."""
+        """The request id to pass to :meth:`Engine.reply`. Ids are never reused."""
 
     @property
     def argv(self) -> list[bytes]:
-        """The command's name and arguments; the name (and subcommand) in upper case."""
+        """The command name and arguments, with the name and any subcommand in upper case."""
 
     @property
     def client_id(self) -> int:
-        """CLIENT ID of the connection that asked."""
+        """The CLIENT ID of the connection that sent the command."""
 
     @property
     def resp_version(self) -> int:
-        """2 or 3."""
+        """The connection's RESP version: 2 or 3."""
 
     @property
     def is_from_script(self) -> bool:
-        """A script has run it: nobody is served before the answer."""
+        """Whether a script issued the command. If so, all clients are blocked until the reply."""
 
     @property
     def local_address(self) -> str:
-        """The address the client reached us at, without port; CLUSTER SLOTS may have to name it."""
+        """The local IP address that the client connected to, which CLUSTER SLOTS may need to report."""
 
 @final
 class Engine:
-    """One node's data path.
+    """The data path of one node.
 
     Args:
-        config: settings by Redis's names (``maxmemory``, ``maxclients``, ...), as text.
-        cluster: True in a cluster: one database, slots checked against the topology. False: a server that
-            knows nothing of clusters, with 16 databases.
-        member: Whether a charter says what the node owns though ``cluster`` is False: it is behind a plain
+        config: Settings by their Redis names (``maxmemory``, ``maxclients``, ...), as strings.
+        cluster: True for cluster mode: one database, with slots checked against the topology. False for a
+            standalone server with 16 databases.
+        member: Whether a cluster map controls the node even though ``cluster`` is False, as behind a plain
             port.
-        node_id: forty hexadecimal digits.
-        run_id: forty hexadecimal digits, new for every start of the process.
+        node_id: Forty hexadecimal digits.
+        run_id: Forty hexadecimal digits, new for every start of the process.
 
     Raises:
         EngineError: a setting is unknown or out of range.
@@ -200,118 +208,125 @@ class Engine:
         run_id: str = ...,
     ) -> None: ...
     def listen(self, host: str, port: int) -> int:
-        """Listen on ``host``, a name or address; port 0 is chosen; returns the port. Raises OSError.
+        """Listen on ``host`` (a name or address) and return the port. Port 0 picks a free one. Raises
+        `OSError`.
 
-        The first time, it reads the certificates that the settings name; raises EngineError if one is missing
-        or wrong.
+        The first call loads the configured certificates, and raises `EngineError` if one is missing or
+        invalid.
         """
 
     def listen_tls(self, host: str, port: int) -> int:
-        """The same for clients that speak TLS; nobody else is served there."""
+        """Like :meth:`listen`, but accept only TLS clients."""
 
     def connect_tls(self, host: str) -> TlsLink:
-        """Begin a TLS connection with a server of this name or address; raises EngineError.
+        """Start a client TLS session for the server with this name or address. Raises `EngineError`.
 
-        The settings have to name certificates, which are also what the server's is checked against.
+        Certificates must be configured. They are also used to verify the server's certificate.
         """
 
     def secure(self, fd: int, tls: TlsLink) -> None:
-        """Take over what encrypts a connection; :meth:`follow` or :meth:`export_slots` is given that next.
+        """Attach a TLS session to a connection that is then passed to :meth:`follow` or :meth:`export_slots`.
 
-        Raises EngineError if it was taken over before.
+        Raises `EngineError` if the session has already been attached.
         """
 
     def hold_plain_port(self, fd: int) -> None:
-        """Hold a duplicate of a socket that listens at the plain port; nobody is accepted there yet."""
+        """Keep a duplicate of the plain port's listening socket, without accepting connections yet."""
 
     def hold_memcached_port(self, fd: int, database: int = 0) -> None:
-        """The same for a socket whose clients speak memcached's protocol, to this database.
+        """Like :meth:`hold_plain_port`, for a socket that serves this database over the memcached protocol.
 
-        It opens, takes leave and closes with the plain port. Raises EngineError if there is no such database.
+        The socket is opened, drained and closed together with the plain port. Raises `EngineError` if the
+        database does not exist.
         """
 
     def open_plain_port(self) -> None:
-        """Accept clients at the plain port from now on. Raises OSError."""
+        """Start accepting clients on the plain port. Raises `OSError`."""
 
     def take_leave(self) -> None:
-        """Accept nobody more there, and close each connection behind the next reply.
+        """Drain the plain port: stop accepting, and close each of its connections after the next reply.
 
-        Waits for keys and for replicas end as if their time was over.
+        Commands blocked on keys or replicas return as if they had timed out.
         """
 
     def part_with_idle(self) -> None:
-        """Let the clients go who are left there: each when all is answered that it has sent by now."""
+        """Close each remaining plain-port connection once all requests received so far are answered."""
 
     def close_plain_port(self) -> None:
-        """Accept nobody more there, and close what is left of the connections that came by it."""
+        """Stop accepting on the plain port and close its remaining connections."""
 
     @property
     def plain_clients_count(self) -> int:
-        """How many clients there are that came by the plain port."""
+        """The number of clients connected through the plain port."""
 
     def listen_unix(
         self, path: PathLike[str] | str, *, mode: int | None = None, group: int | None = None
     ) -> None:
-        """Listen on a Unix socket as well, which is removed when the engine listens no more.
+        """Also listen on a Unix socket, which is removed when the engine stops listening.
 
-        What a server that has ended has left there is replaced. Raises OSError if another one listens there,
-        or if something else has the name.
+        A stale socket file is replaced. Raises `OSError` if another server is listening on it, or if the path
+        exists and is not a socket.
         """
 
     def fileno(self) -> int:
-        """The epoll descriptor: readable when :meth:`turn` has something to do (also for its own timer)."""
+        """Return the epoll descriptor. It is readable when :meth:`turn` has work, including the engine's
+        timer.
+        """
 
     def life_page(self) -> int:
-        """A descriptor in which others read that this node gets on; it stays the engine's. Raises
-        EngineError.
+        """Return the descriptor of the heartbeat page, from which other processes read this node's progress.
 
-        Three 64-bit numbers in the machine's order: turns, odd while one is under way; the command that was
-        begun last, plus one, or 0; and the end of the replication stream. From byte 64 on follow the names of
-        all commands, one a line.
+        The engine keeps ownership of the descriptor. Raises `EngineError`.
+
+        The page starts with three native-endian 64-bit integers: the event-loop iteration counter (odd during
+        an iteration), the index of the last started command plus one (or 0), and the replication offset. The
+        names of all commands follow from byte 64, one per line.
         """
 
     def follow_lease(self, fd: int | None) -> None:
-        """Accept writes until the lease ends that the bus writes into this file; None: it has no end.
+        """Accept writes only until the lease expiry that the bus writes to this file. None removes the limit.
 
-        The caller closes ``fd``. Raises EngineError, OSError; then it is as it was.
+        The caller closes ``fd``. Raises `EngineError` or `OSError`, in which case nothing changes.
         """
 
     def turn(self, *, budget_us: int) -> list[ControlRequest]:
-        """Serve ready sockets for about ``budget_us`` us, GIL released; raises EngineError, OSError.
+        """Serve ready sockets for about ``budget_us`` microseconds, with the GIL released.
 
-        Returns early when it is woken by anything but traffic, as by its timer, when a command needs Python,
-        or when a descriptor given to :meth:`watch` is readable; so the budget can be long without making
-        Python wait.
+        Returns early when woken by anything other than traffic (such as the timer), when a command needs
+        Python, or when a descriptor passed to :meth:`watch` is readable. A long budget therefore does not
+        delay Python. Raises `EngineError` or `OSError`.
         """
 
     def load_rdb(self, path: PathLike[str] | str) -> None:
-        """Begin to load an RDB file: turns go on with it, and clients are answered LOADING meanwhile.
+        """Start loading an RDB file. :meth:`turn` continues the load, and clients get LOADING errors
+        meanwhile.
 
-        A turn raises EngineError when the file is found to be damaged; nothing of it is ever seen then.
-        Raises EngineError if it cannot be opened.
+        Raises `EngineError` if the file cannot be opened. If it turns out to be corrupt, :meth:`turn` raises
+        `EngineError` and none of its data becomes visible.
         """
 
     def claim_directory(self) -> None:
-        """Have the working directory for this node alone, if its settings say that it keeps files there.
+        """Lock the working directory for this node, if persistence is enabled.
 
-        The claim ends with the engine, or with the process, however that ends. A node that only later comes
-        to keep files claims the directory then.
+        The lock is released when the engine closes or the process exits for any reason. A node that enables
+        persistence later takes the lock at that time.
 
-        Raises DirectoryTakenError if another node has it.
+        Raises `DirectoryTakenError` if another node holds the lock.
         """
 
     def stored_aof(self) -> StoredAof | None:
-        """Look for an append-only file without loading it; None if nothing was ever stored in one.
+        """Inspect the append-only file without loading it. Return None if nothing was ever stored in one.
 
-        Raises OSError.
+        Raises `OSError`.
         """
 
     def load_aof(self, *, dump: PathLike[str] | str | None = None) -> None:
-        """The same for the append-only file, which is gone on with if ``appendonly`` says so.
+        """Like :meth:`load_rdb`, for the append-only file. Appending continues if ``appendonly`` is enabled.
 
-        ``dump``: an RDB file that takes the place of all that is there first. It stays where it is.
+        If ``dump`` is given, that RDB file first replaces the entire existing AOF. The RDB file itself is
+        left in place.
 
-        Raises EngineError if its manifest is damaged, or names a file that is not there.
+        Raises `EngineError` if the manifest is corrupt or lists a missing file.
         """
 
     @property
@@ -319,98 +334,109 @@ class Engine:
         """Whether a file is being loaded."""
 
     def loading_progress(self) -> LoadingProgress:
-        """What has been loaded so far, or the last time."""
+        """Return the progress of the current or most recent load."""
 
     def watch(self, fd: int) -> None:
-        """End turns early when ``fd``, which Python waits for, is readable. Raises OSError, ValueError."""
+        """Make :meth:`turn` return early when ``fd``, which Python waits on, is readable. Raises `OSError` or
+        `ValueError`.
+        """
 
     def unwatch(self, fd: int) -> None:
-        """No longer look at a descriptor given to :meth:`watch`; call before it is closed. Raises OSError."""
+        """Undo :meth:`watch`. Must be called before the descriptor is closed. Raises `OSError`."""
 
     def reply(self, request_id: int, value: ReplyValue) -> None:
-        """Answer a control request; a client that is gone is no error. Raises EngineError, TypeError."""
+        """Reply to a control request. A disconnected client is not an error. Raises `EngineError` or
+        `TypeError`.
+        """
 
     def announce(self, channel: bytes, message: bytes) -> None:
-        """Publish a message; a server without slots has its replicas publish it too. Raises EngineError."""
+        """Publish a pub/sub message. Outside cluster mode, replicas publish it too. Raises `EngineError`."""
 
     @property
     def has_pubsub(self) -> bool:
-        """Whether subscriptions or links have changed since :meth:`take_ended_links`."""
+        """Whether subscriptions or pub/sub links have changed since the last :meth:`take_ended_links`."""
 
     def take_ended_links(self) -> list[tuple[str, bool, str]]:
-        """Links with other nodes that have ended since the last call.
+        """Return the pub/sub links to other nodes that have closed since the last call.
 
-        The link's name, or who sent on it (empty if that was never said); whether this node sent on it rather
-        than received; and the reason (empty if it was simply closed).
+        Each tuple holds the link name or its sender (empty if never announced), whether the link was
+        outgoing, and the error (empty for a clean close).
         """
 
     def announce_subscriptions(self) -> None:
-        """A bus has come: have :meth:`take_subscriptions` give everything there is."""
+        """Make :meth:`take_subscriptions` return all subscriptions again. Call this after connecting to a
+        bus.
+        """
 
     def bus_lost(self) -> None:
-        """The bus is gone: there is nothing to take until :meth:`announce_subscriptions`."""
+        """Report that the bus has disconnected. No updates are produced until
+        :meth:`announce_subscriptions`.
+        """
 
     def take_subscriptions(
         self,
     ) -> tuple[bool, list[tuple[str, list[bytes], list[bytes]]], bool, int] | None:
-        """The next portion for the other nodes; None when they have been given everything.
+        """Return the next batch of subscription updates for the other nodes, or None if there is none.
 
-        Whether a list of everything begins with it; by topic (``channel``, ``pattern`` or ``shard``) names
-        that have subscribers here now and names that have none any more; whether it completes the list; and
-        the number for :meth:`subscriptions_heard`, 0 while there is more of the list.
+        The tuple holds: whether the batch starts a full list; the added and removed names for each topic
+        (``channel``, ``pattern`` or ``shard``); whether it completes the list; and the number to pass to
+        :meth:`subscriptions_heard`, which is 0 while the list is incomplete.
         """
 
     def subscriptions_heard(self, number: int) -> None:
-        """Confirm subscriptions to clients: all other nodes know what was taken up to this number.
+        """Confirm subscriptions to clients, now that all other nodes have the updates up to `number`.
 
-        A confirmation that waits for this is sent after a second in any case. Raises EngineError.
+        A pending confirmation is sent after one second regardless. Raises `EngineError`.
         """
 
     def change_interest(
         self, node_id: str, link: str, topic: str, added: Sequence[bytes], removed: Sequence[bytes]
     ) -> None:
-        """Note what another node has subscribers for now, and for what it has none any more.
+        """Record the subscriptions that another node has added and removed.
 
-        ``link`` names the way to it, which may be that to other nodes as well: what several of them want is
-        sent there once. Messages wait for its first :meth:`send_on`, within limits. Raises ValueError for an
-        unknown topic.
+        ``link`` names the link to that node. Several nodes may share a link, on which each message is then
+        sent only once. Until the link's first :meth:`send_on`, messages are buffered up to a limit. Raises
+        `ValueError` for an unknown topic.
         """
 
     def renew_interest(self, node_id: str) -> None:
-        """A node will say everything anew; what it said before counts until :meth:`complete_interest`."""
+        """Start a full resync of a node's subscriptions. The old ones stay in effect until
+        :meth:`complete_interest`.
+        """
 
     def complete_interest(self, node_id: str) -> None:
-        """A node has said everything that it has subscribers for."""
+        """Finish the full resync of a node's subscriptions."""
 
     def forget_peer(self, node_id: str) -> bool:
-        """Forget what a node wants; True if its link is closed now, as nobody else wants anything there."""
+        """Drop a node's subscriptions. Return True if this closed its link, because no other node needs
+        it.
+        """
 
     def send_on(self, fd: int, link: str) -> None:
-        """Send nodes what they want on this connected stream, which is the link of that name.
+        """Use this connected stream as the outgoing pub/sub link named `link`.
 
-        The caller closes ``fd``.
-
-        Raises OSError, EngineError.
+        The caller closes ``fd``. Raises `OSError` or `EngineError`.
         """
 
     def receive_on(self, fd: int) -> None:
-        """Deliver what another node sends on this connected stream; the caller closes ``fd``.
+        """Deliver the messages that another node publishes on this connected stream.
 
-        Raises OSError, EngineError.
+        The caller closes ``fd``. Raises `OSError` or `EngineError`.
         """
 
     def set_primary(self, host: str, port: int) -> None:
-        """Become a replica of this primary; raises EngineError.
+        """Become a replica of this primary. Raises `EngineError`.
 
-        The link is down until :meth:`follow`: clients' writes are answered READONLY, ROLE and INFO say so,
-        keys whose time is over are hidden and stay. The data stays until a full sync is complete.
+        The link is down until :meth:`follow` is called. Writes get READONLY errors, ROLE and INFO report the
+        new role, and expired keys are hidden but not deleted. Existing data is kept until a full sync
+        completes.
         """
 
     def become_primary(self) -> None:
-        """Become a primary, as REPLICAOF NO ONE asks for; raises EngineError.
+        """Become a primary, as for REPLICAOF NO ONE. Does nothing on a primary. Raises `EngineError`.
 
-        The data goes on under a new replication id; a replica that knows the old one can go on from the
-        current offset. Nothing happens on a primary.
+        The data gets a new replication id. A replica with the old id can partially resync from the current
+        offset.
         """
 
     def follow(
@@ -424,59 +450,68 @@ class Engine:
         data_version: int | None = None,
         version_since: int = 0,
     ) -> None:
-        """Take over a connection to the primary on which PSYNC has just been answered.
+        """Take over a connection to the primary immediately after the PSYNC reply.
 
         Args:
-            fd: the socket; it is duplicated, so close yours.
-            replication_id: the id in the answer; empty for ``+CONTINUE`` without one.
-            offset: the offset in ``+FULLRESYNC``; of no meaning otherwise.
+            fd: The socket. It is duplicated, so the caller closes the original.
+            replication_id: The id in the reply; empty for ``+CONTINUE`` without one.
+            offset: The offset in ``+FULLRESYNC``; ignored otherwise.
             full: True for ``+FULLRESYNC``, False for ``+CONTINUE``.
-            received: bytes that were read behind the answer's line.
-            data_version: as in :meth:`set_data_version`, if the primary has said it; a full sync brings its
+            received: Bytes already read after the reply line.
+            data_version: As in :meth:`set_data_version`, if the primary reported one. A full sync carries its
                 own.
-            version_since: the offset at which the primary began to own that: data that has less is older.
+            version_since: The offset at which that version took effect on the primary. Data at a lower offset
+                is older.
 
         Raises:
             EngineError: this node is not a replica.
-            OSError: the descriptor can't be used.
-            ValueError: it is negative.
+            OSError: the descriptor is unusable.
+            ValueError: the descriptor is negative.
         """
 
     def set_shard(self, shard_id: str) -> None:
-        """Name this node's shard. Settings changed at a plain port are replicated only within a shard."""
+        """Set this node's shard id. Setting changes made through a plain port are replicated only within a
+        shard.
+        """
 
     def set_data_version(self, version: int, shard_id: str) -> None:
-        """Note that the data was the owner's in this version of that shard's entry; files say so from now on.
+        """Record that the data is the primary's as of this version of the shard's cluster map entry.
 
-        Raises EngineError.
+        Files written from now on include the version. Raises `EngineError`.
         """
 
     def replication(self) -> dict[str, Any]:
-        """This node's part in replication.
+        """Return this node's replication state.
 
-        ``role``: ``primary`` or ``replica``; ``replication_id``, ``second_replication_id`` (None: there is
-        none) and ``second_offset``; ``offset``: bytes of the stream so far; ``psync_offset``: what to ask
-        PSYNC for; ``place``: where the data stands, in which changes count while there is no stream;
-        ``replicas``: one dict each with ``address`` (``host:port`` as it listens), ``state``
-        (``wait_bgsave``, ``send_bulk``, ``online``), ``offset`` (acknowledged) and ``lag_s`` (seconds since
-        then). On a replica also ``host`` and ``port`` of its primary, ``link`` (``down``, ``loading``,
-        ``up``), ``transferred_bytes`` and ``transfer_bytes`` (None: not known) of the full sync.
-        ``counting``: the runs of those replicas that have at least what this node had
-        :data:`COUNTS_WITHIN_MS` ago; one whose link was cut a moment ago may be among them.
+        ``role`` is ``primary`` or ``replica``. ``replication_id``, ``second_replication_id`` (None if absent)
+        and ``second_offset`` identify the history. ``offset`` is the length of the replication stream in
+        bytes, and ``psync_offset`` is the offset to request with PSYNC. ``place`` is the replication
+        position, which also advances for changes made while there is no stream.
+
+        ``replicas`` has one dict per replica, with ``address`` (its listening ``host:port``), ``state``
+        (``wait_bgsave``, ``send_bulk`` or ``online``), ``offset`` (acknowledged) and ``lag_s`` (seconds since
+        that acknowledgement).
+
+        A replica also reports its primary's ``host`` and ``port``, ``link`` (``down``, ``loading`` or
+        ``up``), and the full sync's ``transferred_bytes`` and ``transfer_bytes`` (None if unknown).
+
+        ``counting`` lists the run ids of the in-sync replicas: those that have at least what this node had
+        :data:`COUNTS_WITHIN_MS` ago. It may include a replica that has just disconnected.
         """
 
     @property
     def has_events(self) -> bool:
-        """Whether :meth:`take_events` has something to give; to be asked after each turn."""
+        """Whether :meth:`take_events` has events to return. Check this after each :meth:`turn`."""
 
     def take_events(self) -> list[tuple[str, ...]]:
-        """What has happened to replication since the last call.
+        """Return the replication events since the last call.
 
-        ``("link-down", reason)``: the link to the primary is gone; connect again. ``("not-run", what)``
-        comes before that if it has sent what can't be run or loaded here. ``("synced",)``: all data
-        of the primary is loaded and changes are followed. ``("counting-changed",)``: ``counting`` of
-        :meth:`replication` is another one. ``("export-changed",)``: ``is_level`` or
-        ``problem`` of :meth:`export_state` is another one.
+        ``("link-down", reason)``: the link to the primary is lost and must be reconnected.
+        ``("not-run", what)``: precedes ``link-down`` if the primary sent something that cannot be executed or
+        loaded.
+        ``("synced",)``: the primary's data is loaded and changes are being streamed.
+        ``("counting-changed",)``: ``counting`` in :meth:`replication` has changed.
+        ``("export-changed",)``: ``is_level`` or ``problem`` in :meth:`export_state` has changed.
         """
 
     def set_topology(
@@ -490,233 +525,254 @@ class Engine:
         importing: bytes | None = None,
         open_slots: Sequence[tuple[int, int, bool]] = (),
     ) -> None:
-        """Tell the engine who serves which slot.
+        """Set the mapping from slots to nodes.
 
-        The engine removes keys by one rule, in portions that replicas follow: those of slots that are another
-        shard's and neither in ``importing`` nor open, where ``replica`` is False and ``down_reason`` None.
-        Until then they are hidden, as are those that are on their way here.
+        If ``replica`` is False and ``down_reason`` is None, the engine deletes the keys of slots that belong
+        to another shard and are neither in ``importing`` nor open. This is its only rule for removing keys by
+        slot. Deletion is incremental and replicated. Such keys are hidden until they are deleted, as are keys
+        that are still being imported.
 
         Args:
-            slot_owners: 16384 little-endian 16-bit indices into ``endpoints``; 65535: no owner.
-            endpoints: client address of every primary that owns slots, or that keys are moved to, as MOVED
-                names it.
-            mine: index of the endpoint whose slots this node holds (as primary or as replica); None: none.
-            replica: this node holds them as a replica: MOVED, unless the client said READONLY and only reads.
-            down_reason: None while the cluster serves; else the text after ``CLUSTERDOWN ``.
-            importing: a bitmap as for :meth:`export_slots` of the slots that are on their way to this shard.
-                None: it is not known what the shard has, so nothing is hidden or removed.
-            open_slots: slots whose keys are moved one by one, from this node's shard or to it: the slot, the
-                endpoint at the other end, and whether the keys come here.
+            slot_owners: 16384 little-endian 16-bit indices into ``endpoints``; 65535 means unassigned.
+            endpoints: The client address, as reported in MOVED, of every primary that owns slots or is a
+                migration target.
+            mine: The index of the endpoint whose slots this node holds, as primary or replica, or None.
+            replica: Whether this node holds the slots as a replica. It then replies MOVED, except to reads
+                after READONLY.
+            down_reason: None while the cluster is up, otherwise the text after ``CLUSTERDOWN ``.
+            importing: A bitmap (see :meth:`export_slots`) of the slots being migrated to this shard. None
+                means that the shard's slots are unknown, so nothing is hidden or deleted.
+            open_slots: Slots being migrated key by key from or to this shard. Each entry holds the slot, the
+                other side's endpoint index, and whether it is an import.
 
         Raises:
-            EngineError: an argument does not have this shape.
+            EngineError: an argument is malformed.
         """
 
     def export_slots(self, fd: int, *, slots: bytes, received: bytes) -> None:
-        """Send the keys of slots to another node, and then every change to them.
+        """Send the keys of the given slots to another node, then stream every change to them.
 
         Args:
-            fd: a connection on which the other node has answered ``+OK`` to ``CLUSTER IMPORTLINK number``; it
-                is duplicated, so close yours. The answer is an error that begins with ``TRYAGAIN`` while the
-                other node does not know of the import.
-            slots: a bitmap of 2048 bytes; slot 0 is the lowest bit of the first.
-            received: bytes that were read behind the answer.
+            fd: A connection on which the target has replied ``+OK`` to ``CLUSTER IMPORTLINK number``. It is
+                duplicated, so the caller closes the original. The target replies with a ``TRYAGAIN`` error
+                until it knows about the import.
+            slots: A 2048-byte bitmap. Slot 0 is the lowest bit of the first byte.
+            received: Bytes already read after the reply.
 
         Raises:
-            EngineError: this node does not serve all of these slots, or an export is under way.
-            OSError: the descriptor can't be used.
-            ValueError: it is negative.
+            EngineError: this node does not serve all of these slots, or an export is already in progress.
+            OSError: the descriptor is unusable.
+            ValueError: the descriptor is negative.
         """
 
     def export_state(self) -> ExportState | None:
-        """How far the export is; None: there is none. It stays to be asked about until :meth:`end_export`."""
+        """Return the export's progress, or None if there is no export. It remains available until
+        :meth:`end_export`.
+        """
 
     def pause_slots(self) -> None:
-        """Have writes to the exported slots wait, until :meth:`resume_slots` or :meth:`end_export`.
+        """Pause writes to the exported slots until :meth:`resume_slots` or :meth:`end_export`.
 
-        A topology that gives the slots to another node has their clients redirected at once.
+        If a new topology assigns the slots to another node, the paused clients are redirected immediately.
         """
 
     def resume_slots(self) -> None:
-        """Let writes to the exported slots go on, and send them on."""
+        """Resume writes to the exported slots, and keep streaming them to the target."""
 
     def end_export(self) -> None:
-        """Close the connection and let paused clients go on. Nothing happens if there is no export."""
+        """Close the export connection and unblock paused clients. Does nothing if there is no export."""
 
     def config_get(self, pattern: str) -> dict[str, str]:
-        """Settings whose names match a glob pattern."""
+        """Return the settings whose names match a glob pattern."""
 
     @property
     def config_changes(self) -> int:
-        """How often settings have been changed, by whomever."""
+        """A counter that increases whenever settings change, from any source."""
 
     def config_set(self, settings: Mapping[str, str]) -> None:
-        """Change settings, all or none; raises EngineError with Redis's words."""
+        """Change settings atomically. Raises `EngineError` with the same message as Redis."""
 
     def load_users(self, text: bytes, path: str) -> None:
-        """Have the users of an ACL file's text and no others; ``path`` is for the error.
+        """Replace all users with those in the text of an ACL file. ``path`` is only used in error messages.
 
-        Raises EngineError with all that is wrong; then nothing has changed.
+        Raises `EngineError` listing every error, in which case nothing changes.
         """
 
     def close_clients_of(self, user: bytes) -> None:
-        """Close the connections of a user, also while a script is busy; raises EngineError."""
+        """Close a user's connections, even while a script is running. Raises `EngineError`."""
 
     def close_replica_links(self) -> None:
-        """Close the links of all replicas, which then connect again; raises EngineError."""
+        """Disconnect all replicas, which then reconnect. Raises `EngineError`."""
 
     @property
     def passed_over_rules(self) -> list[str]:
-        """Rules of the users loaded last that change nothing: about commands that only other servers have."""
+        """Rules from the last loaded users that were ignored because they name commands that only other
+        servers implement.
+        """
 
     def admit(self, secret: str) -> None:
-        """Let in who logs in as :data:`~pycluster.runtime.member_login.INTERNAL_USER` with this secret.
+        """Set the secret that authenticates :data:`~pycluster.runtime.member_login.INTERNAL_USER`.
 
-        The cluster's own processes do; nothing is refused to them, whatever users there are. A second line is
-        the secret before, which others may still have.
+        The cluster's own processes log in as this user, which bypasses all ACLs. An optional second line
+        holds the previous secret, which other processes may still use.
         """
 
     @property
     def secret(self) -> str:
-        """The cluster's, as it was given last: a cluster may change it."""
+        """The most recently set cluster secret. It changes when the cluster rotates it."""
 
     def users_text(self) -> bytes:
-        """The text of an ACL file with all users."""
+        """Return all users in ACL file format."""
 
     def info(self, *sections: str) -> dict[str, str]:
-        """The fields of INFO, of the named sections or the default ones."""
+        """Return the INFO fields of the given sections, or of the default sections."""
 
     def set_copies(self, sync_set: Sequence[str], next: Sequence[str] | None = None) -> None:
-        """Have only these runs of replicas confirm writes, and enough of ``next`` as well while it is given.
+        """Set the in-sync set: the replica run ids whose acknowledgements confirm a write.
 
-        Before the first call every replica counts. Raises EngineError.
+        While ``next`` is given, a write also needs enough acknowledgements from that set. Before the first
+        call, every replica can confirm writes. Raises `EngineError`.
         """
 
     def is_confirmed_by(self, runs: Sequence[str]) -> bool:
-        """Whether ``ack-replicas`` of these runs have all that was ever confirmed."""
+        """Return whether ``ack-replicas`` of these incarnations have every write that was ever confirmed."""
 
     def pause_writes(self, reason: PauseReason, *, ends_in_ms: int | None = None) -> int:
-        """Pause writes for this reason, beside any other, and ask replicas how far they are.
+        """Pause writes for `reason`, independently of other pauses, and request the replicas' offsets.
 
-        Returns the offset that the replication stream has come to. Commands that only read are served.
-        ``ends_in_ms`` is how long the node waits for replicas before it ends, if it does; INFO shows it.
+        Returns the current replication offset. Read-only commands are still served. ``ends_in_ms`` is how
+        long a node that is shutting down waits for its replicas; INFO reports it.
         """
 
     def resume_writes(self, reason: PauseReason) -> None:
-        """End the pause for this reason; clients go on if there is no other."""
+        """End the pause for `reason`. Clients resume if no other pause is active."""
 
     def rename_command(self, command: str, name: bytes) -> None:
-        """Have clients get a command by another name only; by none, if that is empty.
+        """Expose a command to clients only under a new name, or disable it if `name` is empty.
 
-        Files and other servers still know it by its own. Raises EngineError if there is no such command.
+        Persistence and replication still use the original name. Raises `EngineError` if the command does not
+        exist.
         """
 
     def set_config_file(self, path: str) -> None:
-        """Have INFO say that the settings are from this file."""
+        """Set the configuration file path that INFO reports."""
 
     def set_link_problem(self, problem: str) -> None:
-        """Have INFO say why the link with the primary does not get on, and since when; empty: it does."""
+        """Set the replication link error that INFO reports along with its start time. An empty string clears
+        it.
+        """
 
     def set_failover_state(self, state: str) -> None:
-        """Have INFO say this: ``waiting-for-sync``, ``failover-in-progress`` or ``no-failover``."""
+        """Set the failover state that INFO reports: ``waiting-for-sync``, ``failover-in-progress`` or
+        ``no-failover``.
+        """
 
     def is_replicated(self, offset: int) -> bool:
-        """Whether every replica that follows has acknowledged the stream up to ``offset``."""
+        """Return whether every connected replica has acknowledged the stream up to ``offset``."""
 
     def begin_final_rewrite(self) -> None:
-        """Have the append-only file get the base that it still lacks. A save being made is given up."""
+        """Start writing the AOF's missing base file. Any save in progress is aborted."""
 
     @property
     def is_aof_beginning(self) -> bool:
-        """Whether the append-only file lacks its first base: a start would find older data, or none."""
+        """Whether the AOF still lacks its first base file, so that a restart would find older data or
+        none.
+        """
 
     @property
     def is_rewriting(self) -> bool:
-        """Whether a rewrite of the append-only file is under way; it gets on in :meth:`turn`."""
+        """Whether an AOF rewrite is in progress. It advances during :meth:`turn`."""
 
     def begin_final_save(self, *, name: str | None = None) -> None:
-        """Save all keys before the end; clients change nothing from now on. A save being made is given up.
+        """Start saving all keys before shutdown, and block further writes. Any save in progress is aborted.
 
-        ``name`` is that of the file in the node's directory; None: the dump's.
+        ``name`` is the file name within the node's directory. None uses the configured RDB file name.
 
         Raises:
-            EngineError: the save could not be begun, and clients are served as before.
+            EngineError: the save could not be started. Clients are served as before.
         """
 
     @property
     def is_saving(self) -> bool:
-        """Whether a save is being made; it gets on in :meth:`turn`."""
+        """Whether a save is in progress. It advances during :meth:`turn`."""
 
     def end_final_save(self) -> bool:
-        """Whether the save that was made last succeeded; if it did not, clients are served on as before."""
+        """Return whether the last save succeeded. If it failed, resume serving clients normally."""
 
     def dbsize(self) -> int:
-        """Number of keys in all databases."""
+        """Return the number of keys in all databases."""
 
     def count_keys_in_slot(self, slot: int) -> int:
-        """Number of keys in a slot of database 0; raises EngineError if ``slot`` is not below 16384."""
+        """Return the number of keys in a slot of database 0. Raises `EngineError` unless ``slot`` is below
+        16384.
+        """
 
     def stop_listening(self) -> None:
-        """Close the listening sockets; connected clients are served on."""
+        """Close the listening sockets. Connected clients are still served."""
 
     def close(self) -> None:
-        """Send what can be sent without waiting, close all connections. Later calls raise EngineError."""
+        """Flush output without blocking and close all connections. Later calls raise `EngineError`."""
 
 @final
 class RdbSplitter:
-    """Cuts an RDB image into its keys, each with its value as DUMP would give it; keeps one value at most."""
+    """A streaming parser that splits an RDB snapshot into keys with DUMP payloads. It buffers at most one
+    value.
+    """
 
     def __init__(self) -> None: ...
     def feed(self, data: bytes | bytearray) -> list[tuple[int, bytes, int | None, bytes]]:
-        """Take the image's next bytes, in pieces of any size; returns the keys that are complete.
+        """Parse the next chunk of the snapshot, of any size, and return the completed keys.
 
-        A key is its database, its name, the Unix time of its expiry in milliseconds, and its payload. Raises
-        ValueError if the image makes no sense, is of an unknown version, or has values of modules.
+        Each tuple holds the database, the key, the expiry in Unix milliseconds and the payload. Raises
+        `ValueError` if the snapshot is corrupt, has an unknown version or contains module values.
         """
 
     @property
     def done(self) -> bool:
-        """Whether the image has ended."""
+        """Whether the end of the snapshot has been reached."""
 
     @property
     def functions(self) -> int:
-        """The number of function libraries so far."""
+        """The number of function libraries parsed so far."""
 
     @property
     def warnings(self) -> list[str]:
         """One message for each kind of module data that was skipped so far."""
 
     def libraries(self) -> dict[str, bytes]:
-        """The code of the function libraries that the last `feed` has completed, by name.
+        """Return the code of the function libraries completed by the last `feed`, by name.
 
-        Raises ValueError if a library has no valid header line.
+        Raises `ValueError` if a library has no valid header line.
         """
 
     def take_rest(self) -> bytes:
-        """What was fed behind the image's end."""
+        """Return the bytes that were fed after the end of the snapshot."""
 
 def check_aof(path: PathLike[str] | str, fix: bool) -> list[AofFileReport]:
-    """Look at an append-only file, or at all that a manifest (``*.manifest``) names; GIL released.
+    """Check an append-only file, or all files in a manifest (``*.manifest``), with the GIL released.
 
     Args:
-        fix: Cut the file, or the last one of the manifest, where its good part ends.
+        fix: Truncate the file, or the manifest's last file, after its valid prefix.
+
     Raises:
-        OSError: it cannot be read.
-        ValueError: the manifest is damaged.
+        OSError: a file cannot be read.
+        ValueError: the manifest is corrupt.
     """
 
 def rdb_place(path: PathLike[str] | str) -> DataPlace | None:
-    """Where the data of an RDB file stands; None if it does not say; GIL released; raises OSError."""
+    """Return the replication position stored in an RDB file, or None. Releases the GIL. Raises `OSError`."""
 
 def check_rdb(path: PathLike[str] | str) -> RdbReport:
-    """Read an RDB file up to its end or its damage, keeping nothing; GIL released; raises OSError."""
+    """Validate an RDB file up to its end or first corruption, without loading it. Releases the GIL. Raises
+    `OSError`.
+    """
 
 class SettingFacts(TypedDict):
-    """A setting.
+    """Metadata about a setting.
 
-    ``aliases`` are older names. It ``has_effect`` if another value than the default changes anything, and
-    ``changes_live`` if that is possible while a node serves. ``unit`` is what a number counts, and ``range``
-    names the values for people; either may be empty.
+    ``aliases`` are its older names. ``has_effect`` is true if a non-default value changes behaviour, and
+    ``changes_live`` is true if it can be changed at runtime. ``unit`` is the unit of a numeric value and
+    ``range`` describes the valid values; either may be empty.
     """
 
     name: str
@@ -728,40 +784,44 @@ class SettingFacts(TypedDict):
     changes_live: bool
 
 def settings() -> list[SettingFacts]:
-    """All settings there are, those included that CONFIG GET only shows to who names them."""
+    """Return all settings, including hidden ones that CONFIG GET only shows when requested by exact name."""
 
 def read_setting(name: str, value: str) -> str:
-    """A setting's value as CONFIG GET would show it.
+    """Return a setting's value normalized as CONFIG GET would show it.
 
-    Raises LookupError for a name (in lower case) that is none, and ValueError for a wrong value, with Redis's
-    words for what is wrong with it.
+    `name` must be in lower case. Raises `LookupError` for an unknown name, or `ValueError` with Redis's
+    message for an invalid value.
     """
 
 def command_names() -> list[str]:
-    """The names of all commands, in lower case and without their subcommands."""
+    """Return the lower-case names of all commands, without subcommands."""
 
 REDIS_VERSION: str
 COUNTS_WITHIN_MS: int
-"""The version of Redis that INFO reports."""
+"""A replica is in sync if it has everything that its primary had this many milliseconds ago."""
 
 def key_slot(key: bytes) -> int:
-    """Hash slot of a key (0 to 16383), by its hash tag when it has one."""
+    """Return a key's hash slot (0 to 16383), using its hash tag if it has one."""
 
 def start_keeper() -> int:
-    """Have this process's memory outlive it for a moment: when it is killed, its sockets close at once.
+    """Start a memory holder process, which keeps this process's memory alive briefly after it dies.
 
-    Returns the pid of the process that sees to it: a child of this one's parent, without descriptors, which
-    ends by itself. Raises OSError where the system cannot do it.
+    When this process is killed, its sockets then close immediately, without waiting for the memory to be
+    freed. Returns the holder's pid. The holder is a child of this process's parent, has no open descriptors
+    and exits on its own. Raises `OSError` if the system does not support this.
     """
 
 def ask_for_short_slices() -> None:
-    """Have the calling thread come before others of its core when it is woken; its share stays the same.
+    """Request short scheduler time slices, so that this thread runs sooner when woken. Its CPU share is
+    unchanged.
 
-    Raises OSError where the system refuses.
+    Raises `OSError` if the kernel rejects the request.
     """
 
 def has_log_lines() -> bool:
-    """Whether :func:`take_log_lines` has something to give; to be asked after each turn."""
+    """Return whether :func:`take_log_lines` has lines to return. Check this after each
+    :meth:`Engine.turn`.
+    """
 
 def take_log_lines() -> list[str]:
-    """What the engines of this process have to say in its log since the last call."""
+    """Return the lines logged by this process's engines since the last call."""

@@ -1,6 +1,6 @@
-"""The answers of command handlers: plain Python values, and a few classes for kinds that only RESP has.
+"""Reply types for command handlers: plain Python values, plus classes for RESP-specific types.
 
-They keep handlers free of the engine, so that these can be tested without it; ``control.py`` translates.
+They keep handlers independent of the engine and testable without it. ``control.py`` converts them.
 """
 
 from collections.abc import Mapping, Sequence
@@ -10,7 +10,7 @@ import attrs
 
 
 class CommandError(Exception):
-    """The command is answered with this error. The text begins with the error code, such as ``ERR``."""
+    """Raised by a handler to send an error reply. The message starts with the error code, such as ``ERR``."""
 
 
 @attrs.frozen
@@ -22,14 +22,14 @@ class Simple:
 
 @attrs.frozen
 class Verbatim:
-    """A text for people: a verbatim string in RESP3, a bulk string in RESP2."""
+    """Human-readable text: a verbatim string in RESP3, or a bulk string in RESP2."""
 
     text: str
 
 
 @attrs.frozen
 class Silence:
-    """No answer: the process ends, and its connections with it."""
+    """Send no reply, because the process is about to exit and close its connections."""
 
 
 OK: Final = Simple("OK")

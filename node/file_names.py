@@ -1,7 +1,7 @@
-"""Names of a node's files that other processes need to know."""
+"""Names of the node files that other processes also use."""
 
 RESTART_NAME = "restart.rdb"
-"""The file in which a node leaves its data for its next run, while no other node has the data."""
+"""The snapshot that a node leaves for its next incarnation when no other node has the data."""
 
 RECORD_NAME = "node.json"
-"""The record of a node's id, and of its present process."""
+"""The file that records a node's id and its current process."""

@@ -1,4 +1,4 @@
-"""Settings that are accepted because existing configurations have them, but have no effect."""
+"""Settings that are accepted for compatibility with existing configurations, but have no effect."""
 
 import logging
 from collections.abc import Mapping
@@ -9,14 +9,14 @@ log = logging.getLogger(__name__)
 
 
 class Ineffective:
-    """Logs such settings, each once for every value that is not the default."""
+    """Warns about no-op settings, once each time that a value changes."""
 
     def __init__(self) -> None:
         settings = facts_by_name().values()
         self._seen = {facts["name"]: facts["default"] for facts in settings if not facts["has_effect"]}
 
     def name(self, present: Mapping[str, str]) -> None:
-        """Check the present settings."""
+        """Log a warning for each no-op setting that has changed since the last check."""
         changed = [name for name, seen in self._seen.items() if present.get(name, seen) != seen]
         for name in changed:
             self._seen[name] = present[name]

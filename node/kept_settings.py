@@ -1,7 +1,7 @@
-"""The file in which CONFIG REWRITE keeps a node's settings that differ from those of its cluster.
+"""The file in which CONFIG REWRITE saves a node's overrides of the cluster's settings.
 
-It is in the node's own folder, in the syntax of Redis's configuration, and applies from the next start on.
-When the cluster gets new settings (``up``), those of the same names are dropped here: the newest word counts.
+The file is in the node's directory, uses redis.conf syntax and applies from the next start. When ``up`` gives
+the cluster new settings, overrides with the same names are removed, so the most recent change wins.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -17,11 +17,11 @@ from pycluster.runtime.user_lines import USERS, each_line, with_password, with_r
 
 
 def read_kept(directory: Path) -> dict[str, str]:
-    """Read the settings that are kept in a node's folder.
+    """Read the overrides saved in a node's directory.
 
     Raises:
-        ConfigFileError: a line is wrong; the text says which.
-        OSError: the file is there and cannot be read.
+        ConfigFileError: a line is invalid.
+        OSError: the file exists but cannot be read.
     """
     directives = list(parse(decode(_read(directory / KEPT_NAME))))
     kept = settings_of(directives)
@@ -30,19 +30,19 @@ def read_kept(directory: Path) -> dict[str, str]:
 
 
 def keep(directory: Path, kept: Mapping[str, str]) -> None:
-    """Keep these settings and no others; comments in the file stay. Raises ConfigFileError and OSError."""
+    """Replace the saved overrides, preserving comments in the file. Raises `ConfigFileError` or `OSError`."""
     path = directory / KEPT_NAME
     old = _read(path)
     removed = {each.name for each in parse(decode(old))} - set(kept)
     if old or kept:
-        # A password may be among them.
+        # The settings may include a password.
         replace_file(path, rewrite(old, kept, removed=removed), mode=0o600)
 
 
 def drop_kept(directory: Path, names: Iterable[str]) -> list[str]:
-    """Drop settings of these names, older names included; returns those that were there.
+    """Remove the overrides with these names or their aliases, and return the names that were present.
 
-    Raises ConfigFileError and OSError.
+    Raises `ConfigFileError` or `OSError`.
     """
     path = directory / KEPT_NAME
     old = _read(path)
@@ -54,10 +54,10 @@ def drop_kept(directory: Path, names: Iterable[str]) -> list[str]:
 
 
 def follow_password(directory: Path, password: str) -> bool:
-    """Change the default user's password in the file, if the node keeps users there; returns whether it does.
+    """Update the default user's password in the file, if it stores users. Return whether the file changed.
 
-    Otherwise the old password would return with the next start, whatever ``requirepass`` is then. Raises
-    ConfigFileError and OSError.
+    Otherwise the next start would restore the old password, regardless of ``requirepass``. Raises
+    `ConfigFileError` or `OSError`.
     """
     path = directory / KEPT_NAME
     old = _read(path)
@@ -69,9 +69,9 @@ def follow_password(directory: Path, password: str) -> bool:
 
 
 def follow_users(directory: Path, rules: Mapping[str, str]) -> bool:
-    """Give users other rules in the file, if the node keeps users there; returns whether it does.
+    """Replace the rules of the given users in the file. Return False if the file does not store users.
 
-    One without rules goes. Raises ConfigFileError and OSError.
+    A user with empty rules is deleted. Raises `ConfigFileError` or `OSError`.
     """
     path = directory / KEPT_NAME
     old = _read(path)
@@ -83,7 +83,7 @@ def follow_users(directory: Path, rules: Mapping[str, str]) -> bool:
 
 
 def check(directives: Collection[Directive]) -> None:
-    """Check that the engine knows these settings and accepts their values; raises ConfigFileError."""
+    """Validate the names and values of settings. Raises `ConfigFileError` if the engine would reject one."""
     known = facts_by_name()
     for each in directives:
         if each.name not in known:
@@ -96,7 +96,7 @@ def check(directives: Collection[Directive]) -> None:
 
 
 class KeptSettings(NamedTuple):
-    """The file of one node, with the settings that differ from its baseline."""
+    """One node's override file, which holds the settings that differ from its baseline."""
 
     directory: Path
     baseline: Baseline
@@ -106,8 +106,8 @@ class KeptSettings(NamedTuple):
         self.baseline.started(actual)
 
     def keep(self, present: Mapping[str, str]) -> Collection[str]:
-        """Keep the settings that differ; returns their names. Raises ConfigFileError and OSError."""
-        # Who replicates whom is up to the cluster.
+        """Save the changed settings and return their names. Raises `ConfigFileError` or `OSError`."""
+        # Never save `replicaof`: the cluster controls replication.
         kept = self.baseline.differences({**present, "replicaof": ""})
         keep(self.directory, kept)
         return kept

@@ -1,4 +1,6 @@
-"""Opens the engine of a cluster's node before it listens: settings, users, and the claim to the directory."""
+"""Creates a cluster node's engine before it listens: applies settings, loads users and locks the
+directory.
+"""
 
 import logging
 from collections.abc import Mapping
@@ -17,22 +19,22 @@ CERTIFICATE_LOOK_S = "10"
 
 
 def open_member(spec: NodeSpec) -> tuple[Engine, Baseline]:
-    """Open the engine of a cluster's node; returns it with the settings that it has from the cluster.
+    """Create a cluster node's engine, and return it with the baseline of its cluster-assigned settings.
 
     Raises:
-        DirectoryTakenError: another node keeps its files in the directory.
-        EngineError: a setting is unknown or out of range, or a line of the ACL file is wrong.
-        ConfigFileError: a line of the file that CONFIG REWRITE writes is wrong.
-        OSError: the file with those lines cannot be read.
+        DirectoryTakenError: another node has locked the directory.
+        EngineError: a setting is unknown or out of range, or the ACL file has an invalid line.
+        ConfigFileError: the CONFIG REWRITE file has an invalid line.
+        OSError: the CONFIG REWRITE file cannot be read.
     """
     settings = {
         **member_settings(spec.settings),
         "bind": spec.bind,
-        # The supervisor writes the pid file, and decides where the logs are.
+        # The supervisor writes the pid file and chooses the log location.
         "pidfile": "",
         "logfile": str(spec.log_file or ""),
     }
-    # Clients of a plain port do not see a cluster, though the charter says who owns the data.
+    # Clients of a plain port see a standalone server, although the cluster map chooses its primary.
     has_slots = not spec.plain_port
     new_engine = partial(Engine, cluster=has_slots, member=True, node_id=spec.node_id, run_id=spec.run_id)
     engine = new_engine(config=settings)
@@ -49,6 +51,6 @@ def open_member(spec: NodeSpec) -> tuple[Engine, Baseline]:
 
 
 def member_settings(settings: Mapping[str, str]) -> dict[str, str]:
-    """The settings of a member, in which certificates are read again when their files have changed."""
+    """Add the defaults for cluster nodes: reload TLS certificates when their files change."""
     defaults = {"tls-auto-reload-interval": CERTIFICATE_LOOK_S} if settings.get("tls-cert-file") else {}
     return {**defaults, **settings}

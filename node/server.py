@@ -1,4 +1,4 @@
-"""The node's loop, which runs the engine's turns, control commands and other tasks."""
+"""The node's main loop, which runs the engine, control commands and background tasks."""
 
 import gc
 import logging
@@ -30,40 +30,43 @@ from pycluster.runtime import logs
 log = logging.getLogger(__name__)
 
 TURN_BUDGET_US = 5_000
-"""How long one turn of the engine may take while there is work.
+"""The time budget for one event-loop iteration of the engine while it has work.
 
-A turn ends at once when there is a command for Python, or, with a :class:`HostLoop`, when a task wants to
-run.
+An iteration ends immediately when a command needs Python or, with a :class:`HostLoop`, when a trio task is
+ready to run.
 """
 
 AWAITED_TURN_BUDGET_US = 250
-"""The same while a task waits for what turns bring about, as for a replica's offset in a hand-over."""
+"""The shorter budget used while a task waits on the engine, for example for a replica's offset during a
+switchover.
+"""
 
 DRAIN_TURNS_MAX = 100
-"""For how many turns a stopping node serves what clients have sent already; those that continue to send are
-cut off."""
+"""For how many iterations a stopping node serves requests that it has already received. Clients that keep
+sending are cut off.
+"""
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 
 
 class Server:
-    """Runs one engine from the moment it listens to its graceful end.
+    """Runs one engine from the time it is listening until its graceful shutdown.
 
     Args:
-        engine: It listens already.
-        table: The control commands beside those of the process itself.
-        replication: Gets the engine's events about links.
-        turns: Is told of each turn.
-        beside: Tasks that run as long as the loop.
-        when_loaded: Tasks that run from when the data in the directory is loaded.
-        fetch_pubsub: Called after a turn that has left subscriptions for other nodes, or ended links.
-        follow_settings: Called when clients have changed settings.
-        cluster: Is asked before this node ends; None if it is alone.
-        ends_unsaved: Whether a signal ends a node that cannot save its data. In a cluster the supervisor
-            decides that, with SIGKILL.
-        obeys_insistence: Whether a second SIGINT ends the node at once, whatever it still waits for.
-        host_loop: Runs the engine's turns; None: a task does, if trio is not run by a :class:`HostLoop`.
-        waiting: Commands for Python that clients have sent before this loop existed.
+        engine: An engine that is already listening.
+        table: Handlers for control commands, in addition to the built-in SHUTDOWN.
+        replication: Receives the engine's replication events.
+        turns: Is notified after each event-loop iteration.
+        beside: Background tasks that run as long as the server.
+        when_loaded: Background tasks that start once the data files are loaded.
+        fetch_pubsub: Called after an iteration that changed subscriptions or closed pub/sub links.
+        follow_settings: Called after clients have changed settings.
+        cluster: Coordinates the shutdown with the cluster. None for a standalone node.
+        ends_unsaved: Whether a signal stops the node even if it cannot save its data. In a cluster, the
+            supervisor makes that decision by sending SIGKILL.
+        obeys_insistence: Whether a second SIGINT stops the node immediately.
+        host_loop: Drives the engine if trio runs as its guest. If None, a trio task drives the engine.
+        waiting: Control requests received before this server started.
     """
 
     def __init__(
@@ -102,11 +105,10 @@ class Server:
         self._ineffective.name(engine.config_get("*"))
 
     async def serve(self, on_started: Callable[[], None]) -> bool:
-        """Serve until a signal or SHUTDOWN, then finish what was received and close.
+        """Serve until a signal or SHUTDOWN, then answer the requests already received and close the engine.
 
-        Returns whether everything that had to be saved was saved.
-
-        Raises EngineError, also if a file that is being loaded is damaged.
+        Returns whether all data that had to be saved was saved. Raises `EngineError`, for example if a file
+        being loaded is corrupt.
         """
         try:
             async with trio.open_nursery() as tasks:
@@ -159,7 +161,7 @@ class Server:
         self._turns.turned()
 
     def _follow_settings(self) -> None:
-        """React to settings that a client has changed and that the engine does not follow itself."""
+        """Apply changed settings that are implemented in Python rather than in the engine."""
         self._config_changes = self._engine.config_changes
         settings = self._engine.config_get("*")
         logs.set_level(settings["loglevel"])
@@ -167,7 +169,7 @@ class Server:
         self._follow_others()
 
     async def _load(self, handle: Callable[[ControlRequest], None]) -> None:
-        """Run the engine's turns until the data is loaded."""
+        """Run the engine until the data is loaded."""
         stopwatch = loading.Stopwatch()
 
         def turn() -> None:
@@ -181,7 +183,7 @@ class Server:
         stopwatch.report_to(self._engine)
 
     def _drain(self, handle: Callable[[ControlRequest], None]) -> None:
-        """Serve what has arrived already, without waiting for more."""
+        """Serve the requests that have already arrived, without waiting for more."""
         poll = select.poll()
         poll.register(self._engine.fileno(), select.POLLIN)
         for _ in range(DRAIN_TURNS_MAX):
@@ -192,7 +194,7 @@ class Server:
 
     async def _stop_on_signals(self, *, task_status: trio.TaskStatus[None]) -> None:
         with trio.open_signal_receiver(*STOP_SIGNALS) as signals:
-            # Signals that came before they could be handled arrive now.
+            # Signals that were blocked during startup are delivered now.
             signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
             task_status.started()
             async with trio.open_nursery() as endings:
@@ -209,7 +211,7 @@ class Server:
         setting = "shutdown-on-sigint" if signum == signal.SIGINT else "shutdown-on-sigterm"
         words = self._engine.config_get(setting)[setting].split()
         save = True if "save" in words else False if "nosave" in words else None
-        # If a signal comes again, its sender has seen why the node did not end.
+        # A repeated signal forces the exit, because the failed save has already been logged.
         force = self._ends_unsaved or self._has_said_why or "force" in words
         request = EndRequest(save=save, force=force, now="now" in words)
         async with one_by_one:
@@ -221,9 +223,9 @@ class Server:
 
 
 def prepare_process() -> None:
-    """Ignore the terminal's end, and let neither garbage collector nor other processes delay clients."""
+    """Ignore SIGHUP, and reduce the latency caused by garbage collection and by the scheduler."""
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
-    # A full collection would visit everything that was imported.
+    # Otherwise a full collection would traverse every imported object.
     gc.freeze()
     try:
         ask_for_short_slices()
@@ -232,7 +234,7 @@ def prepare_process() -> None:
 
 
 def _engine_error(group: ExceptionGroup) -> EngineError | None:
-    """The engine's error, if nothing else went wrong."""
+    """Return the first error in `group` if it contains only `EngineError` instances, or else None."""
     first: BaseException = group
     while isinstance(first, ExceptionGroup):
         first = first.exceptions[0]

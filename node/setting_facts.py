@@ -1,4 +1,4 @@
-"""What the engine knows of its settings."""
+"""Metadata about the engine's settings."""
 
 from functools import cache
 from typing import TYPE_CHECKING
@@ -11,5 +11,5 @@ if TYPE_CHECKING:
 
 @cache
 def facts_by_name() -> "dict[str, SettingFacts]":
-    """All settings by their names, older names included."""
+    """Return the metadata of all settings by name, including aliases."""
     return {name: facts for facts in settings() for name in (facts["name"], *facts["aliases"])}

@@ -1,4 +1,4 @@
-"""The specification of a node, which the supervisor hands to its process."""
+"""The node configuration, which the supervisor passes to the node process."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -10,32 +10,33 @@ from pycluster.cluster.view import is_hex_id, is_host, is_port
 from pycluster.runtime.logs import LOG_FORMATS, LogFormat
 
 STATUS_UNSAVED = 74
-"""Exit status of a node that could not save its data before it ended (EX_IOERR of sysexits.h)."""
+"""Exit status of a node that could not save its data at shutdown (EX_IOERR in sysexits.h)."""
 
 
 @attrs.frozen(kw_only=True)
 class NodeSpec:
-    """All that a member of a cluster needs to run.
+    """Everything that a cluster node needs to run.
 
     Args:
-        node_id: Forty hexadecimal digits, the same for every run.
+        node_id: Forty hexadecimal digits, stable across restarts.
         run_id: Forty hexadecimal digits, new for every start of the process.
         name: The node's name in logs.
-        host: The node's address for clients; a wildcard means the one that a client has connected to.
-        bind: Addresses to listen on, as ``--bind`` gives them; by default ``host``.
-        port: Port for clients, above 0.
-        directory: The node's folder, which exists.
+        host: The address advertised to clients. A wildcard means the address that the client connected to.
+        bind: The addresses to listen on, in the format of ``--bind``. Defaults to ``host``.
+        port: The client port, greater than 0.
+        directory: The node's directory, which must exist.
         bus_socket: The bus's Unix socket.
-        settings: Redis's option names and values, for the engine.
-        user_versions: Those of the users in ``settings`` that all hosts have, by their names in the charter.
-        secret: The cluster's, by which its processes let each other in; empty: they use the users' passwords.
-        cpu: The core that the supervisor has pinned the process to; None if it has not.
+        settings: Redis-style setting names and values for the engine.
+        user_versions: The version of each cluster-wide user in ``settings``, by its name in the cluster map.
+        secret: The secret with which the cluster's processes authenticate each other. If empty, they use the
+            users' passwords.
+        cpu: The core to which the supervisor has pinned the process, or None.
         log_format: ``text`` or ``json``.
-        log_file: Where standard output and error go; None: where they went before.
-        plain_port: The plain port in front of the node's shard; 0 in a node with slots.
-        memcached_ports: Further ones in front of it, whose clients speak memcached's protocol, each with the
-            database that it leads to; it may be the plain port itself.
-        plain_sockets: Descriptors of the sockets that listen at all of these already.
+        log_file: The file for stdout and stderr. None leaves them unchanged.
+        plain_port: The shard's plain (non-cluster) port; 0 for a node with slots.
+        memcached_ports: Maps each of the shard's memcached ports to its database. May include the plain port
+            itself.
+        plain_sockets: File descriptors of the sockets that are already listening on all of these ports.
     """
 
     node_id: str = attrs.field(validator=is_hex_id)

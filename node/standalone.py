@@ -1,8 +1,9 @@
-"""A node alone, without a cluster.
+"""A standalone node, without a cluster.
 
-It serves clients as soon as it listens. For that it needs only the engine. The rest of the program takes
-several times as long to load, and is imported meanwhile. So no module that this one imports may need trio,
-nor attrs, which alone takes as long as all the others together: their records are named tuples.
+The node serves clients as soon as it listens, which needs only the engine. The rest of the program takes
+several times as long to import, and is imported while the node serves. Modules imported from here must
+therefore not import trio or attrs (which alone takes as long as all the others together). They use named
+tuples instead.
 """
 
 import logging
@@ -28,26 +29,27 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 DEFERRED_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
-"""These signals wait until the node can handle them: from its first client on it may have data to save."""
+"""Signals that stay blocked until the node can handle them, because it may have data to save from its first
+client on.
+"""
 
 
 class StandaloneSpec(NamedTuple):
-    """The options of a node alone.
+    """The options of a standalone node.
 
     Attributes:
-        settings: Redis's option names and values, all but the next three.
-        bind: Addresses to listen on, as ``--bind`` gives them.
-        port: 0 lets the system choose; None: it listens only on a Unix socket.
-        tls_port: A further port, which takes TLS only; 0 if there is none.
-        memcached_port: One for memcached's clients; 0 if there is none.
-        primary: Host and port of the primary to follow from the start, until REPLICAOF names another.
-        saves_by_default: The save points in ``settings`` are a default: the node does without them where
-            another
-            one keeps its files.
-        ends_unsaved: Whether a signal ends it although its data cannot be saved.
-        renamed: New names of commands, by their old ones; an empty one disables the command.
-        config_file: The file that the settings are from, which INFO names; empty if there is none.
-        settings_file: The file that CONFIG REWRITE changes; None if there is none.
+        settings: Redis-style setting names and values, except for the next three.
+        bind: The addresses to listen on, in the format of ``--bind``.
+        port: The TCP port. 0 picks a free one, and None listens only on a Unix socket.
+        tls_port: An additional TLS-only port, or 0.
+        memcached_port: A port for memcached clients, or 0.
+        primary: The host and port to replicate from at startup, until REPLICAOF changes it.
+        saves_by_default: The save points in ``settings`` are only a default, and are disabled if another node
+            has locked the directory.
+        ends_unsaved: Whether a signal stops the node even if it cannot save its data.
+        renamed: Maps command names to new names. An empty name disables the command.
+        config_file: The configuration file that INFO reports; empty if there is none.
+        settings_file: The file that CONFIG REWRITE updates, or None.
         on_listening: Called when clients can connect.
         on_ready: Called once the data is loaded.
     """
@@ -68,7 +70,7 @@ class StandaloneSpec(NamedTuple):
 
 
 class OpenNode(NamedTuple):
-    """A node that listens; ``port`` is 0 if it does so only on a Unix socket."""
+    """A node that is listening. ``port`` is 0 if it listens only on a Unix socket."""
 
     spec: StandaloneSpec
     engine: Engine
@@ -76,13 +78,13 @@ class OpenNode(NamedTuple):
 
 
 def run_standalone(spec: StandaloneSpec) -> bool:
-    """Run a node in the working directory until SIGTERM, SIGINT or SHUTDOWN; blocks.
+    """Run a node in the working directory, blocking until SIGTERM, SIGINT or SHUTDOWN.
 
-    Returns whether its data was saved at the end, if it had to be.
+    Returns whether all data that had to be saved at shutdown was saved.
 
     Raises:
-        DirectoryTakenError: another node keeps its files in the directory, and this one should as well.
-        EngineError: a setting is unknown or out of range, or the data in the directory is damaged.
+        DirectoryTakenError: persistence is enabled, but another node has locked the directory.
+        EngineError: a setting is unknown or out of range, or a data file is corrupt.
         ListenError: the port is in use, or the address does not belong to this machine.
     """
     with pid_file(spec.settings.get("pidfile", "")):
@@ -100,7 +102,7 @@ def run_standalone(spec: StandaloneSpec) -> bool:
 
 
 def open_standalone(spec: StandaloneSpec) -> OpenNode:
-    """Listen, and begin to load the data in the directory; raises as :func:`run_standalone`."""
+    """Start listening and loading the data files. Raises the same errors as :func:`run_standalone`."""
     settings = {**spec.settings, "bind": spec.bind}
     engine = Engine(config=settings, node_id=clock.new_node_id(), run_id=clock.new_node_id())
     if engine.config_get("aclfile")["aclfile"]:
@@ -115,7 +117,7 @@ def open_standalone(spec: StandaloneSpec) -> OpenNode:
     for command, name in spec.renamed.items():
         engine.rename_command(command, name.encode("utf-8", "surrogateescape"))
     if spec.primary is not None:
-        # A replica refuses writes from the start.
+        # Set the primary before listening, so that the replica never accepts a write.
         engine.set_primary(*spec.primary)
     port = 0 if spec.port is None else listen(engine, spec.bind, spec.port)
     tls_port = listen(engine, spec.bind, spec.tls_port, tls=True) if spec.tls_port else 0
@@ -130,12 +132,12 @@ def open_standalone(spec: StandaloneSpec) -> OpenNode:
 
 
 def _claim_directory(engine: Engine, *, saves_by_default: bool) -> None:
-    """Claim the directory for this node, or leave it alone if no files are asked for.
+    """Lock the directory. If that is not possible and saving is only a default, disable saving instead.
 
-    Raises DirectoryTakenError.
+    Raises `DirectoryTakenError` if the directory is locked and persistence was requested.
     """
     if engine.config_get("save")["save"] and not os.access(".", os.W_OK | os.X_OK, effective_ids=True):
-        # A node that wants to save, and never can, would refuse to end.
+        # A node that is configured to save but cannot would refuse to shut down.
         outlook = "nothing is saved" if saves_by_default else "saves will fail"
         log.warning("%s can't be written to, so %s; `dir` names another folder", Path.cwd(), outlook)
         if saves_by_default:

@@ -1,4 +1,4 @@
-"""The part of a node alone that needs trio: replication, CONFIG REWRITE, and its end."""
+"""The parts of a standalone node that need trio: replication, CONFIG REWRITE and shutdown."""
 
 from functools import partial
 from typing import TYPE_CHECKING
@@ -27,14 +27,14 @@ async def serve_standalone(
     host_loop: HostLoop | None = None,
     task_status: trio.TaskStatus[int] = trio.TASK_STATUS_IGNORED,
 ) -> bool:
-    """Serve until a signal or SHUTDOWN; started with the port.
+    """Serve until a signal or SHUTDOWN. Reports started with the port.
 
-    Returns whether everything that had to be saved at the end was saved. Raises EngineError.
+    Returns whether all data that had to be saved at shutdown was saved. Raises `EngineError`.
 
     Args:
-        node: It listens already.
-        early: The turns that it has had so far.
-        host_loop: The loop that runs trio, if it is one.
+        node: A node that is already listening.
+        early: The startup loop that has served the node so far.
+        host_loop: The loop that runs trio in guest mode, if any.
     """
     engine, spec = node.engine, node.spec
     replication = PrimaryLink(engine, node.port, clock.new_rng())
@@ -45,7 +45,7 @@ async def serve_standalone(
     config_table = ConfigCommands(engine, spec.settings_file).table()
     acl_table = AclFileCommands(engine).table()
     if early is not None:
-        # A client may have changed the setting meanwhile.
+        # A client may have changed the log level during startup.
         logs.set_level(engine.config_get("loglevel")["loglevel"])
 
     async def say_ready() -> None:

@@ -1,1 +1,1 @@
-"""Connections between the buses of hosts: authentication, TLS, and queues for hosts that read slowly."""
+"""Bus-to-bus connections between hosts: authentication, TLS, and send queues for slow peers."""

@@ -1,4 +1,4 @@
-"""Guests: callers at the bus port that know only the nodes' password, as after CLUSTER MEET."""
+"""Password authentication on the bus port, for hosts that lack the cluster secret, as after CLUSTER MEET."""
 
 from pathlib import Path
 
@@ -9,14 +9,14 @@ from pycluster.bus.peers.password_exchange import PasswordExchange
 from pycluster.runtime.supervisor_request import RefusedError, ask
 
 GUEST_INTERVAL_S = 0.1
-"""The shortest time between two attempts to guess the password, whoever makes them."""
+"""Minimum interval between password attempts, across all peers. This rate-limits guessing."""
 
 
 class Guests:
-    """Lets one guest at a time prove that it knows the password.
+    """Serializes and rate-limits password authentication attempts.
 
     Args:
-        directory: The cluster's on this host: its supervisor knows the password of now.
+        directory: The cluster directory, used to query the supervisor for the current password.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -24,8 +24,11 @@ class Guests:
         self._one_at_a_time = trio.Lock()
 
     async def exchange(self, address: str) -> PasswordExchange:
-        """Make this host's end of the exchange with a guest; raises PeerError if guests from there are not
-        let in."""
+        """Create the local side of a password exchange with the peer at `address`.
+
+        Raises:
+            PeerError: password authentication from that address is not allowed.
+        """
         async with self._one_at_a_time:
             await trio.sleep(GUEST_INTERVAL_S)
             try:

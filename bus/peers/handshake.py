@@ -1,12 +1,12 @@
-"""The handshake by which two hosts prove to each other that they know the cluster's secret. No I/O.
+"""Mutual challenge-response authentication between two hosts, based on the cluster secret. No I/O.
 
-The caller says who it is, and is sent a number that was never used before. It proves that it knows the
-secret, and then the other end does the same. So a stranger learns nothing, and a recorded conversation is
-useless. Both proofs cover the whole conversation, and so do the keys for the two directions of the
-connection: every later frame begins with a code (MAC) that only the next frame of this sender can have.
+The client sends its identity and receives a fresh nonce. The client proves knowledge of the secret first,
+then the server does. An unauthenticated peer therefore learns nothing, and a recorded handshake cannot be
+replayed. Both proofs and the per-direction session keys are derived from the full transcript. Every later
+frame starts with a MAC that is valid only for the sender's next frame in sequence.
 
-Nodes that are started one by one have no secret in common, only a password. They first make a secret from it
-(:mod:`pycluster.bus.peers.password_exchange`), for this connection alone; such a caller is a guest.
+Individually started nodes share only a password, not a secret. They first derive a per-connection secret from
+the password (:mod:`pycluster.bus.peers.password_exchange`). The messages call such a client a guest.
 """
 
 import hmac
@@ -32,7 +32,7 @@ from pycluster.runtime.frames import (
 from pycluster.runtime.member_login import secrets_of
 
 STRANGER_BYTES_MAX = 1_024
-"""The longest frame that is accepted before the other end has proved itself."""
+"""Maximum frame size before the peer has authenticated."""
 NONCE_BYTES = 32
 MAC_BYTES = 16
 SHARE_BYTES_MAX = 100
@@ -45,17 +45,17 @@ M = TypeVar("M")
 
 
 class PeerError(Exception):
-    """The other end is no host that this one talks with; the text says why."""
+    """The peer failed authentication, rejected this host or violated the protocol."""
 
 
 @attrs.frozen(kw_only=True)
 class PeerIdentity:
-    """The identity of one end, and the address of its bus; without a port, it has none.
+    """A host's identity and bus address. A port of 0 means that it has no address.
 
-    ``cluster_id`` is None in a host that has yet to join a cluster. ``incarnation`` grows with each start of
-    the bus, and ``token`` is random: together they tell two buses with the same identity apart. ``knows``
-    says which messages it understands (``MESSAGES_KNOWN``). ``version`` is that of pycluster, for people to
-    see. ``reads_hidden``: it can read what :meth:`_Side.hide` encrypts.
+    ``cluster_id`` is None until the host joins a cluster. ``incarnation`` increases with each bus start and
+    ``token`` is random; together they distinguish two buses with the same host id. ``knows`` is the protocol
+    level (``MESSAGES_KNOWN``). ``version`` is the pycluster version, for display only. ``reads_hidden`` is
+    true if the host can decrypt the output of :meth:`_Side.hide`.
     """
 
     host_id: HostId = attrs.field(validator=is_hex_id)
@@ -75,7 +75,7 @@ _is_nonce = and_(instance_of(bytes), min_len(NONCE_BYTES), max_len(NONCE_BYTES))
 @message_class
 @attrs.frozen(kw_only=True)
 class GuestCall:
-    """The first message of a guest."""
+    """The first message from a client that authenticates by password."""
 
     share: bytes = attrs.field(validator=max_len(SHARE_BYTES_MAX))
 
@@ -83,7 +83,7 @@ class GuestCall:
 @message_class
 @attrs.frozen(kw_only=True)
 class GuestAnswer:
-    """The answer to GuestCall; a PeerCall follows, and the rest is as with a secret."""
+    """The reply to `GuestCall`. The normal handshake follows, starting with `PeerCall`."""
 
     share: bytes = attrs.field(validator=max_len(SHARE_BYTES_MAX))
 
@@ -91,7 +91,7 @@ class GuestAnswer:
 @message_class
 @attrs.frozen(kw_only=True)
 class PeerCall:
-    """The first message of a host that connects."""
+    """The client's hello: its identity and nonce."""
 
     me: PeerIdentity
     nonce: bytes = attrs.field(validator=_is_nonce)
@@ -100,7 +100,7 @@ class PeerCall:
 @message_class
 @attrs.frozen(kw_only=True)
 class PeerChallenge:
-    """The answer to PeerCall, sent to anybody."""
+    """The reply to `PeerCall`, sent before any authentication."""
 
     nonce: bytes = attrs.field(validator=_is_nonce)
 
@@ -108,7 +108,7 @@ class PeerChallenge:
 @message_class
 @attrs.frozen(kw_only=True)
 class PeerProof:
-    """Proves that the sender knows the secret, and what was said before."""
+    """An HMAC of the transcript so far, proving that the sender knows the secret."""
 
     proof: bytes
 
@@ -116,7 +116,7 @@ class PeerProof:
 @message_class
 @attrs.frozen(kw_only=True)
 class PeerWelcome:
-    """The answer to a caller that has proved itself, with a proof of the sender."""
+    """The reply to an authenticated client, followed by the server's own proof."""
 
     me: PeerIdentity
 
@@ -124,39 +124,40 @@ class PeerWelcome:
 @message_class
 @attrs.frozen(kw_only=True)
 class PeerRefused:
-    """The answer to a caller that is not let in; the connection closes."""
+    """The reply to a rejected client. The connection is then closed."""
 
     reason: str = attrs.field(validator=max_len(500))
 
 
 class Exchange(Protocol):
-    """One end of a :class:`~pycluster.bus.peers.password_exchange.PasswordExchange`."""
+    """One side of a :class:`~pycluster.bus.peers.password_exchange.PasswordExchange`."""
 
     share: bytes
 
     def secret_with(self, share: bytes) -> str:
-        """The secret that both ends have after the exchange."""
+        """Derive the shared secret from the peer's share."""
 
 
 class Seal:
-    """Makes the codes for the frames of one direction of a connection."""
+    """Computes sequence-numbered MACs for one direction of a connection."""
 
     def __init__(self, key: bytes) -> None:
         self._key = key
         self._count = 0
 
     def next_mac(self, body: bytes) -> bytes:
-        """The code of the next frame, if it has this body."""
+        """Return the MAC for `body` and advance the sequence number."""
         counted = self._count.to_bytes(8, "big") + body
         self._count += 1
         return hmac.digest(self._key, counted, "sha256")[:MAC_BYTES]
 
 
 class _Side:
-    """What both ends of a handshake have in common.
+    """Handshake logic shared by client and server.
 
-    After the handshake, ``peer`` is the other end, :meth:`seal` makes frames for it, and :meth:`next_frame`
-    reads its frames. Anybody on the way can read frames; only what :meth:`hide` encrypts is secret.
+    After the handshake, ``peer`` identifies the other side, :meth:`seal` signs outgoing frames and
+    :meth:`next_frame` verifies incoming ones. Frames are authenticated but not encrypted; only data passed
+    through :meth:`hide` is confidential.
     """
 
     def __init__(self, secret: str, nonce: bytes) -> None:
@@ -172,25 +173,25 @@ class _Side:
 
     @property
     def buffered_bytes(self) -> int:
-        """The number of bytes received of a frame that is not complete."""
+        """The number of buffered bytes of an incomplete frame."""
         return self._decoder.buffered_bytes
 
     def seal(self, frame: bytes) -> bytes:
-        """Add this connection's code to a frame of :func:`encode_frame`."""
+        """Add the MAC to a frame produced by :func:`encode_frame`."""
         assert self._out is not None, "nothing is sent before both have proved themselves"
         body = frame[HEADER_BYTES:]
         return (MAC_BYTES + len(body)).to_bytes(HEADER_BYTES, "big") + self._out.next_mac(body) + body
 
     def receive(self, data: bytes) -> None:
-        """Take bytes that came after the handshake."""
+        """Buffer bytes received after the handshake."""
         self._decoder.feed(data)
 
     def next_frame(self) -> dict[str, Any] | None:
-        """The map in the next complete frame, or None when more bytes are needed.
+        """Verify and decode the next complete frame, or return None if more bytes are needed.
 
         Raises:
-            PeerError: it is not the next frame of the end that has proved itself.
-            FrameError: it is no frame.
+            PeerError: the MAC is invalid, so the frame is forged or out of sequence.
+            FrameError: the frame is malformed.
         """
         assert self._in is not None, "nothing is read before both have proved themselves"
         sealed = self._decoder.next_body()
@@ -202,15 +203,15 @@ class _Side:
         return decode_body(body)
 
     def hide(self, text: str) -> bytes:
-        """Encrypt a text for the other end."""
-        # Imported late: it takes long to load, and only joining hosts need it.
+        """Encrypt `text` for the peer."""
+        # Imported lazily: it is slow to load and only needed when a host joins.
         from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 
         nonce = os.urandom(HIDING_NONCE_BYTES)
         return nonce + ChaCha20Poly1305(self._hiding_key).encrypt(nonce, text.encode(), None)
 
     def reveal(self, hidden: bytes) -> str:
-        """Decrypt a text that the other end has hidden; raises PeerError if it can't be read."""
+        """Decrypt text encrypted by the peer. Raises `PeerError` on failure."""
         from cryptography.exceptions import InvalidTag
         from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 
@@ -221,11 +222,11 @@ class _Side:
             raise PeerError("it hides something that is not for this host") from exc
 
     def _next(self, kind: type[M]) -> M | None:
-        """The next message, if it is there; it has to be of this class."""
+        """Return the next message, which must be of type `kind`, or None if it is incomplete."""
         return cast(M | None, self._next_of(kind))
 
     def _next_of(self, *kinds: type) -> object | None:
-        """The next message, if it is there; it has to be of one of these classes."""
+        """Return the next message, which must be one of `kinds`, or None if it is incomplete."""
         try:
             body = self._decoder.next_body()
             if body is None:
@@ -253,7 +254,7 @@ class _Side:
         return self._say(PeerProof(proof=self._derive("proof")))
 
     def _hear_proof(self) -> bool:
-        """Whether the other end has proved itself by now; raises PeerError if its proof is wrong."""
+        """Return whether the peer's proof has arrived. Raises `PeerError` if the proof is invalid."""
         said = self._said.copy()
         message = self._next(PeerProof)
         if message is None:
@@ -265,7 +266,7 @@ class _Side:
         raise PeerError(WRONG_SECRET)
 
     def _derive(self, purpose: str, said: bytes = b"") -> bytes:
-        """Derive a key or proof from the secret and the conversation so far."""
+        """Derive a key or proof from the secret and the transcript."""
         about = f"pycluster {purpose} ".encode() + (said or self._said.digest())
         return hmac.digest(self._secret, about, "sha256")
 
@@ -277,9 +278,9 @@ class _Side:
 
 
 class Caller(_Side):
-    """The end that connects: send :meth:`begin`, then what :meth:`feed` returns, until there is a ``peer``.
+    """The client side. Send :meth:`begin`, then the output of :meth:`feed`, until ``peer`` is set.
 
-    With an ``exchange`` it is a guest, and gets the secret from that.
+    If ``exchange`` is given, the client authenticates by password and derives the secret from the exchange.
     """
 
     def __init__(self, me: PeerIdentity, secret: str, nonce: bytes, exchange: Exchange | None = None) -> None:
@@ -290,16 +291,16 @@ class Caller(_Side):
         self._welcome: PeerWelcome | None = None
 
     def begin(self) -> bytes:
-        """The first bytes to send."""
+        """Return the first bytes to send."""
         if self._exchange is not None:
             return self._say(GuestCall(share=self._exchange.share))
         return self._say(PeerCall(me=self._me, nonce=self._nonce))
 
     def feed(self, data: bytes) -> bytes:
-        """Take bytes in pieces of any size; returns the answer to send, which may be empty.
+        """Process a chunk of received bytes and return the bytes to send, which may be empty.
 
         Raises:
-            PeerError: the other end does not know the secret, or does not talk with this host.
+            PeerError: the server does not know the secret, or rejects this host.
         """
         self._decoder.feed(data)
         if self._exchange is not None:
@@ -322,10 +323,10 @@ class Caller(_Side):
 
 
 class Callee(_Side):
-    """The end that is connected to: send what :meth:`feed` returns, until there is a :attr:`caller`.
+    """The server side. Send the output of :meth:`feed` until :attr:`caller` is set.
 
-    The caller has proved itself then, and waits for :meth:`welcome` or :meth:`refuse`. If there is a
-    :attr:`guest_share` first, call :meth:`admit_guest`.
+    The client is then authenticated and waits for :meth:`welcome` or :meth:`refuse`. If :attr:`guest_share`
+    is set first, call :meth:`admit_guest`.
     """
 
     def __init__(self, me: PeerIdentity, secret: str, nonce: bytes) -> None:
@@ -334,19 +335,19 @@ class Callee(_Side):
         self._call: PeerCall | None = None
         self.caller: PeerIdentity | None = None
         self.guest_share: bytes | None = None
-        """The share of a caller that knows only the password."""
+        """The SPAKE2 share of a client that authenticates by password."""
         self.is_guest = False
 
     @property
     def has_called(self) -> bool:
-        """Whether the other end speaks like a bus, so that it may be told why it is refused."""
+        """Whether the client has sent a valid hello, and can therefore be sent a rejection reason."""
         return self._call is not None or self.guest_share is not None
 
     def feed(self, data: bytes) -> bytes:
-        """Take bytes in pieces of any size; returns the answer to send, which may be empty.
+        """Process a chunk of received bytes and return the bytes to send, which may be empty.
 
         Raises:
-            PeerError: the other end is no bus, or does not know the secret.
+            PeerError: the client is not a bus, or does not know the secret.
         """
         self._decoder.feed(data)
         if self._call is None:
@@ -364,18 +365,18 @@ class Callee(_Side):
         return b""
 
     def admit_guest(self, share: bytes, secret: str) -> bytes:
-        """Continue with the secret that was made from both shares; returns what to send."""
+        """Continue with the secret derived from the password exchange, and return the bytes to send."""
         self.is_guest = True
         self._take(secret)
         return self._say(GuestAnswer(share=share))
 
     def welcome(self) -> bytes:
-        """Make the message that lets the caller in."""
+        """Complete the handshake and return the bytes that accept the client."""
         assert self.caller is not None, "only who has proved itself is let in"
         answer = self._say(PeerWelcome(me=self._me)) + self._prove()
         self._begin(self.caller, sends="from callee", receives="from caller")
         return answer
 
     def refuse(self, reason: str) -> bytes:
-        """Make the message that tells a caller why it is not let in."""
+        """Return the bytes that reject the client with `reason`."""
         return self._say(PeerRefused(reason=reason))

@@ -1,7 +1,7 @@
-"""Links to the buses of other hosts: one to each host that this one has messages for.
+"""Outgoing links to other hosts' buses, one per destination host.
 
-A link goes one way: other hosts send their messages over links of their own. While a link cannot be made, the
-core's messages expire and are dropped, as it expects of any network.
+Links are one-way: other hosts send their messages over their own links. While a link is down, queued messages
+expire and are dropped. The state machine assumes a lossy network, so this is safe.
 """
 
 import logging
@@ -33,20 +33,22 @@ RECONNECT_FIRST_MS = 20
 RECONNECT_MAX_MS = 500
 
 FOR_MANY = Accept | AcceptAmended | CharterAmended | CharterNews
-"""Messages that go to several hosts unchanged; a large charter takes milliseconds to encode."""
+"""Messages broadcast unchanged to several hosts. Their encoding is cached because a large cluster map takes
+milliseconds to encode.
+"""
 
 Address = tuple[str, int]
 
 
 class PeerLinks:
-    """Sends messages to other hosts while :meth:`run` runs.
+    """Sends messages to other hosts while :meth:`run` is running.
 
     Args:
-        me: This host.
-        secret: The cluster's.
-        tls: Of this host.
-        address_of: Where a host's bus is reached; None: nowhere, as far as is known.
-        rng: For the jitter between attempts to connect.
+        me: This host's identity.
+        secret: The cluster secret.
+        tls: This host's TLS configuration.
+        address_of: Returns a host's bus address, or None if it is unknown.
+        rng: Source of jitter for the reconnect backoff.
     """
 
     def __init__(
@@ -65,17 +67,17 @@ class PeerLinks:
         self._links: dict[HostId, _Link] = {}
         self._frames = FrameMaker()
         self.problems: dict[HostId, str] = {}
-        """For each host without a link that should have one, the reason."""
+        """The connection error for each host whose link is down."""
         self._tasks: trio.Nursery | None = None
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Keep the links, until cancelled."""
+        """Maintain the links until cancelled."""
         async with trio.open_nursery() as self._tasks:
             task_status.started()
             await trio.sleep_forever()
 
     def send(self, envelope: Envelope) -> None:
-        """Queue a message; it is sent soon, or dropped."""
+        """Queue a message for best-effort delivery."""
         link = self._links.get(envelope.to)
         if link is None:
             if self._tasks is None or self._address_of(envelope.to) is None:
@@ -88,7 +90,7 @@ class PeerLinks:
         link.something.set()
 
     async def _keep(self, host_id: HostId, link: "_Link") -> None:
-        """Connect, send, and connect again, until the host has no known address any more."""
+        """Send to one host, reconnecting with exponential backoff, for as long as its address is known."""
         delay_ms, logged = RECONNECT_FIRST_MS, ""
         while (address := self._address_of(host_id)) is not None:
             name = f"{address[0]}:{address[1]}"
@@ -105,7 +107,7 @@ class PeerLinks:
             except (PeerError, FrameError, OSError, trio.BrokenResourceError) as exc:
                 reason = reason_of(exc)
                 self.problems[host_id] = f"cannot talk to it at {name}: {reason}"
-            # If the problem is still the same, it was logged already.
+            # Warn only once about a repeated error.
             log.log(
                 logging.DEBUG if reason == logged else logging.WARNING,
                 "cannot talk to host %.8s at %s: %s",
@@ -114,7 +116,7 @@ class PeerLinks:
                 reason,
             )
             logged = reason
-            # The jitter keeps hosts from connecting all at the same moment.
+            # Jitter prevents all hosts from reconnecting at the same moment.
             await trio.sleep(delay_ms * (0.5 + self._rng.random() / 2) / 1_000)
             delay_ms = min(2 * delay_ms, RECONNECT_MAX_MS)
         del self._links[host_id]
@@ -122,13 +124,13 @@ class PeerLinks:
 
 
 class FrameMaker:
-    """Encodes messages; the newest of each kind that goes to many hosts is encoded only once."""
+    """Encodes messages, caching the latest frame of each broadcast message type."""
 
     def __init__(self) -> None:
         self._made: dict[type, tuple[object, bytes]] = {}
 
     def frame_of(self, message: object) -> bytes:
-        """The message's frame; raises FrameError if it is too long."""
+        """Encode `message` as a frame. Raises `FrameError` if it is too large."""
         known, frame = self._made.get(type(message), (None, b""))
         if known is message:
             return frame
@@ -139,26 +141,26 @@ class FrameMaker:
 
 
 class _Link:
-    """The queue for one host."""
+    """The send queue and link state for one host."""
 
     def __init__(self) -> None:
         self.queue = PeerQueue()
         self.something = trio.Event()
         self.knows = 0
-        """Which messages that host understands; those of the first release until it has said so."""
+        """The peer's protocol level. The first release's level is assumed until the handshake reports it."""
 
 
 async def _send_all(stream: PeerStream, link: _Link, frames: FrameMaker) -> None:
-    """Send what is queued and what comes, until the other end closes the connection.
+    """Send messages from the link's queue until the peer closes the connection.
 
     Raises:
         trio.BrokenResourceError: the connection is lost.
-        FrameError: a message is too long.
+        FrameError: a message is too large.
     """
     failure: Exception | None = None
 
     async def wait_for_end() -> None:
-        # The other end never sends anything on this connection.
+        # The peer never sends anything on this connection.
         await stream.wait_closed()
         tasks.cancel_scope.cancel()
 

@@ -1,7 +1,7 @@
-"""Turns a password that both ends know into a secret that nobody else has (SPAKE2, RFC 9382).
+"""Derives a strong shared secret from a shared password (SPAKE2, RFC 9382).
 
-Each end sends a share, and makes the secret from the other's. With another password it gets another secret.
-An attacker can try one password a connection, and what was sent does not help to try more.
+Each side sends a share and derives the secret from the peer's share. Different passwords yield different
+secrets. An attacker gets one guess per connection and cannot use the messages for offline guessing.
 """
 
 from pycluster.bus.peers.handshake import PeerError
@@ -10,17 +10,19 @@ PURPOSE = b"pycluster meeting"
 
 
 class PasswordExchange:
-    """One end: send :attr:`share`, then call :meth:`secret_with` once; both take some ten milliseconds."""
+    """One side of the exchange. Send :attr:`share`, then call :meth:`secret_with` once. Each step takes on
+    the order of 10 ms.
+    """
 
     def __init__(self, password: str) -> None:
-        # Imported late: it takes long to load, and only nodes that meet need it.
+        # Imported lazily: it is slow to load and only needed for CLUSTER MEET.
         from spake2 import SPAKE2_Symmetric
 
         self._exchange = SPAKE2_Symmetric(password.encode(), idSymmetric=PURPOSE)
         self.share: bytes = self._exchange.start()
 
     def secret_with(self, share: bytes) -> str:
-        """The common secret; raises PeerError if this is no share of another end."""
+        """Derive the shared secret. Raises `PeerError` if `share` is not a valid peer share."""
         from spake2 import SPAKEError
 
         try:

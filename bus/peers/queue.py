@@ -1,7 +1,7 @@
-"""The queue of messages for a host that reads slowly or cannot be reached.
+"""The send queue for a peer host, which may be slow or unreachable.
 
-The core repeats what matters until it is answered. So only the newest message on a subject is kept, nothing
-is kept for long, and a host that is away costs no memory.
+The state machine retransmits important messages until they are acknowledged. The queue therefore keeps only
+the newest message per subject and expires old ones, so an unreachable host does not cause memory growth.
 """
 
 import attrs
@@ -20,7 +20,7 @@ class _Waiting:
 
 
 class PeerQueue:
-    """Messages for one host, ordered by when each subject changed last."""
+    """Pending messages for one host, ordered by when each subject was last updated."""
 
     def __init__(self) -> None:
         self._waiting: dict[object, _Waiting] = {}
@@ -29,8 +29,9 @@ class PeerQueue:
         return bool(self._waiting)
 
     def put(self, message: object, *, now_ms: int) -> None:
-        """Add a message, in place of the one that it supersedes; if there are too many, the oldest is
-        dropped."""
+        """Enqueue a message, replacing any message that it supersedes. If the queue is full, drop the
+        oldest.
+        """
         subject = _subject(message)
         self._waiting.pop(subject, None)
         self._waiting[subject] = _Waiting(now_ms, message)
@@ -38,7 +39,7 @@ class PeerQueue:
             del self._waiting[next(iter(self._waiting))]
 
     def take(self, *, now_ms: int) -> object | None:
-        """Take the next message that is still worth sending; None if there is none."""
+        """Dequeue the next unexpired message, or return None if there is none."""
         while self._waiting:
             waiting = self._waiting.pop(next(iter(self._waiting)))
             if now_ms - waiting.since_ms <= STALE_MS:
@@ -47,12 +48,12 @@ class PeerQueue:
 
 
 def _subject(message: object) -> object:
-    """A key that is equal for two messages if the later one makes the earlier one pointless."""
+    """Return the coalescing key: a message supersedes an earlier one with the same key."""
     match message:
         case Errand() | ExportErrand():
             return type(message), message.run
         case News():
-            # Each of these has what the one before lacks, so all are needed.
+            # Gossip updates are incremental, so none supersedes another.
             return News, message.host_id, message.number
         case CharterAmended():
             return CharterAmended, message.amendment.version

@@ -1,4 +1,4 @@
-"""Receives callers at the bus port: hosts that know the cluster's secret are let in, all others sent away."""
+"""Accepts connections on the bus port, and rejects peers that fail to authenticate."""
 
 import logging
 from collections.abc import Awaitable, Callable
@@ -20,28 +20,30 @@ from pycluster.runtime.limited_log import LimitedLog
 log = logging.getLogger(__name__)
 
 STRANGERS_MAX = 128
-"""How many connections may be open without having proved themselves; a further one replaces the oldest."""
+"""Maximum number of unauthenticated connections. Beyond it, a new connection evicts the oldest."""
 ALIVE_MS = 1_000
-"""A bus that was heard within this time is alive; another one with the same identity is a copy."""
+"""A bus that sent a message within this time is considered alive, so another bus with its host id is a
+duplicate.
+"""
 
 
 @attrs.frozen
 class _Heard:
-    """The bus that last spoke for a host."""
+    """The bus instance that most recently sent a message for a host."""
 
     start: tuple[int, str]
     at_ms: int
 
 
 class PeerReception:
-    """Lets callers in.
+    """Authenticates incoming connections from other hosts.
 
     Args:
-        me: This host.
-        secret: The cluster's.
-        tls: Of this host.
-        serve: Talks with a host that was let in, until the connection ends.
-        guests: Knows the password of those who do not know the secret.
+        me: This host's identity.
+        secret: The cluster secret.
+        tls: This host's TLS configuration.
+        serve: Serves an authenticated peer until the connection closes.
+        guests: Handles password authentication for peers that lack the secret.
     """
 
     def __init__(
@@ -63,11 +65,11 @@ class PeerReception:
         self._count = 0
 
     async def serve_connection(self, stream: trio.SocketStream) -> None:
-        """Talk with a caller."""
+        """Authenticate and serve one incoming connection."""
         try:
             host, port = stream.socket.getpeername()[:2]
         except OSError:
-            # The caller has gone before it said anything.
+            # The peer disconnected before sending anything.
             await trio.aclose_forcefully(stream)
             return
         address = f"{host}:{port}"
@@ -75,7 +77,7 @@ class PeerReception:
             try:
                 peer = await self._let_in(stream)
                 if peer.peer.bus_host in WILDCARD_HOSTS:
-                    # A caller that listens at all addresses is reached where it has come from.
+                    # The peer listens on a wildcard address, so use the connection's source address.
                     peer.peer = attrs.evolve(peer.peer, bus_host=host)
                 log.debug("host %.8s has connected from %s", peer.peer.host_id, address)
                 await self._serve(peer)
@@ -83,7 +85,9 @@ class PeerReception:
                 self._complaints.warning("closed a connection from %s: %s", address, exc or "it broke")
 
     def note_heard(self, peer: PeerIdentity) -> None:
-        """Note a message of a host that was let in; raises PeerError if a newer bus speaks for that host."""
+        """Record that `peer` sent a message. Raises `PeerError` if a newer bus with the same host id is
+        alive.
+        """
         if problem := self._double(peer):
             raise PeerError(problem)
         self._heard[peer.host_id] = _Heard(_start_of(peer), clock.monotonic_ms())
@@ -107,7 +111,7 @@ class PeerReception:
         raise PeerError("there were too many that had not proved themselves")
 
     def _refusal(self, caller: PeerIdentity) -> str:
-        """Why a host is not let in though it knows the secret; empty if it is."""
+        """Return the reason to reject an authenticated peer, or an empty string to accept it."""
         if caller.host_id == self._me.host_id:
             return "a host cannot be its own peer: this one has the same identity"
         if caller.cluster_id not in (None, self._me.cluster_id):
@@ -115,8 +119,7 @@ class PeerReception:
         return self._double(caller)
 
     def _double(self, caller: PeerIdentity) -> str:
-        """Why a bus is refused whose identity another one has; the one that has started last is heard while
-        it lives."""
+        """Return a rejection reason if a newer, live bus has the same host id, or else an empty string."""
         heard = self._heard.get(caller.host_id)
         is_older = heard is not None and _start_of(caller) < heard.start
         if heard is None or not is_older or clock.monotonic_ms() - heard.at_ms >= ALIVE_MS:

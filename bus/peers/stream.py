@@ -1,4 +1,4 @@
-"""A connection between two hosts over trio: a handshake, then frames in both directions."""
+"""A trio connection between two hosts: the handshake, then authenticated frames in both directions."""
 
 import errno
 import os
@@ -24,55 +24,55 @@ from pycluster.runtime.frames import RECEIVE_BYTES, FrameError, encode_frame
 from pycluster.runtime.member_login import secrets_of
 
 HANDSHAKE_S = 3.0
-"""How long the handshake may take, however slowly the bytes come."""
+"""Timeout for the entire handshake, even if bytes keep trickling in."""
 GUEST_S = 5.0
-"""How much longer the handshake with a guest may take: both ends have to load a library and to compute."""
+"""Extra handshake time for password authentication: both sides must import and run SPAKE2."""
 CONNECT_S = 1.0
 FRAME_S = 10.0
-"""How long the rest of a frame may take once it has begun."""
+"""Timeout for receiving the rest of a partially received frame."""
 UNHEARD_MS = 2_000
-"""A connection is given up if the other end's system has confirmed nothing for this long."""
+"""`TCP_USER_TIMEOUT`: drop the connection if sent data stays unacknowledged for this long."""
 SILENT_S = 30
-"""After this long without a byte, the system asks whether the other end is still there."""
+"""`TCP_KEEPIDLE`: idle time after which the kernel sends keepalive probes."""
 
 Connection = trio.SocketStream | TlsStream
 
 
 class PeerStream:
-    """Frames between this host and one that has proved itself; one task may send while another receives."""
+    """A frame stream to an authenticated peer. One task may send while another receives."""
 
     def __init__(self, stream: Connection, side: Caller | Callee, peer: PeerIdentity) -> None:
         self._stream = stream
         self._side = side
         self.hide, self.reveal = side.hide, side.reveal
         self.is_guest = isinstance(side, Callee) and side.is_guest
-        """Whether the other end knows the password, but not the secret."""
+        """Whether the peer authenticated with the password rather than the cluster secret."""
         self._sending = trio.Lock()
         self.peer = peer
         self.local_host = str(stream.socket.getsockname()[0])
-        """The address of this end."""
+        """The local IP address of the connection."""
 
     async def send(self, message: Mapping[str, Any]) -> None:
         """Send one frame.
 
         Raises:
-            FrameError: the message is too long.
+            FrameError: the message is too large.
             trio.BrokenResourceError: the connection is lost.
         """
         await self.send_encoded(encode_frame(message))
 
     async def send_encoded(self, data: bytes) -> None:
-        """Send one frame that :func:`encode_frame` has made."""
+        """Send one frame produced by :func:`encode_frame`."""
         async with self._sending:
-            # The codes number frames in the order of sending.
+            # Sign under the lock, because MACs include a sequence number that must match the send order.
             await self._stream.send_all(self._side.seal(data))
 
     async def receive(self) -> dict[str, Any] | None:
-        """The next frame, or None when the peer has closed the connection.
+        """Return the next frame, or None if the peer has closed the connection.
 
         Raises:
-            PeerError: a frame is not the peer's next one, or takes too long.
-            FrameError: it is no frame.
+            PeerError: a frame has an invalid MAC or timed out.
+            FrameError: a frame is malformed.
             trio.BrokenResourceError: the connection is lost.
         """
         await trio.lowlevel.checkpoint()
@@ -92,13 +92,13 @@ class PeerStream:
         raise PeerError(f"a frame has not come whole within {FRAME_S:.0f} s")
 
     async def wait_closed(self) -> None:
-        """Return when the peer has closed the connection, or it has broken; whatever comes is ignored."""
+        """Discard incoming frames until the connection is closed or lost."""
         with suppress(PeerError, FrameError, trio.BrokenResourceError):
             while await self.receive() is not None:
                 pass
 
     async def aclose(self) -> None:
-        """Close the connection; safe to call twice."""
+        """Close the connection. Idempotent."""
         await self._stream.aclose()
 
     async def __aenter__(self) -> "PeerStream":
@@ -109,11 +109,11 @@ class PeerStream:
 
 
 async def call(host: str, port: int, me: PeerIdentity, secret: str, tls: HostTls) -> PeerStream:
-    """Connect to another host's bus, with TLS if this host's settings say so (``calls``).
+    """Connect to another host's bus, using TLS if ``calls`` is set in `tls`.
 
     Raises:
-        PeerError: the other end does not belong to the cluster, or does not let this host in.
-        OSError: nobody answers there.
+        PeerError: the peer does not belong to the cluster, or rejects this host.
+        OSError: the address is unreachable.
     """
     *newer, oldest = secrets_of(secret)
     for each in newer:
@@ -126,7 +126,9 @@ async def call(host: str, port: int, me: PeerIdentity, secret: str, tls: HostTls
 
 
 async def call_as_guest(host: str, port: int, me: PeerIdentity, password: str, tls: HostTls) -> PeerStream:
-    """Connect to another host's bus as a guest, which knows only the nodes' password."""
+    """Connect to another host's bus, authenticating with the nodes' password instead of the cluster
+    secret.
+    """
     try:
         return await _call(host, port, me, "", tls, PasswordExchange(password))
     except PeerError as exc:
@@ -162,9 +164,9 @@ async def _call(
 
 
 def reason_of(error: BaseException) -> str:
-    """Why a connection could not be made, or was lost, in a few words."""
+    """Return a short description of a connection error."""
     if isinstance(error, OSError) and isinstance(error.__cause__, ExceptionGroup):
-        # Trio's error says that no address could be reached, and has the reason as its cause.
+        # Trio's error only reports that all addresses failed. The actual reason is in its cause.
         return reason_of(error.__cause__.exceptions[0])
     if isinstance(error, OSError) and error.errno is not None and error.errno > 0:
         return os.strerror(error.errno)
@@ -183,14 +185,14 @@ async def answer(
     refusal: Callable[[PeerIdentity], str],
     exchange: Callable[[str], Awaitable[Exchange]] = _no_guest,
 ) -> PeerStream:
-    """Let a caller in that proves itself; the caller closes the connection.
+    """Run the server side of the handshake. The calling code is responsible for closing `connected`.
 
-    ``refusal`` says why a host is not let in though it knows the secret; an empty text lets it in.
-    ``exchange`` makes this host's end for a guest from an address; it raises PeerError if guests are not let
-    in.
+    ``refusal`` returns the reason to reject an authenticated peer, or an empty string to accept it.
+    ``exchange`` creates the local side of a password exchange for a peer address, and raises `PeerError` if
+    password authentication is not allowed.
 
     Raises:
-        PeerError: the caller is not let in.
+        PeerError: the peer is rejected.
     """
     _keep_lively(connected)
     side = Callee(me, secret, os.urandom(NONCE_BYTES))
@@ -234,7 +236,7 @@ async def _some(stream: Connection) -> bytes:
 
 
 def _keep_lively(stream: trio.SocketStream) -> None:
-    """Have the system notice when the other end is cut off or gone."""
+    """Enable TCP keepalive and a user timeout, so that the kernel detects a dead or partitioned peer."""
     for option, value in (
         (socket.TCP_USER_TIMEOUT, UNHEARD_MS),
         (socket.TCP_KEEPIDLE, SILENT_S),

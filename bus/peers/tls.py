@@ -1,10 +1,10 @@
-"""TLS on the connections between hosts.
+"""TLS for connections between hosts.
 
-The protocol runs in memory, so that an end that refuses a certificate can still say why before it closes the
-connection.
+TLS runs over memory BIOs, so that a side that rejects a certificate can still send the alert before it closes
+the connection.
 """
 
-# Annotations are not evaluated, so that the nursery need not load ssl.
+# Postpone the evaluation of annotations, so that the fork server does not have to import `ssl`.
 from __future__ import annotations
 
 import socket
@@ -18,44 +18,44 @@ from pycluster.runtime.certificates import CertificateError, TlsFiles, words_of
 from pycluster.runtime.frames import RECEIVE_BYTES
 
 FIRST_BYTE = b"\x16"
-"""A connection that begins with this byte speaks TLS: our frames begin with their length, whose first byte is
-far smaller."""
+"""The first byte of a TLS handshake. A plaintext frame starts with its length, whose first byte is much
+smaller.
+"""
 PIECE_BYTES = 256 * 1024
-"""How much is encrypted at a time."""
+"""The number of bytes encrypted at a time."""
 NO_TLS = "it does not answer in TLS; until all hosts have certificates, --tls-cluster has to be no"
 ONLY_TLS = "the caller has to use TLS, and does not: it needs --tls-cert-file, and --tls-cluster yes"
 UNEXPECTED_TLS = "it speaks TLS, and this host has no --tls-cert-file and --tls-ca-cert-file"
 
 
 class HostTls:
-    """Secures one host's connections with others, as Redis's TLS settings say.
+    """Applies the Redis-style TLS settings to connections between hosts.
 
-    Replaced files count from the next connection on.
+    Replaced certificate files take effect from the next connection.
 
     Args:
-        settings: The ``tls-*`` settings that were given; without a certificate there is no TLS.
+        settings: The configured ``tls-*`` settings. TLS is disabled if there is no certificate.
     """
 
     def __init__(self, settings: Mapping[str, str]) -> None:
         files = TlsFiles.of(settings)
         self._files = files if files is not None and files.knows_authorities else None
         self.calls = TlsFiles.between_hosts(settings) is not None
-        """Whether connections to other hosts use TLS."""
+        """Whether outgoing connections use TLS."""
         self.is_required = self.calls and settings.get("tls-required", "yes") == "yes"
-        """Whether other hosts have to use TLS as well."""
+        """Whether incoming connections must use TLS too."""
         self._stamps: object = None
         self._contexts: dict[bool, ssl.SSLContext] = {}
 
     async def secure_call(self, stream: trio.SocketStream) -> TlsStream:
-        """Begin TLS on a connection that this host has made; raises PeerError if one end does not accept the
-        other."""
+        """Start TLS on an outgoing connection. Raises `PeerError` if either side rejects the other."""
         try:
             return await self._secure(stream, server_side=False)
         except trio.BrokenResourceError as exc:
             raise PeerError(NO_TLS) from exc
 
     async def secure_answer(self, stream: trio.SocketStream) -> TlsStream | trio.SocketStream:
-        """Begin TLS with a caller, if the caller does."""
+        """Start TLS on an incoming connection if its first byte begins a TLS handshake."""
         try:
             begin = await stream.socket.recv(1, socket.MSG_PEEK)
         except OSError as exc:
@@ -78,7 +78,7 @@ class HostTls:
             try:
                 contexts = {side: self._files.context(server_side=side) for side in (True, False)}
             except CertificateError as exc:
-                # While files are being replaced one by one, the previous ones are used.
+                # The files may be in the middle of being replaced. Keep using the previous contexts.
                 if not self._contexts:
                     raise PeerError(f"this host has no usable certificate: {exc}") from exc
             else:
@@ -87,7 +87,7 @@ class HostTls:
 
 
 class TlsStream(trio.abc.Stream):
-    """TLS over a socket's stream; one task may send while another receives."""
+    """TLS over a socket stream. One task may send while another receives."""
 
     def __init__(self, stream: trio.SocketStream, context: ssl.SSLContext, *, server_side: bool) -> None:
         self._stream = stream
@@ -97,10 +97,10 @@ class TlsStream(trio.abc.Stream):
         self._sending = trio.Lock()
 
     async def shake_hands(self) -> None:
-        """Do the TLS handshake.
+        """Perform the TLS handshake.
 
         Raises:
-            PeerError: one end does not accept the other.
+            PeerError: either side rejects the other.
             trio.BrokenResourceError: the connection is lost.
         """
         while True:
@@ -112,7 +112,7 @@ class TlsStream(trio.abc.Stream):
             except ssl.SSLEOFError as exc:
                 raise trio.BrokenResourceError from exc
             except ssl.SSLError as exc:
-                # Send the alert, so that the other end learns the reason.
+                # Send the TLS alert, so that the peer can report the reason.
                 await self._flush()
                 raise PeerError(_problem(exc)) from exc
             else:
@@ -120,7 +120,7 @@ class TlsStream(trio.abc.Stream):
                 return
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
-        """Encrypt and send; raises trio.BrokenResourceError."""
+        """Encrypt and send `data`. Raises `trio.BrokenResourceError` if the connection is lost."""
         async with self._sending:
             for start in range(0, len(data), PIECE_BYTES):
                 try:
@@ -134,10 +134,10 @@ class TlsStream(trio.abc.Stream):
         await self._stream.wait_send_all_might_not_block()
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
-        """Receive some bytes; none at the end. The frames above show whether the connection was cut.
+        """Receive some bytes, or ``b""`` at EOF. The framing layer detects truncation.
 
         Raises:
-            PeerError: the other end does not accept this one's certificate, or does not speak TLS any more.
+            PeerError: the peer rejects this host's certificate, or violates the TLS protocol.
             trio.BrokenResourceError: the connection is lost.
         """
         await trio.lowlevel.checkpoint()
@@ -145,7 +145,7 @@ class TlsStream(trio.abc.Stream):
             try:
                 return self._tls.read(RECEIVE_BYTES if max_bytes is None else max_bytes)
             except ssl.SSLWantReadError:
-                # TLS's own answers leave together with what is sent next.
+                # Any pending TLS protocol output is flushed with the next send.
                 await self._take()
             except (ssl.SSLZeroReturnError, ssl.SSLEOFError):
                 return b""
@@ -168,7 +168,7 @@ class TlsStream(trio.abc.Stream):
 
 
 def _problem(error: ssl.SSLError) -> str:
-    """Why two hosts cannot speak TLS, for the people who look after them."""
+    """Return an operator-friendly description of a TLS error."""
     reason = words_of(error)
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"its certificate is not accepted: {error.verify_message}"

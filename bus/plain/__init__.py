@@ -1,1 +1,1 @@
-"""Plain ports: what the bus does while the data behind one has no owner on this host."""
+"""The bus's handling of plain (non-cluster) ports whose shard has no primary on this host."""

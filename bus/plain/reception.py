@@ -1,8 +1,8 @@
-"""Answers clients at a plain port while nobody owns the data behind it.
+"""Replies to clients on a plain port while its shard has no primary.
 
-A failover usually ends before clients would notice, so they wait in the kernel's queue. If it takes longer,
-as after the loss of all copies, when files have to be loaded, each client gets the answer of a loading node,
-after which most clients try again by themselves.
+A failover usually finishes before clients notice, so they wait in the kernel's accept queue. If it takes
+longer, for example when all nodes were lost and must load their files, each client gets a LOADING error. Most
+clients retry automatically after that error.
 """
 
 import socket
@@ -16,28 +16,28 @@ from pycluster.cluster.view import ClusterView, Role
 from pycluster.runtime.client_sockets import port_of
 
 PATIENCE_S = 2.0
-"""How long clients wait before they are answered."""
+"""How long a shard must be without a primary before clients get a LOADING error."""
 NO_PORTS: Mapping[int, int] = MappingProxyType({})
 TALK_S = 1.0
-"""How long one client may take to send something, and to read the answer."""
+"""Time limit for one client to send a request and read the reply."""
 TALKS_MAX = 1_000
-"""How many clients are answered at the same time; the others wait."""
+"""Maximum number of clients served concurrently. Further clients wait."""
 RECEIVE_BYTES = 64 * 1024
 ANSWER = b"-LOADING Valkey is loading the dataset in memory\r\n"
 ANSWER_TO_MEMCACHED = b"SERVER_ERROR the data is being loaded\r\n"
 BINARY_HEADER = struct.Struct(">BB4xHI4s8x")
-"""Magic, opcode, status, body length and opaque field of a header in memcached's binary protocol."""
+"""A memcached binary protocol header: magic, opcode, status, body length and opaque."""
 BINARY_REQUEST, BINARY_RESPONSE, TEMPORARY_FAILURE = 0x80, 0x81, 0x86
 
 
 class PlainReception:
-    """Serves the ports whose shards have no owner, while :meth:`run` runs.
+    """Replies with LOADING errors on ports whose shard has no primary, while :meth:`run` is running.
 
     Args:
-        descriptors: Of the sockets that listen at the plain ports.
-        view: The newest view.
-        changed: The event that is set when there is a newer one.
-        memcached: Ports for memcached's clients, each with the plain port that it leads to.
+        descriptors: File descriptors of the plain ports' listening sockets.
+        view: Returns the latest view.
+        changed: Returns an event that is set at the next view change.
+        memcached: Maps each memcached port to the plain port of its shard.
     """
 
     def __init__(
@@ -55,7 +55,7 @@ class PlainReception:
         self._talks = trio.CapacityLimiter(TALKS_MAX)
 
     async def run(self) -> None:
-        """Look at the ports again after each change of the view, until cancelled."""
+        """Re-evaluate which ports to serve after each view change, until cancelled."""
         async with trio.open_nursery() as tasks:
             while True:
                 changed = self._changed()
@@ -68,7 +68,7 @@ class PlainReception:
                 await changed.wait()
 
     async def _serve(self, port: int, scope: trio.CancelScope) -> None:
-        """Answer all clients that come to a port, until it has an owner again."""
+        """Reply to all clients of a port until its shard has a primary again."""
         with scope:
             await trio.sleep(PATIENCE_S)
             async with trio.open_nursery() as tasks:
@@ -78,7 +78,7 @@ class PlainReception:
                         tasks.start_soon(self._accept, each, number in self._memcached, tasks)
 
     async def _accept(self, listening: socket.socket, is_memcached: bool, tasks: trio.Nursery) -> None:
-        # A duplicate, as trio closes the socket that it is given.
+        # Duplicate the socket, because trio closes the one that it wraps.
         with trio.socket.from_stdlib_socket(listening.dup()) as listener:
             while True:
                 async with self._talks:
@@ -86,7 +86,7 @@ class PlainReception:
                 try:
                     connection, _address = await listener.accept()
                 except OSError:
-                    # Either there are no more descriptors, or the client has gone again.
+                    # Out of file descriptors, or the client has already disconnected.
                     await trio.sleep(TALK_S)
                     continue
                 tasks.start_soon(self._answer, trio.SocketStream(connection), is_memcached)
@@ -98,16 +98,17 @@ class PlainReception:
                     if request := await stream.receive_some(RECEIVE_BYTES):
                         await stream.send_all(_memcached_answer(request) if is_memcached else ANSWER)
                         await stream.send_eof()
-                        # Unread data would reset the connection before the client has read the answer.
+                        # Drain the input: closing with unread data would reset the connection before the
+                        # client reads the reply.
                         while await stream.receive_some(RECEIVE_BYTES):
                             pass
                 except trio.BrokenResourceError:
-                    # The client has gone.
+                    # The client disconnected.
                     return
 
 
 def _memcached_answer(request: bytes | bytearray) -> bytes:
-    """The loading error in the memcached protocol that `request` uses."""
+    """Return the loading error in the memcached protocol (text or binary) that `request` uses."""
     if request[0] != BINARY_REQUEST or len(request) < BINARY_HEADER.size:
         return ANSWER_TO_MEMCACHED
     _, opcode, _, _, opaque = BINARY_HEADER.unpack_from(request)
@@ -116,7 +117,7 @@ def _memcached_answer(request: bytes | bytearray) -> bytes:
 
 
 def vacant_ports(view: ClusterView) -> set[int]:
-    """Plain ports behind which nobody accepts writes."""
+    """Return the plain ports whose shard has no writable primary."""
     return {
         node.plain_port
         for node in view.nodes

@@ -1,8 +1,7 @@
-"""Tells the relay of this host where the owners of plain ports are.
+"""Sends this host's relay the address of the primary behind each plain port.
 
-The relay is a small process (``node/relay``) that accepts clients while the owner is on another host, and
-copies their bytes there. It gets one message with all ports after each change, and again each second, so it
-may start and end at any time.
+The relay is a small TCP proxy (``node/relay``) that accepts clients while the primary is on another host. It
+receives the full routing table after each change and once per second, so it can be restarted at any time.
 """
 
 import hmac
@@ -27,26 +26,27 @@ LOOPBACK = "127.0.0.1"
 
 
 def relay_token(secret: str, run_id: str) -> str:
-    """The word by which a relay introduces its clients to a run; ``clients/challenge.rs`` computes the same
-    one."""
+    """Return the token with which a relay authenticates its clients to a node incarnation. Must match
+    ``clients/challenge.rs``.
+    """
     return hmac.digest(secret.encode(), f"pycluster relay to run {run_id}".encode(), "sha256").hex()
 
 
 def owners(view: ClusterView) -> Iterator[NodeRecord]:
-    """The primary of each shard behind a plain port, whether it may accept writes or not."""
+    """Return the primary of each plain-port shard, whether or not it currently accepts writes."""
     return (node for node in view.nodes if node.plain_port and node.role is Role.PRIMARY)
 
 
 class RelayGuide:
-    """Sends the relay its routes while :meth:`run` runs.
+    """Sends the routing table to the relay while :meth:`run` is running.
 
     Args:
-        directory: The cluster's, where the relay has its socket.
-        secret: By which nodes let each other in.
-        host_id: This host.
-        state: The newest charter and the view that belongs to it.
-        changed: The event that is set when there is a newer view.
-        memcached: Ports of memcached's clients, each with the plain port that it leads to.
+        directory: The cluster directory, which contains the relay's control socket.
+        secret: The secret with which nodes authenticate each other.
+        host_id: This host's id.
+        state: Returns the latest cluster map and the matching view.
+        changed: Returns an event that is set at the next view change.
+        memcached: Maps each memcached port to the plain port of its shard.
     """
 
     def __init__(
@@ -74,13 +74,15 @@ class RelayGuide:
                 try:
                     await connection.sendto(message.encode(), str(self._path))
                 except OSError as exc:
-                    # The relay is about to start, or there is none here.
+                    # The relay is still starting, or this host has none.
                     log.debug("the relay hears nothing: %s", exc)
                 with trio.move_on_after(REPEAT_S):
                     await changed.wait()
 
     async def _routes(self, owner: NodeRecord) -> str:
-        """The lines about an owner's ports, as ``node/relay/src/routes.rs`` reads them."""
+        """Return the route lines for a primary's ports, in the format parsed by
+        ``node/relay/src/routes.rs``.
+        """
         place = await self._place(owner)
         doors = [port for port, plain_port in self._memcached.items() if plain_port == owner.plain_port]
         plain = "" if owner.plain_port in doors else f"{owner.plain_port} {place}\n"

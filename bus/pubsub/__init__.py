@@ -1,1 +1,1 @@
-"""Pub/sub between nodes and hosts: who hears of subscriptions, and published messages on their way."""
+"""Cluster-wide pub/sub: propagates subscriptions and routes published messages between nodes and hosts."""

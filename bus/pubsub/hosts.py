@@ -1,7 +1,8 @@
 """Pub/sub between hosts.
 
-Each host has one connection to each other host. On it, it hears what the other's nodes have subscribers for,
-and sends the messages that were published for them: each once, however many of these nodes want it.
+Each host opens one connection to every other host. On that connection it receives the subscriptions of the
+remote nodes and sends the matching published messages. A message is sent once per host, however many of that
+host's nodes subscribe to it.
 """
 
 import logging
@@ -31,26 +32,26 @@ log = logging.getLogger(__name__)
 AGAIN_FIRST_S = 0.05
 AGAIN_MAX_S = 1.0
 CHARTER_S = 2.0
-"""How long to wait for a charter that has another host's new node."""
+"""How long to wait for a cluster map that includes another host's new node."""
 PARTS_BYTES_MAX = 64 << 20
-"""More than a node sends at once."""
+"""Size limit for a multi-part message, larger than any batch that a node sends."""
 
 
 @message_class
 @attrs.frozen(kw_only=True)
 class SubscriptionsWanted:
-    """Asks for the subscriptions of the receiver's nodes, now and whenever they change.
+    """Requests the subscriptions of the receiver's nodes, followed by all changes to them.
 
-    The sender will send PublishedMessages on this connection.
+    The sender then sends `PublishedMessages` on the same connection.
     """
 
 
 @message_class
 @attrs.frozen(kw_only=True)
 class PublishedMessages:
-    """Messages as nodes send them, and the nodes that want some of them.
+    """A batch of published messages in the nodes' encoding, and the nodes that subscribe to any of them.
 
-    Long ones come in several parts, with nothing in between; only the last part is ``whole``.
+    A large batch is split into consecutive parts. Only the last part has ``whole`` set.
     """
 
     node_ids: tuple[NodeId, ...]
@@ -59,18 +60,18 @@ class PublishedMessages:
 
 
 PubSubRequest = SubscriptionsWanted
-"""The first message of a connection between hosts that this module serves."""
+"""The first message of a pub/sub connection between hosts."""
 
 
 class PubSubHosts:
-    """Connects the pub/sub of this host's nodes with that of the other hosts.
+    """Bridges pub/sub between this host's nodes and the other hosts.
 
     Args:
-        hub: Of this host's nodes.
-        runner: Knows which hosts there are.
-        directory: Has the sockets of this host's nodes.
-        call: Connects with another host; raises PeerError, OSError.
-        rng: For the jitter between attempts.
+        hub: Tracks the subscriptions of this host's nodes.
+        runner: Provides the current list of hosts.
+        directory: Contains the sockets of this host's nodes.
+        call: Connects to another host. Raises `PeerError` or `OSError`.
+        rng: Source of jitter for the reconnect backoff.
     """
 
     def __init__(
@@ -88,12 +89,12 @@ class PubSubHosts:
         self._relay = PubSubRelay(directory, runner.host.host_id, hub.link_of, self._send_away)
         self._scopes: dict[HostId, trio.CancelScope] = {}
         self._queues: dict[HostId, MessageQueue] = {}
-        """Messages that wait to be sent, for each host that is connected."""
+        """The send queue of each connected host."""
         self._returns: dict[HostId, trio.Event] = {}
-        """For each host that could not be reached, an event that is set when it connects."""
+        """For each unreachable host, an event that is set when that host connects to this one."""
 
     async def run(self) -> None:
-        """Keep connections to all other hosts that have nodes, until cancelled."""
+        """Maintain connections to all other hosts that have nodes, until cancelled."""
         async with trio.open_nursery() as tasks:
             await tasks.start(self._relay.run)
             while True:
@@ -110,7 +111,7 @@ class PubSubHosts:
         await self._runner.until(lambda: self._runner.host.charter is not charter)
 
     def _send_away(self, node_ids: Sequence[NodeId], messages: bytes) -> None:
-        """Queue messages for other hosts' nodes, once for each host."""
+        """Queue messages for remote nodes, once per host."""
         members = self._runner.host.charter.members_by_id
         nodes_by_host: dict[HostId, list[NodeId]] = {}
         for node_id in node_ids:
@@ -121,8 +122,9 @@ class PubSubHosts:
                 queue.put(tuple(its_nodes), messages)
 
     async def serve(self, stream: PeerStream, request: PubSubRequest) -> None:
-        """Tell another host what nodes here subscribe to, and deliver what it sends, until it closes the
-        connection."""
+        """Send local subscriptions to another host and deliver its published messages, until it
+        disconnects.
+        """
         if (returns := self._returns.get(stream.peer.host_id)) is not None:
             returns.set()
         welcomed = trio.Event()
@@ -172,16 +174,17 @@ class PubSubHosts:
                 log.debug("no messages go to host %.8s: %s", host_id, reason)
                 jitter = 0.5 + self._rng.random() / 2
                 await trio.sleep(AGAIN_FIRST_S * jitter)
-                # Clients there get their confirmation only when this host knows of their subscriptions.
+                # Cut the backoff short if the host comes back: its clients' subscriptions are only confirmed
+                # once this host has received them.
                 with trio.move_on_after((delay_s - AGAIN_FIRST_S) * jitter):
                     await returns.wait()
                 delay_s = min(2 * delay_s, AGAIN_MAX_S)
 
     async def _talk(self, host_id: HostId, stream: PeerStream) -> None:
-        """Hear what a host's nodes subscribe to and send it, until the host closes the connection.
+        """Receive a host's subscriptions and send it the matching messages, until it disconnects.
 
         Raises:
-            PeerError, FrameError, MessageError, trio.BrokenResourceError: the connection is of no more use.
+            PeerError, FrameError, MessageError, trio.BrokenResourceError: the connection is no longer usable.
         """
         failure: Exception | None = None
         await stream.send(encode(SubscriptionsWanted()))
@@ -204,15 +207,16 @@ class PubSubHosts:
             message = decode(frame)
             if not isinstance(message, FromBus):
                 raise MessageError(f"{type(message).__name__} says nothing of subscriptions")
-            # Later messages about this node may come when the charter does not name it any more.
+            # Check only the first message about a node: later ones may arrive after it has left the cluster
+            # map.
             shard = await self._shard_of(message.node_id, host_id) if isinstance(message, PeerBegins) else ""
             self._hub.hear_host(host_id, message, shard, RELAY_NAME)
 
     async def _shard_of(self, node_id: NodeId, host_id: HostId) -> str:
-        """The shard of another host's node, which may be known before the charter that names it.
+        """Return the shard of a remote node, waiting briefly for a cluster map that includes the node.
 
         Raises:
-            MessageError: the charter does not name the node.
+            MessageError: the cluster map does not list the node on that host.
         """
         with trio.move_on_after(CHARTER_S):
             await self._runner.until(lambda: node_id in self._runner.host.charter.members_by_id)
@@ -223,7 +227,7 @@ class PubSubHosts:
 
 
 async def _send_all(stream: PeerStream, queue: MessageQueue) -> None:
-    """Send what is queued for a host until the connection breaks; the receiving task notices that too."""
+    """Send queued messages to a host until the connection breaks, which the receiving task also detects."""
     with suppress(trio.BrokenResourceError):
         while True:
             node_ids, messages = await queue.take()

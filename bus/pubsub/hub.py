@@ -1,4 +1,4 @@
-"""Sends every connected node what the others have subscribers for."""
+"""Distributes each node's subscriptions to all other connected nodes and hosts."""
 
 import logging
 from collections.abc import Iterable, Mapping
@@ -31,35 +31,36 @@ from pycluster.runtime.frames import FrameError
 log = logging.getLogger(__name__)
 
 EXPECTED_WITHIN_MS = 2_000
-"""Living nodes and hosts connect to a new bus within this time."""
+"""Live nodes and hosts are expected to connect to a newly started bus within this time."""
 
 
 @attrs.define(eq=False)
 class _Line:
-    """The connection of one node."""
+    """The connection of one node or host."""
 
     something: trio.Event = attrs.field(factory=trio.Event)
-    """Set when there is something to send."""
+    """Set when there is data to send."""
     scope: trio.CancelScope = attrs.field(factory=trio.CancelScope)
 
 
 class Frames(Protocol):
-    """A connection with a node or host that hears of subscriptions."""
+    """A connection to a node or host that receives subscription updates."""
 
     async def send(self, message: Mapping[str, Any]) -> None:
         """See ``FrameStream.send``."""
 
     async def send_encoded(self, data: bytes) -> None:
-        """See ``FrameStream.send_encoded``; takes one frame."""
+        """See ``FrameStream.send_encoded``. Sends one encoded frame."""
 
 
 class PubSubHub:
-    """Connects nodes and hosts with one :class:`Interest`, and tracks who has heard of which subscriptions.
+    """Connects nodes and hosts to a shared :class:`Interest` and tracks which subscriptions each has
+    acknowledged.
 
     Args:
-        members: Nodes of this host. Subscriptions count as known to all when the living ones have heard of
-            them.
-        hosts: The other hosts with nodes, which have to hear of them as well.
+        members: This host's nodes. A subscription is fully propagated once all live nodes have acknowledged
+            it.
+        hosts: The other hosts that have nodes. They must acknowledge subscriptions too.
     """
 
     def __init__(self, members: Iterable[NodeId], hosts: Iterable[HostId] = ()) -> None:
@@ -67,11 +68,11 @@ class PubSubHub:
         self._checks = SubscriptionChecks(members, hosts)
         self._lines: dict[NodeId | HostId, _Line] = {}
         self._elsewhere: dict[HostId, set[NodeId]] = {}
-        """The known nodes of other hosts."""
+        """The known nodes of each remote host."""
         self._garbage = trio.Event()
 
     def handle(self, node_id: NodeId, message: FromNode) -> None:
-        """Take a node's message; raises MessageError if it may not come now."""
+        """Handle a message from a node. Raises `MessageError` if the message is not allowed yet."""
         if node_id not in self._lines:
             raise MessageError(f"{type(message).__name__} comes behind the welcome")
         match message:
@@ -94,13 +95,13 @@ class PubSubHub:
                 self._wake(self._checks.handle_heard(node_id, number))
 
     def hear_host(self, host_id: HostId, message: FromBus, shard: str, link: str) -> None:
-        """Take another host's message about its nodes; raises MessageError if it makes no sense.
+        """Handle another host's message about its nodes. Raises `MessageError` if it is out of order.
 
         Args:
-            host_id: The host.
-            message: As it would tell its own nodes.
-            shard: Of the node that it is about.
-            link: The socket in the cluster's directory that leads there.
+            host_id: The sending host.
+            message: The same message type that a bus sends to its own nodes.
+            shard: The shard of the node that the message is about.
+            link: The name of the socket, in the cluster directory, through which that node is reached.
         """
         nodes = self._elsewhere.setdefault(host_id, set())
         match message:
@@ -128,7 +129,7 @@ class PubSubHub:
         self._wake(self._lines)
 
     def lose_host(self, host_id: HostId) -> None:
-        """The connection with a host has ended, and its nodes' subscriptions are unknown."""
+        """Drop the subscriptions of a host's nodes after the connection to that host is lost."""
         self._checks.forget_checks(host_id)
         for node_id in self._elsewhere.pop(host_id, ()):
             self._interest.handle_lost(node_id)
@@ -136,7 +137,7 @@ class PubSubHub:
         self._wake(self._lines)
 
     def link_of(self, node_id: NodeId) -> str | None:
-        """The socket at which a node of this host is reached, if it has named one."""
+        """Return the name of a local node's pub/sub socket, or None if it has not announced one."""
         return self._interest.link_of(node_id)
 
     async def serve(
@@ -147,12 +148,12 @@ class PubSubHub:
         welcomed: trio.Event,
         kind: PeerKind = PeerKind.HERE,
     ) -> None:
-        """Tell a node what the others have subscribers for, until cancelled; another host is told of the
-        nodes here.
+        """Send a node the other nodes' subscriptions, until cancelled. A remote host gets only those of local
+        nodes.
 
         Raises:
             trio.BrokenResourceError: the connection is lost.
-            FrameError: the node does not read, and has to start again.
+            FrameError: the receiver has fallen too far behind and must reconnect.
         """
         if node_id in self._lines:
             self._lose(node_id)
@@ -169,20 +170,20 @@ class PubSubHub:
                         await line.something.wait()
             raise FrameError(f"{node_id} does not read what others have subscribers for")
         finally:
-            # A newer connection of the same node may have replaced this one.
+            # A newer connection from the same node may have replaced this one.
             if self._lines.get(node_id) is line:
                 del self._lines[node_id]
                 self._lose(node_id)
 
     async def run(self) -> None:
-        """Do what has to be done from time to time, until cancelled."""
+        """Run the background tasks until cancelled."""
         async with trio.open_nursery() as tasks:
             tasks.start_soon(self._drop_garbage)
             await trio.sleep(EXPECTED_WITHIN_MS / 1_000)
             self._wake(self._checks.expect_nobody())
 
     async def _drop_garbage(self) -> None:
-        """Drop the subscriptions of nodes that are gone, in small portions."""
+        """Incrementally free the subscriptions of disconnected nodes."""
         while True:
             await self._garbage.wait()
             self._garbage = trio.Event()
@@ -190,10 +191,11 @@ class PubSubHub:
                 await trio.lowlevel.checkpoint()
 
     async def _send_some(self, frames: Frames, node_id: NodeId) -> bool:
-        """Send a node what there is for it; False if there was nothing."""
+        """Send a node its pending updates. Return False if there were none."""
         if (answer := self._checks.take_answer(node_id)) is not None:
             await frames.send(encode(SubscriptionsHeard(number=answer)))
-        # What comes while these are sent is not covered by this question, and gets one of its own.
+        # Take the check and the changes together. Changes that arrive during the sends are covered by a later
+        # check.
         listed = self._interest.next_listed(node_id)
         question = self._checks.take_question(node_id) if listed is None else None
         changes = self._interest.take_changes(node_id)

@@ -1,4 +1,4 @@
-"""Published messages that wait to be sent to one receiver."""
+"""A bounded send queue of published messages for one receiver."""
 
 import logging
 from collections import deque
@@ -10,16 +10,16 @@ from pycluster.runtime.limited_log import LimitedLog
 log = logging.getLogger(__name__)
 
 QUEUE_BYTES_MAX = 64 << 20
-"""If more than this is waiting, further messages are lost."""
+"""Further messages are dropped while more than this many bytes are queued."""
 PORTION_BYTES = 128 << 10
-"""How much is sent at once, unless a single batch is longer."""
+"""The maximum number of bytes sent at once, unless a single batch is larger."""
 
 
 class MessageQueue:
-    """Batches of messages in order, each for some nodes that the receiver leads to.
+    """A FIFO of message batches, each addressed to a set of nodes behind the receiver.
 
     Args:
-        name: The receiver's name in the log.
+        name: The receiver's name in log messages.
     """
 
     def __init__(self, name: str) -> None:
@@ -30,7 +30,7 @@ class MessageQueue:
         self._complaints = LimitedLog(log)
 
     def put(self, node_ids: tuple[str, ...], messages: bytes) -> None:
-        """Add complete messages, unless too much is waiting already."""
+        """Enqueue a batch of complete messages, or drop it if the queue is full."""
         if self._bytes > QUEUE_BYTES_MAX:
             self._complaints.warning("%s leaves %d bytes of messages unread", self._name, self._bytes)
             return
@@ -39,7 +39,7 @@ class MessageQueue:
         self._something.set()
 
     async def take(self) -> tuple[tuple[str, ...], bytes]:
-        """Wait for messages, and take the first ones that are for the same nodes, up to a portion."""
+        """Wait for messages, then dequeue consecutive batches for the same nodes, up to `PORTION_BYTES`."""
         while not self._batches:
             self._something = trio.Event()
             await self._something.wait()

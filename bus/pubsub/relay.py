@@ -1,8 +1,8 @@
-"""Passes published messages on between the nodes of this host and other hosts.
+"""Forwards published messages between this host's nodes and other hosts.
 
-A node sends the bus all messages for nodes of other hosts, over one link. Messages from other hosts go to
-each node here over one link as well. So the bus has as many links as nodes, and a node that reads slowly
-delays nobody.
+A node sends all messages for remote nodes to the bus over a single link. Each local node likewise receives
+messages from other hosts over a single link. The number of links thus scales with the number of local nodes,
+and a slow node does not delay the others.
 """
 
 import logging
@@ -20,17 +20,17 @@ from pycluster.runtime.private_socket import listen_privately
 log = logging.getLogger(__name__)
 
 RELAY_NAME = "hosts.sock"
-"""The socket in the cluster's directory at which nodes reach those of other hosts."""
+"""The socket in the cluster directory through which local nodes reach remote nodes."""
 
 
 class PubSubRelay:
-    """Keeps the links between this host's nodes and its bus while :meth:`run` runs.
+    """Maintains the pub/sub links between this host's nodes and its bus while :meth:`run` is running.
 
     Args:
-        directory: Has the sockets.
-        sender: The id that nodes see as the sender.
-        link_of: The socket at which a node of this host is reached; None if it has not named one.
-        send_away: Takes messages for nodes of other hosts.
+        directory: Contains the sockets.
+        sender: The sender id presented to nodes.
+        link_of: Returns the name of a local node's socket, or None if it has not announced one.
+        send_away: Called with messages for remote nodes.
     """
 
     def __init__(
@@ -48,7 +48,7 @@ class PubSubRelay:
         self._tasks: trio.Nursery | None = None
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Pass messages on, until cancelled; started when nodes can connect."""
+        """Forward messages until cancelled. Reports started once nodes can connect."""
         path = self._directory / RELAY_NAME
         listener = trio.SocketListener(trio.socket.from_stdlib_socket(listen_privately(path)))
         try:
@@ -59,7 +59,7 @@ class PubSubRelay:
             path.unlink(missing_ok=True)
 
     def deliver(self, node_ids: Sequence[NodeId], messages: bytes) -> None:
-        """Queue complete messages from elsewhere for nodes of this host."""
+        """Queue a batch of complete messages from another host for local nodes."""
         for node_id in node_ids:
             queue = self._queues.get(node_id)
             if queue is None:
@@ -81,12 +81,12 @@ class PubSubRelay:
                 log.warning("a link from node %s has ended: %s", reader.sender or "(unknown)", exc)
 
     async def _send_to_node(self, node_id: NodeId, path: Path, queue: MessageQueue) -> None:
-        """Send a node its messages until it is gone. The next message opens another link."""
+        """Send queued messages to a node until it disconnects. The next message opens a new link."""
         try:
             async with await trio.open_unix_socket(path) as stream, trio.open_nursery() as tasks:
                 tasks.start_soon(_send_all, stream, hello(self._sender), queue, tasks.cancel_scope)
-                # The node never sends anything here, so this is its end, noticed before its next process
-                # starts.
+                # The node never sends on this link, so the read returns when it exits. This detects the exit
+                # before its next incarnation starts.
                 await stream.receive_some(1)
                 tasks.cancel_scope.cancel()
         except* (OSError, trio.BrokenResourceError) as group:

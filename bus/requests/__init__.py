@@ -1,1 +1,1 @@
-"""Requests to the bus from nodes, the supervisor, the command line and other hosts, and their answers."""
+"""Handlers for requests to the bus from nodes, the supervisor, the CLI and other hosts."""

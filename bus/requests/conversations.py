@@ -1,5 +1,4 @@
-"""Conversations: a conversation is a connection on which requests are sent, with the requests that are
-open."""
+"""Request sessions. A session is one connection together with its pending requests."""
 
 import logging
 from collections.abc import Awaitable, Callable, Iterator
@@ -20,15 +19,15 @@ log = logging.getLogger(__name__)
 OLDER_BUS = "the bus is of an earlier version, which cannot do that"
 
 Answer = Callable[[object], Awaitable[None]]
-"""Sends a message to the requester."""
+"""Sends a reply to the requester."""
 
 
 class Conversations:
-    """What all conversations share: the handler of requests, and the way to the host that decides.
+    """State shared by all sessions: the request handler and the route to the coordinator.
 
     Args:
-        runner: The host's core.
-        call: Returns how to connect to another host at the moment; None if there is none.
+        runner: Drives the host's state machine.
+        call: Returns the function that connects to other hosts, or None if there is currently none.
     """
 
     def __init__(self, runner: HostRunner, call: Callable[[], Call | None]) -> None:
@@ -38,10 +37,10 @@ class Conversations:
         self._complaints = LimitedLog(log)
 
     async def receive_known(self, frames: FrameStream) -> object | None:
-        """The next message that this version understands; None at the end of the conversation.
+        """Return the next message of a known type, or None when the connection closes.
 
-        Processes of a later version may send others. If such a message has a number, it is answered with an
-        error.
+        A newer version may send unknown types. These are skipped, with an error reply if they carry a request
+        number.
         """
         while (frame := await frames.receive()) is not None:
             try:
@@ -53,15 +52,15 @@ class Conversations:
         return None
 
     def requests_of(self, answer: Answer) -> AbstractContextManager[Conversation]:
-        """Open a conversation whose requests are answered until its end; see :meth:`open`."""
+        """Open a session that handles all requests locally, without forwarding. See :meth:`open`."""
         return closing(self.handler.open(answer))
 
     @contextmanager
     def open(self, answer: Answer, run: Run | None = None) -> Iterator[Callable[[object], bool]]:
-        """Open a conversation with a run, or with a process that speaks for the host. Its requests end with
-        it.
+        """Open a session with a node incarnation, or with a process acting for the host.
 
-        Yields a function that takes a message if it is a request, and returns whether it was.
+        Yields a function that handles a message if it is a request, and returns whether it did. Pending
+        requests are cancelled when the session closes.
         """
         runner = self._runner
         forwarding = Forwarding(runner.host, self._call(), self.handler.tasks, run, answer, runner.until)
@@ -79,5 +78,5 @@ class Conversations:
 
 
 def answer_on(frames: Frames) -> Answer:
-    """Make a function that sends answers on this connection at once."""
+    """Return a function that sends replies directly on `frames`."""
     return lambda message: frames.send(encode(message))

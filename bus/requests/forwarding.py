@@ -1,4 +1,4 @@
-"""Forwards requests to the coordinator's host if that is another one."""
+"""Forwards requests to the coordinator when it is on another host."""
 
 from collections.abc import Awaitable, Callable
 
@@ -18,32 +18,33 @@ from pycluster.cluster.messages.runs import HandoverEnded, HandoverRequest, Move
 from pycluster.runtime.frames import FrameError
 
 Asked = Request | MemberRequest | HandoverRequest | MoveRequest
-"""Requests that only the coordinator can decide."""
+"""Requests that only the coordinator can handle."""
 Call = Callable[[HostId], Awaitable[PeerStream]]
 """Connects to another host."""
 Ended = RequestEnded | MembersChanged | HandoverEnded
-"""The last answer to such a request."""
+"""The final reply to a forwarded request."""
 
 
 @message_class
 @attrs.frozen(kw_only=True)
 class AskedFor:
-    """The following requests on this connection are those of a run of the calling host; None: of its
-    supervisor."""
+    """Identifies the origin of the following requests on this connection: a node incarnation on the sending
+    host, or its supervisor if None.
+    """
 
     run: Run | None = None
 
 
 class Forwarding:
-    """Forwards the requests of one conversation while another host is the coordinator.
+    """Forwards one session's requests while another host is the coordinator.
 
     Args:
-        host: Knows the coordinator.
-        call: Connects to a host; None if there is no other.
-        tasks: Run for longer than the conversation.
-        run: Who asks; None: the supervisor or the command line.
-        send: Sends answers to the requester.
-        until: Returns when a condition about the host is true.
+        host: The state machine, which tracks the current coordinator.
+        call: Connects to another host. None if there are no other hosts.
+        tasks: A nursery that outlives the session.
+        run: The requesting incarnation, or None for the supervisor or the CLI.
+        send: Sends replies to the requester.
+        until: Waits until a condition on the host's state is true.
     """
 
     def __init__(
@@ -64,11 +65,11 @@ class Forwarding:
         self._scopes: dict[int, trio.CancelScope] = {}
 
     def takes(self, message: object) -> bool:
-        """Forward a request if another host has to decide it; returns whether that is so."""
+        """Forward `message` if another host must handle it, and return whether it was forwarded."""
         if self._call is None or self._host.leads or not isinstance(message, Asked):
             return False
         if not self._knows_coordinator() and self._host.host_id in self._host.charter.voters:
-            # This host may become the coordinator in a moment.
+            # This host is a voter and may become the coordinator shortly.
             return False
         number = getattr(message, "number", 0)
         if isinstance(message, CancelTransfer):
@@ -80,12 +81,12 @@ class Forwarding:
         return True
 
     def _knows_coordinator(self) -> bool:
-        """Whether another host is known to be the coordinator; a host that has just joined learns it soon."""
+        """Return whether another host is known to be the coordinator. This is briefly false after joining."""
         coordinator = self._host.coordinator
         return coordinator != self._host.host_id and coordinator in self._host.charter.hosts_by_id
 
     def close(self) -> None:
-        """The requester has gone."""
+        """Cancel all forwarded requests, because the requester has disconnected."""
         for scope in self._scopes.values():
             scope.cancel()
 
@@ -118,7 +119,7 @@ class Forwarding:
                     problem = f"the host that makes the changes does not answer: {exc}"
             await self._send(_refusal(message, number, problem))
         except (trio.BrokenResourceError, trio.ClosedResourceError):
-            # The requester has gone, which its own conversation notices.
+            # The requester has disconnected. Its session detects that separately.
             pass
         finally:
             if self._scopes.get(number) is scope:

@@ -1,4 +1,4 @@
-"""Answers hosts that want to join: describes the cluster, and adds them to the charter."""
+"""Handles requests from joining hosts: describes the cluster and adds the host to the cluster map."""
 
 import json
 from collections.abc import Iterator
@@ -26,18 +26,18 @@ from pycluster.runtime import clock
 from pycluster.runtime.member_login import secrets_of
 
 CONFIG_NAME = "cluster.json"
-"""The supervisor's file, with the settings of the nodes."""
+"""The supervisor's configuration file, which includes the node settings."""
 HostRequest = ClusterQuestion | JoinRequest
 CHANGES_SECRET = "it changes its secret, which takes until all of its nodes run this version"
 
 
 class HostHandler:
-    """Answers hosts that are yet to join.
+    """Handles requests from hosts that have not joined yet.
 
     Args:
-        runner: The core.
-        directory: The cluster's on this host.
-        bus_port: Where other hosts reach this one.
+        runner: Drives the host's state machine.
+        directory: The local cluster directory.
+        bus_port: The port on which other hosts reach this one.
     """
 
     def __init__(self, runner: HostRunner, directory: Path, bus_port: int) -> None:
@@ -46,7 +46,9 @@ class HostHandler:
         self._directory = directory
 
     async def answer(self, stream: PeerStream, request: HostRequest) -> ClusterAnswer | JoinAnswer:
-        """Answer a request; an answer that changes the charter is returned when the change counts."""
+        """Return the reply to a request. If it changes the cluster map, wait until the change is
+        committed.
+        """
         config = json.loads(await trio.Path(self._directory / CONFIG_NAME).read_text())
         names = ("secret", "bus_secret", "settings")
         confidences = Confidences(**{name: config[name] for name in names})
@@ -75,7 +77,7 @@ class HostHandler:
         )
 
     def _found(self, charter: Charter, request: JoinRequest) -> Iterator[Change]:
-        """The change that enters this host's address, if it was unknown so far."""
+        """Yield the change that records this host's address, if the cluster map has none yet."""
         me = charter.hosts_by_id[self._runner.host.host_id]
         if request.found_at and not me.bus_port:
             yield ChangeHostAddress(host_id=me.host_id, bus_host=request.found_at, bus_port=self._bus_port)
@@ -107,5 +109,5 @@ class HostHandler:
 
 
 async def _hidden(stream: PeerStream, confidences: Confidences) -> bytes:
-    # In a thread: a library is loaded the first time, and the bus has other work meanwhile.
+    # Use a thread: the first call imports the crypto library, which would block the bus.
     return await trio.to_thread.run_sync(stream.hide, confidences.to_text())

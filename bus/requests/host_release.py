@@ -1,4 +1,4 @@
-"""Removes a host that is gone for good from the charter, as soon as nothing depends on it."""
+"""Removes a permanently lost host from the cluster map once nothing depends on it."""
 
 import trio
 
@@ -9,11 +9,13 @@ from pycluster.cluster.charter.host_changes import RemoveHost
 from pycluster.runtime import clock
 
 RELEASE_S = 20.0
-"""How long to wait until the host is not needed: others have to vote, and copies elsewhere to count."""
+"""How long to wait for the host to become removable: other hosts must replace it as a voter, and replicas
+elsewhere must be in sync.
+"""
 
 
 async def release_host(runner: HostRunner, host_id: HostId) -> str:
-    """Remove a lost host with its nodes; returns an empty text, or why the host stays."""
+    """Remove a lost host and its nodes. Return an error message, or an empty string on success."""
     host = runner.host.charter.hosts_by_id.get(host_id)
     if host is None:
         return ""
@@ -29,15 +31,16 @@ async def release_host(runner: HostRunner, host_id: HostId) -> str:
 
 
 async def _insist(runner: HostRunner, change: Change) -> None:
-    """Propose a change again and again until it is made, as others may be in its way."""
+    """Propose a change repeatedly until it is committed, because concurrent changes may conflict with it."""
     tried: int | None = 0
     while tried is not None:
         tried = await _try(runner, change, after=tried)
 
 
 async def _try(runner: HostRunner, change: Change, *, after: int) -> int | None:
-    """Propose a change once the charter allows it; returns the version that refused it nevertheless, or
-    None."""
+    """Propose a change once the cluster map allows it. Return None if it was committed, or else the map
+    version at which it failed.
+    """
     await runner.until(
         lambda: (
             runner.host.leads
@@ -54,6 +57,6 @@ async def _try(runner: HostRunner, change: Change, *, after: int) -> int | None:
 
 
 def _refusal(charter: Charter, change: Change) -> str:
-    """Why a change can't be made; empty if it can."""
+    """Return the reason that `change` would be rejected, or an empty string if it is valid."""
     _, refused = amend(charter, [change])
     return refused[0][1] if refused else ""

@@ -1,7 +1,7 @@
-"""Restarts the processes of this host when another host asks for that.
+"""Restarts this host's processes at the request of another host.
 
-The restart is a process of its own, as the bus is one of those that it restarts. It runs the version that is
-installed here by then. ``restart.json`` tells this bus and the next one how far it is.
+The restart runs in a separate process, because it also restarts the bus. That process runs the currently
+installed version. It reports its progress to this bus and the next one through ``restart.json``.
 """
 
 import json
@@ -18,35 +18,35 @@ from pycluster.runtime.text import lines_of
 RECORD_NAME = "restart.json"
 OUTPUT_NAME = "restart.log"
 OUTPUT_BYTES_MAX = 500
-"""How much is shown of the output of a process that failed early."""
+"""How much output to report from a restart process that exited early."""
 
 
 class RestartRecord:
-    """The contents of ``restart.json``; one process writes it at a time."""
+    """The contents of ``restart.json``. Only one process writes the file at a time."""
 
     def __init__(self, directory: Path, process: ProcessIdentity) -> None:
         self._path = directory / RECORD_NAME
         self._fields: dict[str, Any] = {**process.to_record(), "lines": [], "is_over": False, "problem": ""}
 
     def say(self, line: str) -> None:
-        """Add a line about something that has been done."""
+        """Append a progress line."""
         self._fields["lines"].append(line)
         self.write()
 
     def end(self, problem: str = "") -> None:
-        """Finish the record: all has been done, or there is a problem."""
+        """Mark the restart as finished, with an error message if it failed."""
         self._fields |= {"is_over": True, "problem": problem}
         self.write()
 
     def write(self) -> None:
-        """Write the file, atomically."""
+        """Write the file atomically."""
         new = self._path.with_suffix(".new")
         new.write_text(json.dumps(self._fields))
         new.replace(self._path)
 
 
 def state_of_restart(directory: Path) -> HostRestart | None:
-    """How far the last restart is that another host has asked for; None if there was none."""
+    """Return the progress of the last remotely requested restart, or None if there was none."""
     try:
         fields = json.loads((directory / RECORD_NAME).read_text())
     except FileNotFoundError:
@@ -63,11 +63,11 @@ def state_of_restart(directory: Path) -> HostRestart | None:
 
 
 class HostRestarts:
-    """Begins restarts, one at a time.
+    """Starts host restarts, one at a time.
 
     Args:
-        directory: The cluster's on this host.
-        words: The command that restarts all processes, if not that of this environment.
+        directory: The local cluster directory.
+        words: Overrides the restart command, which by default runs in the current Python environment.
     """
 
     def __init__(self, directory: Path, words: Sequence[str] = ()) -> None:
@@ -79,7 +79,9 @@ class HostRestarts:
         self._process: subprocess.Popen[bytes] | None = None
 
     def begin(self) -> HostRestart:
-        """Restart all processes of this host; a request during a restart joins it."""
+        """Restart all of this host's processes, or return the progress of a restart that is already
+        running.
+        """
         present = state_of_restart(self._directory)
         if present is not None and not present.is_over:
             return present
@@ -89,7 +91,7 @@ class HostRestarts:
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
-                # In a session of its own, so that it survives this process.
+                # Use a new session, so that the child survives this process.
                 start_new_session=True,
             )
         identity = ProcessIdentity.of(self._process.pid)
@@ -98,9 +100,9 @@ class HostRestarts:
         return HostRestart()
 
     def state(self) -> HostRestart:
-        """How far the restart is."""
+        """Return the progress of the restart."""
         if self._process is not None:
-            # Collects the process if it has ended.
+            # Reap the process if it has exited.
             self._process.poll()
         unasked = HostRestart(problem="nobody has asked for a restart", is_over=True)
         return state_of_restart(self._directory) or unasked

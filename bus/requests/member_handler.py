@@ -1,4 +1,4 @@
-"""Answers requests to add, move and remove nodes, by changing the charter."""
+"""Handles requests to add, move and remove nodes by changing the cluster map."""
 
 from collections import deque
 from collections.abc import Callable, Collection, Sequence
@@ -18,21 +18,21 @@ FORGOTTEN_MAX = 1_000
 
 
 class MemberHandler:
-    """Each answer is an empty text, or says why nothing has changed."""
+    """Handles membership changes. Each method returns an error message, or an empty string on success."""
 
     def __init__(self, runner: HostRunner) -> None:
         self._runner = runner
         self._forgotten: deque[NodeId] = deque(maxlen=FORGOTTEN_MAX)
 
     async def admit(self, request: AdmitNodes, host_id: HostId) -> str:
-        """Add nodes of a host."""
+        """Add a host's nodes to the cluster."""
         wanted = {planned.node_id for planned in request.nodes}
         charter = self._runner.host.charter
         changes = joining(charter, request.nodes, host_id, new_id=clock.new_node_id)
         return await self._decide(changes, lambda charter: wanted <= charter.members_by_id.keys())
 
     async def release(self, request: ReleaseNodes) -> str:
-        """Remove nodes, replicas of shards that stay first."""
+        """Remove nodes: first the replicas of shards that remain, then entire shards."""
         charter = self._runner.host.charter
         leaving = {node_id: shard for node_id in request.nodes if (shard := charter.shard_of(node_id))}
         ending = {shard.shard_id: shard for node_id, shard in leaving.items() if shard.owner == node_id}
@@ -47,9 +47,10 @@ class MemberHandler:
         return await self._decide(ends, lambda charter: not _are_members(leaving, charter))
 
     async def forget(self, node_id: NodeId) -> str:
-        """Remove a node, as ``CLUSTER FORGET`` asks; tools send that to all other nodes, one after the other.
+        """Remove a node for ``CLUSTER FORGET``. Idempotent, because tools send the command to every other
+        node in turn.
 
-        Replicas of a primary without slots go to the shards that have fewest nodes.
+        If the node is a primary without slots, its replicas move to the shards with the fewest nodes.
         """
         charter = self._runner.host.charter
         shard = charter.shard_of(node_id)
@@ -66,7 +67,7 @@ class MemberHandler:
         return problem
 
     async def move(self, node_id: NodeId, shard_id: ShardId | None) -> str:
-        """Move a replica to another shard; None: out of the cluster."""
+        """Move a replica to another shard, or remove it from the cluster if `shard_id` is None."""
         if not await self._runner.can_decide():
             return self._runner.undecided
         with self._runner.events() as host:
@@ -77,7 +78,7 @@ class MemberHandler:
         return move.problem
 
     async def _decide(self, changes: Sequence[Change], is_done: Callable[[Charter], bool]) -> str:
-        """Propose changes; returns once they count."""
+        """Propose changes and wait until they are committed."""
         _, refused = amend(self._runner.host.charter, changes)
         if refused:
             return refused[0][1]
@@ -91,7 +92,7 @@ class MemberHandler:
 
 
 def _neediest(charter: Charter) -> ShardId | None:
-    """The shard with slots that has the fewest nodes."""
+    """Return the slot-owning shard with the fewest nodes."""
     takers = (shard.shard_id for shard in charter.shards if shard.slots)
     return min(takers, key=lambda each: (len(charter.members_by_shard[each]), each), default=None)
 

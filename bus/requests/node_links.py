@@ -1,4 +1,4 @@
-"""The connections with the host's own nodes: each is sent the views, and reports its state."""
+"""Connections to this host's nodes. The bus sends views to each node, and the node reports its state."""
 
 import logging
 from collections import deque
@@ -37,26 +37,26 @@ log = logging.getLogger(__name__)
 
 
 class NodeLink:
-    """What one connected node has yet to be sent, apart from the views."""
+    """The outbox of one connected node, for everything except views."""
 
     def __init__(self, run: Run, scope: trio.CancelScope) -> None:
         self.run = run
         self.scope = scope
         self.errands: dict[type, Errand | ExportErrand] = {}
-        """The newest errand of each kind; it replaces the one before."""
+        """The latest directive of each type. A new directive replaces the previous one."""
         self.answers: deque[RequestEnded] = deque()
-        """Answers; each is sent after the view that shows the result of the request."""
+        """Pending replies. Each is sent after the view that reflects the result of its request."""
 
 
 class NodeLinks:
-    """The connections with all nodes of this host.
+    """The connections to all of this host's nodes.
 
     Args:
-        runner: The host's core.
-        conversations: Where nodes' requests are answered.
+        runner: Drives the host's state machine.
+        conversations: Handles the nodes' requests.
         pubsub: Tracks subscriptions.
-        page_lost: Set if the file with the host's lease was deleted: only the next bus makes another.
-        tried: The changes of settings that this host takes part in.
+        page_lost: Set if the host's lease file was deleted. Only a new bus can recreate it.
+        tried: The setting changes that this host has recently validated.
     """
 
     def __init__(
@@ -75,15 +75,15 @@ class NodeLinks:
         self._page_lost = page_lost
 
     async def serve(self, frames: FrameStream, hello: NodeHello) -> None:
-        """Talk with a node that has said hello, until its connection ends."""
+        """Serve a node that has sent its hello, until the connection closes."""
         if self._runner.lease is not None and not self._runner.lease.is_shown:
-            # Without a page, the node would believe that its host needs no lease.
+            # Without the lease file, the node would assume that its host needs no lease.
             log.error("the file %s was deleted: ending, as the next bus makes another", PAGE_NAME)
             self._page_lost.set()
             return
         run = Run(node_id=hello.node_id, run_id=hello.run_id)
         try:
-            # The process may have ended by now, and its hello have waited in the socket.
+            # The process may have exited while its hello was waiting in the socket buffer.
             process = ProcessIdentity.of(hello.pid)
             if process is None:
                 raise HelloRefusedError(f"process {hello.pid} has ended")
@@ -106,22 +106,22 @@ class NodeLinks:
                         host.nodes.handle_link_lost(run, unix_ms=clock.unix_ms())
 
     def _hear_hello(self, run: Run, hello: NodeHello) -> None:
-        """Take over the facts in a node's hello; raises HelloRefusedError."""
+        """Pass a node's hello to the state machine. Raises `HelloRefusedError` if it is rejected."""
         with self._runner.events() as host:
             host.nodes.handle_hello(
                 run, hello.pid, hello.host, hello.port, hello.announced, unix_ms=clock.unix_ms()
             )
 
     def give_errand(self, errand: Errand | ExportErrand) -> None:
-        """Send a run its errand, if it is connected."""
+        """Queue a directive for its target incarnation, if that is connected."""
         link = self._links.get(errand.run.node_id)
         if link is not None and link.run == errand.run:
             link.errands[type(errand)] = errand
             self._runner.wake_links()
 
     async def _talk_with_node(self, frames: FrameStream, link: NodeLink, *, since_version: int) -> None:
-        # Receiving and sending must not wait for each other; the first of the two that fails ends both. Their
-        # errors are raised here rather than in the nursery, which would wrap them in a group.
+        # Receive and send concurrently, and stop all tasks when one ends. Errors are raised outside the
+        # nursery, which would wrap them in an exception group.
         errors: list[Exception] = []
 
         async def guarded(talk: Callable[[], Awaitable[None]]) -> None:
@@ -145,7 +145,8 @@ class NodeLinks:
     async def _receive_from_node(self, frames: FrameStream, link: NodeLink, tasks: trio.Nursery) -> None:
         async def answer(message: object) -> None:
             if isinstance(message, RequestEnded):
-                # Another host may have decided: an answered node has to follow what has been decided.
+                # Another host may have committed the change. Wait for that map version, so that the node sees
+                # the change before the reply.
                 with trio.move_on_after(DECISION_S):
                     await self._runner.until(lambda: self._runner.host.charter.version >= message.version)
                 link.answers.append(message)
@@ -174,7 +175,7 @@ class NodeLinks:
             case MoveRequest() as message:
                 tasks.start_soon(move, self._runner, frames, run, message)
             case NodeStatus() as message:
-                # A node that has left is heard until its process ends.
+                # A node that has left the cluster keeps reporting until its process exits.
                 if (life := self._runner.host.nodes.lives.get(run.node_id)) is not None:
                     life.status = message
             case NodeHello(node_id=node_id) as hello if node_id == run.node_id:
@@ -187,11 +188,12 @@ class NodeLinks:
     async def _send_views(
         self, frames: FrameStream, link: NodeLink, since_version: int, welcomed: trio.Event
     ) -> None:
-        """Send the first published view of ``since_version`` or later whole, and then all changes."""
+        """Send in full the first published view of ``since_version`` or later, then send only deltas."""
         sent: ClusterView | None = None
         told: CommonSettings | None = None
         while True:
-            # Users come first: with a view, the node may get data that former passwords must not open.
+            # Send users first: after a view, the node may receive data that revoked passwords must not
+            # unlock.
             if (charter := self._runner.host.charter).common is not told:
                 news = self._tried.news(told, charter, link.run.node_id, now_ms=clock.boottime_ms())
                 told = charter.common
@@ -202,7 +204,7 @@ class NodeLinks:
             if sent is None:
                 is_due = published.view.version >= since_version
             else:
-                # Errands and answers refer to what the view shows.
+                # Directives and replies depend on the view, so send the view first.
                 has_more = bool(link.errands or link.answers)
                 is_due = published.view is not sent and (has_more or self._runner.may_hear(link.run.node_id))
             if is_due:
@@ -210,7 +212,7 @@ class NodeLinks:
                 sent = published.view
                 welcomed.set()
                 if sent.get(link.run.node_id) is None:
-                    # The node has heard that it has left, and needs nothing more.
+                    # The node now knows that it has left the cluster, so there is nothing more to send.
                     return
             elif link.errands:
                 await frames.send(encode(link.errands.popitem()[1]))
@@ -221,7 +223,7 @@ class NodeLinks:
 
 
 def _open_life_page(hello: NodeHello) -> LifePage | None:
-    """Open the page with a node's signs of life; without one, only a stopped process is noticed."""
+    """Open a node's heartbeat page. Without it, the bus can detect a stopped process but not a hung one."""
     if hello.life_page is None:
         return None
     try:

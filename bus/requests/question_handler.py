@@ -1,4 +1,4 @@
-"""Answers questions about one particular host, or passes them on to that host."""
+"""Handles queries addressed to a specific host, forwarding them if that host is remote."""
 
 import logging
 from collections.abc import Awaitable, Callable
@@ -32,18 +32,18 @@ log = logging.getLogger(__name__)
 
 EARLIER_VERSION = "it is of an earlier version"
 ANSWER_S = 5.0
-"""How long another host may take to answer."""
+"""Timeout for another host's reply."""
 HISTORY_BYTES_MAX = 4 * 1024 * 1024
-"""Less than fits into a frame."""
+"""Limits a history reply, so that it fits in one frame."""
 
 
 class QuestionHandler:
-    """Answers questions for one host's bus.
+    """Handles host-specific queries for one bus.
 
     Args:
-        host_id: This host.
-        directory: The cluster's here.
-        has_supervisor: Somebody looks after nodes here; a witness has none.
+        host_id: This host's id.
+        directory: The local cluster directory.
+        has_supervisor: Whether a supervisor manages nodes on this host. A witness has none.
     """
 
     def __init__(self, host_id: HostId, directory: Path, *, has_supervisor: bool = True) -> None:
@@ -56,9 +56,9 @@ class QuestionHandler:
     async def answer(
         self, question: HostQuestion, call: Callable[[HostId], Awaitable[PeerStream]] | None
     ) -> object:
-        """Return the answer of the host that the question is about.
+        """Return the reply from the host that the query is addressed to.
 
-        ``call`` connects to another host; None: this one has to answer itself.
+        ``call`` connects to another host. If it is None, the query is not forwarded.
         """
         if question.host_id == self._host_id:
             if isinstance(question, TrySettings):
@@ -84,7 +84,7 @@ class QuestionHandler:
     def _answer_here(
         self, question: HistoryQuestion | RestartHost | RestartQuestion
     ) -> HistoryAnswer | HostRestart:
-        """Answer a question about this host; blocks."""
+        """Handle a query addressed to this host. Blocks."""
         match question:
             case HistoryQuestion(bytes_max=bytes_max, with_restarts=with_restarts):
                 bytes_max = min(bytes_max, HISTORY_BYTES_MAX)

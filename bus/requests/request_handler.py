@@ -1,4 +1,4 @@
-"""Carries out requests to the bus, each in a task beside the conversation that it came from."""
+"""Executes requests to the bus, each in its own task so that the session is not blocked."""
 
 import logging
 from collections.abc import Awaitable, Callable
@@ -26,7 +26,7 @@ from pycluster.runtime import clock
 log = logging.getLogger(__name__)
 
 REQUESTS_MAX = 1_000
-"""How many requests of one conversation may be open."""
+"""Maximum number of pending requests per session."""
 
 PROGRESS_S = 0.1
 
@@ -35,7 +35,7 @@ Request = Answered | CancelTransfer
 
 
 class RequestHandler:
-    """Carries out the requests of all conversations while :meth:`run` runs."""
+    """Executes the requests of all sessions while :meth:`run` is running."""
 
     def __init__(self, runner: HostRunner) -> None:
         self.runner = runner
@@ -43,24 +43,24 @@ class RequestHandler:
         self._tasks: trio.Nursery | None = None
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Keep the tasks' nursery open, until cancelled."""
+        """Keep the nursery for request tasks open until cancelled."""
         async with trio.open_nursery() as self._tasks:
             task_status.started()
             await trio.sleep_forever()
 
     @property
     def tasks(self) -> trio.Nursery:
-        """The nursery for tasks that outlast a conversation."""
+        """The nursery for tasks that outlive a session."""
         assert self._tasks is not None, "conversations begin when this runs"
         return self._tasks
 
     def open(self, send: Callable[[object], Awaitable[None]]) -> "Conversation":
-        """Open a conversation that ``send`` answers; close it when the connection ends."""
+        """Open a session that replies through ``send``. The caller must close it when the connection ends."""
         return Conversation(self.runner, self._members, self.tasks, send)
 
 
 class Conversation:
-    """The open requests of one connection."""
+    """The pending requests of one connection."""
 
     def __init__(
         self,
@@ -77,7 +77,7 @@ class Conversation:
         self._transfers: dict[int, tuple[Migration, ...]] = {}
 
     def handle(self, request: Request) -> None:
-        """Begin a request; raises MessageError if it makes no sense."""
+        """Start a request. Raises `MessageError` if its number is a duplicate or too many are pending."""
         if isinstance(request, CancelTransfer):
             for each in self._transfers.get(request.number, ()):
                 each.cancel()
@@ -88,7 +88,7 @@ class Conversation:
         self._tasks.start_soon(self._serve, request, scope)
 
     def close(self) -> None:
-        """The requester has gone: end its requests."""
+        """Cancel all pending requests, because the requester has disconnected."""
         for scope in self._scopes.values():
             scope.cancel()
 
@@ -105,7 +105,8 @@ class Conversation:
                 version = self._runner.host.charter.version
                 await self._send(RequestEnded(number=request.number, problem=problem, version=version))
             except (trio.BrokenResourceError, trio.ClosedResourceError):
-                # The requester has gone; its conversation notices that as well, and closes this.
+                # The requester has disconnected. The receiving task also detects that and closes this
+                # session.
                 pass
             finally:
                 del self._scopes[request.number]
@@ -132,7 +133,8 @@ class Conversation:
                 await self._send(_progress(request.number, transfers))
                 with trio.move_on_after(PROGRESS_S):
                     await self._runner.until(lambda: all(each.is_over for each in transfers))
-            # After this answer, any node may be asked about the slots that have moved.
+            # Wait for the view broadcast: after this reply, a client may query any node about the migrated
+            # slots.
             await self._runner.until_all_hear()
             await self._send(_progress(request.number, transfers))
         finally:

@@ -1,4 +1,4 @@
-"""Carries out the requests of a run for itself or its shard: a hand-over, or a move to another shard."""
+"""Handles a node's requests about itself or its shard: a switchover, or a move to another shard."""
 
 from contextlib import suppress
 
@@ -14,10 +14,10 @@ from pycluster.runtime import clock
 
 
 async def hand_over(runner: HostRunner, frames: Frames, run: Run, request: HandoverRequest) -> None:
-    """Give a node's shard another owner, and send the result."""
+    """Perform a switchover in the node's shard and send the result."""
     shard = runner.host.charter.shard_of(run.node_id)
     if shard is None:
-        # The node has left the cluster, and has yet to hear of that.
+        # The node has left the cluster but does not know it yet.
         return
     problem = "the bus has just started"
     with runner.events() as host:
@@ -32,13 +32,13 @@ async def hand_over(runner: HostRunner, frames: Frames, run: Run, request: Hando
         problem = "" if handover.outcome is Outcome.DONE else str(handover.outcome and handover.outcome.value)
         shard = runner.host.charter.shard_of(run.node_id)
         if not problem and request.to_me and shard is not None and shard.owner != run.node_id:
-            # A hand-over was under way already, and this request has joined it.
+            # This request joined a switchover that was already in progress.
             problem = "another replica has taken over"
     await _answer(frames, request.number, problem)
 
 
 async def move(runner: HostRunner, frames: Frames, run: Run, request: MoveRequest) -> None:
-    """Move a replica to another shard, and send the result."""
+    """Move a replica to another shard and send the result."""
     problem, charter = "there is no such shard", runner.host.charter
     is_there = request.shard_id in charter.shards_by_id
     if is_there is not request.begins and run.node_id in charter.members_by_id:

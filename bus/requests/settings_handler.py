@@ -1,4 +1,4 @@
-"""The bus's part in settings that all nodes have: tells the supervisor of them, and asks it about changes."""
+"""Cluster-wide settings on the bus: streams them to the supervisor and has it validate changes."""
 
 from contextlib import suppress
 from functools import partial
@@ -21,8 +21,7 @@ OLDER_SUPERVISOR = (
 
 
 async def tell_settings(runner: HostRunner, frames: FrameStream) -> None:
-    """Send the settings that all nodes have, now and after each change, until the other end closes the
-    connection."""
+    """Send the cluster-wide settings now and after each change, until the peer disconnects."""
     async with trio.open_nursery() as tasks:
         tasks.start_soon(_send_news, runner, frames)
         while await frames.receive() is not None:
@@ -43,7 +42,7 @@ def _has_others(runner: HostRunner, told: CommonSettings) -> bool:
 
 
 async def ask_about_settings(directory: Path, question: SettingsQuestion) -> SettingsAnswer:
-    """Have this host's supervisor answer a question about settings; it knows the nodes."""
+    """Forward a settings query to this host's supervisor, which manages the nodes."""
     if isinstance(question, TrySettings):
         request = {"t": "TrySettings", **attrs.asdict(question.change)}
     else:

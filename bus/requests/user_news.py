@@ -1,4 +1,4 @@
-"""What the bus tells its nodes of common users, and whether this host has taken part in their change."""
+"""Builds updates of cluster-wide users for the nodes, noting whether this host took part in the change."""
 
 from pycluster.bus.runner.runner import DECISION_S
 from pycluster.cluster.charter.charter import Charter
@@ -9,25 +9,29 @@ from pycluster.cluster.view import NodeId
 from pycluster.runtime.user_lines import COMMON_USER
 
 EXPECTED_MS = int(2 * DECISION_S * 1_000)
-"""How long after its trial a change may take to count: other hosts are asked, and then the voters."""
+"""Maximum time from validating a change to its commit, which involves the other hosts and then the voters."""
 TRIED_MAX = 16
-"""How many trials are kept; of those at the same moment, only one comes to count."""
+"""How many validated changes to remember. Of several concurrent changes, only one is committed."""
 
 
 class TriedChanges:
-    """The changes of settings that this host has been asked about just now."""
+    """The setting changes that this host has recently been asked to validate."""
 
     def __init__(self) -> None:
         self._tried: list[tuple[int, ChangeSettings]] = []
 
     def note(self, change: ChangeSettings, *, now_ms: int) -> None:
-        """This host is asked whether its nodes could follow a change."""
+        """Record that this host was asked whether its nodes can apply `change`."""
         self._tried = [*self._tried, (now_ms, change)][-TRIED_MAX:]
 
     def news(
         self, told: CommonSettings | None, charter: Charter, node_id: NodeId, *, now_ms: int
     ) -> UserNews | None:
-        """The news for a node that was ``told`` other settings, or none; None if no user has changed."""
+        """Return the update for a node that last received the settings ``told``, or None if no user has
+        changed.
+
+        ``told`` is None if the node has not received any settings yet.
+        """
         users = _users_in(charter.common)
         before = set() if told is None else set(_users_in(told))
         changed = {each.name: each.value for each in users if each not in before}

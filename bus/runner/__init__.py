@@ -1,1 +1,1 @@
-"""Runs one host's core, with a clock, a disk and the processes of its nodes."""
+"""Drives a host's state machine with a real clock, a disk and the node processes."""

@@ -12,7 +12,7 @@ from pycluster.runtime import clock
 
 
 class HangLog:
-    """Appends a line to ``restarts.jsonl`` when a hung node is killed, is spared or resumes."""
+    """Appends a line to ``restarts.jsonl`` when a hung node is killed, is left running or resumes."""
 
     def __init__(self, directory: Path) -> None:
         self._file = HistoryFile(directory / RESTARTS_NAME)
@@ -23,7 +23,7 @@ class HangLog:
         self._append(node_id, charter, KILLED, unix_ms)
 
     def record_spared(self, lives: Iterable[NodeLife], charter: Charter) -> None:
-        """Record the nodes that were spared or have resumed since the previous call."""
+        """Record the hung nodes that were left running or have resumed since the previous call."""
         for life in lives:
             if life.is_spared and life.node_id not in self._spared:
                 self._spared[life.node_id] = life.run

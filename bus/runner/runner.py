@@ -1,4 +1,6 @@
-"""Runs one host's core: feeds it the time, saves its memory, ends hung processes, and publishes its view."""
+"""Drives a host's state machine: runs its timers, persists its state, kills hung nodes and publishes its
+view.
+"""
 
 import logging
 import signal
@@ -31,29 +33,29 @@ log = logging.getLogger(__name__)
 
 FIRST_WRITE_MS = 1_000
 FIRST_WRITE_LOOK_S = 0.002
-"""How long, and at which interval, a new owner's first write is looked for."""
+"""The timeout and the polling interval for detecting a new primary's first write."""
 
 SENDING_ON_S = 0.01
-"""How much later than the nodes concerned all others may hear that slots have moved, or of a hand-over."""
+"""After a slot migration or switchover, the maximum delay before uninvolved nodes get the new view."""
 
 SAVE_RETRY_MS = 1_000
-"""How long to wait before the state is written again after the disk refused it."""
+"""Delay before retrying a failed write of the state file."""
 
 DECISION_S = 5.0
-"""How long to wait for a change to count. It takes milliseconds unless voters are missing."""
+"""How long to wait for a change to be committed. It takes milliseconds unless voters are unavailable."""
 COULD_NOT_DECIDE = "the cluster could not decide"
 UNDECIDED = f"{COULD_NOT_DECIDE}: too few of its hosts are there, or the bus has just started"
 
 
 class HostRunner:
-    """Connects the core of one host with the clock, the disk and the host's processes.
+    """Connects a host's I/O-free state machine to the clock, the disk and the node processes.
 
     Args:
-        host: The core.
-        state_file: Where its memory goes.
-        node_timeout_ms: How long a process may show no sign of life.
-        give_errand: Passes on what is wanted of a run.
-        history: Gets a line for each change of owner.
+        host: The state machine.
+        state_file: Stores the persistent state.
+        node_timeout_ms: How long a node may go without a heartbeat.
+        give_errand: Delivers a directive to a node incarnation.
+        history: Receives one record for each change of primary.
     """
 
     def __init__(
@@ -67,9 +69,9 @@ class HostRunner:
     ) -> None:
         self.host = host
         self.send: Callable[[Envelope], None] = lambda _envelope: None
-        """Sends a message to another host; a host that is alone has nobody to send any to."""
+        """Sends a message to another host. The default discards it, for a single-host cluster."""
         self.lease: SharedLease | None = None
-        """Tells the nodes until when they may accept writes; None if no other host can decide anything."""
+        """Publishes the write lease to the nodes. None if no other host can change the cluster map."""
         self._state_file = state_file
         self._node_timeout_ms = node_timeout_ms
         self._give_errand = give_errand
@@ -92,7 +94,7 @@ class HostRunner:
         self._movers: frozenset[NodeId] = frozenset()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Feed the core, until cancelled."""
+        """Drive the state machine until cancelled."""
         async with trio.open_nursery() as tasks:
             tasks.start_soon(self._keep_time)
             tasks.start_soon(self._save)
@@ -105,7 +107,9 @@ class HostRunner:
 
     @contextmanager
     def events(self) -> Iterator[Host]:
-        """Put each input to the core into this context: what follows from it is done at the end."""
+        """Wrap every input to the state machine in this context. The resulting effects are executed on
+        exit.
+        """
         yield self.host
         self.host.handle_time(now_ms=clock.boottime_ms())
         if self.lease is not None:
@@ -119,17 +123,17 @@ class HostRunner:
         self._eventful = trio.Event()
 
     async def until(self, is_so: Callable[[], bool]) -> None:
-        """Return when this condition is true; it is checked after each event."""
+        """Wait until the predicate is true. It is checked after each event."""
         while not is_so():
             await self._eventful.wait()
 
     @property
     def undecided(self) -> str:
-        """Why a change has not come to count in time."""
+        """The error message for a change that was not committed in time."""
         return f"{COULD_NOT_DECIDE}: {self._disk_problem}" if self._disk_problem else UNDECIDED
 
     async def can_decide(self) -> bool:
-        """Whether this host is the coordinator. One that has just started waits until it can know."""
+        """Return whether this host is the coordinator, waiting up to `DECISION_S` for it to be elected."""
         with trio.move_on_after(DECISION_S):
             await self.until(lambda: self.host.leads)
         return self.host.leads
@@ -140,22 +144,24 @@ class HostRunner:
         self.newly_published = trio.Event()
 
     def may_hear(self, node_id: NodeId) -> bool:
-        """Whether a node may be sent the newest view.
+        """Return whether the latest view may be sent to a node now.
 
-        While clients wait to be sent to the next owner of their slots, only the two primaries may get it,
-        or the shard's nodes after a hand-over: every node that is told something takes processor time.
+        While paused clients wait to be redirected, only the involved nodes get the view: the two primaries
+        after a slot migration, or the shard's nodes after a switchover. Updating other nodes would compete
+        for CPU time.
         """
         return not self._movers or node_id in self._movers
 
     async def until_all_hear(self) -> None:
-        """Return when every node may be sent the newest view."""
+        """Wait until the latest view may be sent to every node."""
         await self.until(lambda: not self._movers)
 
     def _choose_first_to_hear(self, changed: Sequence[tuple[NodeRecord | None, NodeRecord]]) -> None:
         if movers := moved_between(changed):
             self._tasks.start_soon(self._send_on, movers, partial(self._have_sent_on, movers))
         elif movers := handed_over_in(changed, self.published.view):
-            # Another shard may hand over at the same moment. Nobody reports when the clients have arrived.
+            # Another shard may be switching over concurrently. Nodes do not report when their clients have
+            # been redirected, so rely on the timeout.
             movers |= self._movers
             self._tasks.start_soon(self._send_on, movers, lambda: False)
         elif changed and all(node.node_id in self._movers for _, node in changed):
@@ -168,7 +174,7 @@ class HostRunner:
         return all(each is None or each.export is None for each in data)
 
     async def _send_on(self, movers: frozenset[NodeId], is_over: Callable[[], bool]) -> None:
-        """Tell all nodes of a new owner, once the waiting clients know where to go."""
+        """Release the view to all nodes once the paused clients have been redirected."""
         with trio.move_on_after(SENDING_ON_S):
             await self.until(lambda: self._movers is not movers or is_over())
         if self._movers is movers:
@@ -178,7 +184,7 @@ class HostRunner:
                 pass
 
     def watch(self, run: Run, process: ProcessIdentity, page: LifePage | None = None) -> None:
-        """Watch a run's process until it ends, and tell the core about it."""
+        """Watch an incarnation's process and report its exit to the state machine."""
         if (known := self._processes.get(run)) is not None:
             if known.page is None:
                 known.page = page
@@ -202,7 +208,7 @@ class HostRunner:
             watched.close()
 
     async def _record(self, change: OwnerChange) -> None:
-        """Log a change of owner, with the time of the new owner's first write if that comes soon."""
+        """Record a change of primary in the history, with the time of its first write if one occurs soon."""
         counted_ms, unix_ms = clock.boottime_ms() - change.began_ms, clock.unix_ms()
         charter = self.host.charter
         end = self._ends.get(change.before.node_id) if change.before is not None else None
@@ -214,7 +220,7 @@ class HostRunner:
         try:
             first_write_ms = await self._first_write_ms(change)
         finally:
-            # Also if this bus ends meanwhile: for a new plain port it is restarted at once.
+            # Record it even if the bus exits meanwhile: adding a plain port restarts the bus immediately.
             self._history.append(
                 passage(
                     change,
@@ -229,8 +235,9 @@ class HostRunner:
             )
 
     async def _first_write_ms(self, change: OwnerChange) -> int | None:
-        """The time from the beginning of a change to the new owner's first write; None if none comes within a
-        second."""
+        """Return the time from the start of a change to the new primary's first write, or None if there is no
+        write within a second.
+        """
         watched = self._processes.get(change.run)
         begun = None if watched is None else watched.last_signs()
         end_ms = clock.boottime_ms() + FIRST_WRITE_MS
@@ -259,7 +266,7 @@ class HostRunner:
             log.warning("%s shows no sign of life, and its process is not known here", name)
             return
         log.warning("%s shows no sign of life: ending its process %d", name, watched.process.pid)
-        # Read before the kill, so that the hang is listed before the supervisor's restart.
+        # Read the time before the kill, so that the hang sorts before the supervisor's restart event.
         unix_ms = clock.unix_ms()
         was_killed, watched.is_hung = watched.is_hung, True
         watched.process.send_signal(signal.SIGKILL)
@@ -267,7 +274,7 @@ class HostRunner:
             self._hangs.record_kill(run.node_id, self.host.charter, unix_ms=unix_ms)
 
     def _name(self, run: Run) -> str:
-        """The name of a run's node for people, even if the node has left."""
+        """Return the display name of an incarnation's node, even if the node has left the cluster."""
         return self.host.charter.names.get(run.node_id, run.node_id[:8])
 
     async def _keep_time(self) -> None:
@@ -284,7 +291,7 @@ class HostRunner:
                 pass
 
     async def _save(self) -> None:
-        """Save what the core wants on disk, however long that takes."""
+        """Write the state machine's persistent state to disk, retrying indefinitely."""
         while True:
             await self._to_save.wait()
             self._to_save = trio.Event()
@@ -306,15 +313,15 @@ class HostRunner:
                 host.handle_saved(now_ms=clock.boottime_ms())
 
     async def _look_for_signs_of_life(self) -> None:
-        """Check for signs of life. A process that is not stopped is alive, and need not be woken up to prove
-        that."""
+        """Periodically check the nodes' liveness. The check is passive, so idle nodes are not woken up."""
         waited: Container[ShardId] = ()
         while True:
             await trio.sleep(self._node_timeout_ms / LOOKS_PER_TIMEOUT / 1_000)
             awake = {run.node_id for run, watched in self._processes.items() if watched.gets_on()}
             with self.events() as host:
                 host.look_at_nodes(awake, now_ms=clock.boottime_ms(), unix_ms=clock.unix_ms())
-                # A failover of normal length is over before anybody has to hear of it.
+                # Report only waits that span two checks, so that a normal failover is never shown as an
+                # outage.
                 waits = host.waits
                 self._waits = {shard_id: text for shard_id, text in waits.items() if shard_id in waited}
                 waited = waits.keys()
@@ -352,7 +359,9 @@ class HostRunner:
 
 
 def reason_of_change(change: OwnerChange, end: ProcessEnd | None, charter: Charter) -> str:
-    """Why a shard gets another owner; ``end`` is that of the old one's process, if it is known here."""
+    """Return the reason for a change of primary. ``end`` describes the old primary's exit, if known on this
+    host.
+    """
     if change.is_planned:
         return "handed over"
     if change.is_partitioned:

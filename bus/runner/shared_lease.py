@@ -1,4 +1,4 @@
-"""Shows a host's lease to its nodes, and explains to clients why there is none."""
+"""Publishes the host's lease to its nodes, along with the error message for clients once it expires."""
 
 from datetime import UTC, datetime
 
@@ -8,29 +8,31 @@ from pycluster.cluster.host import Host
 from pycluster.files.lease_page import LeasePage
 
 SHOWN_DIGITS = 8
-"""How many digits of a host's id people see."""
+"""The number of host id digits to display."""
 SETTLE_MS = 100
-"""After a new lease has begun, how long nodes may take to hear what was decided without their host."""
+"""How long a lease regained after expiry is withheld, so that nodes first learn of changes committed without
+this host.
+"""
 
 
 class SharedLease:
-    """Keeps the page in shared memory as the core wants it."""
+    """Keeps the shared-memory lease page in sync with the state machine."""
 
     def __init__(self, page: LeasePage) -> None:
         self._page = page
         self._until_ms: int | None = 0
         self._again_ms: int | None = None
-        """Since when there is a new lease that nodes do not know yet."""
+        """When the regained lease that is still withheld from the nodes was first seen."""
         self._deposed = Deposed()
         self._told: tuple[Charter, bool] | None = None
 
     @property
     def is_shown(self) -> bool:
-        """Whether nodes that look for the page find it."""
+        """Whether the lease file still exists, so that nodes can open it."""
         return self._page.path.exists()
 
     def update(self, host: Host, *, now_ms: int, unix_ms: int) -> None:
-        """Write what has changed; to be called before any message is sent that follows from it."""
+        """Write any changes to the page. Must be called before sending messages that depend on them."""
         until_ms = host.lease_until_ms
         has_deposed = self._deposed.are_any(host) and until_ms is not None
         if until_ms != self._until_ms and not has_deposed and self._may_tell(until_ms, now_ms):
@@ -43,7 +45,9 @@ class SharedLease:
             self._page.explain(isolation_text(host.charter, host.host_id, unix_ms if is_over else None))
 
     def _may_tell(self, until_ms: int | None, now_ms: int) -> bool:
-        """Whether nodes may know of a lease: others may have taken over from them since the last one."""
+        """Return whether the lease may be published. After an expiry, other nodes may have been promoted in
+        the meantime.
+        """
         if until_ms is None or until_ms <= now_ms or now_ms < self._page.until_ms:
             self._again_ms = None
             return True
@@ -53,12 +57,12 @@ class SharedLease:
 
 
 def isolation_text(charter: Charter, host_id: HostId, since_unix_ms: int | None) -> str:
-    """Explain why a host whose lease is over accepts no writes, and what would help.
+    """Return the error message for writes after the host's lease has expired, including how to recover.
 
     Args:
-        charter: Says who decides.
-        host_id: The host.
-        since_unix_ms: When the lease was seen to be over; None: it ends in this moment.
+        charter: The cluster map, which lists the voters.
+        host_id: This host's id.
+        since_unix_ms: When the expiry was detected, or None if it has not been detected yet.
     """
     if host_id not in charter.hosts_by_id:
         return "This host belongs to the cluster no more. To join again, delete its directory first"
@@ -80,6 +84,6 @@ def isolation_text(charter: Charter, host_id: HostId, since_unix_ms: int | None)
 
 
 def name_of(host: HostRecord) -> str:
-    """The name of a host for people: the beginning of its id, and its address."""
+    """Return a host's display name: its id prefix and its address."""
     place = f" at {host.bus_host}:{host.bus_port}" if host.bus_port else ""
     return f"{host.host_id[:SHOWN_DIGITS]}{place}"

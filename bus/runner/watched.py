@@ -1,4 +1,4 @@
-"""The processes that the bus watches: whether they live and work, and where their streams end."""
+"""Node processes watched by the bus: their liveness and their replication offsets."""
 
 from collections import deque
 
@@ -14,7 +14,7 @@ from pycluster.runtime.processes import ProcessIdentity
 
 @attrs.frozen
 class ProcessEnd:
-    """What is known of a run that has ended."""
+    """Details of an incarnation's exit."""
 
     run: Run
     signs: Signs | None
@@ -23,38 +23,39 @@ class ProcessEnd:
 
 @attrs.define
 class StreamPast:
-    """The offsets at which a process's stream ended lately, one for each check."""
+    """A process's recent replication offsets, sampled at each liveness check."""
 
     _looks: deque[tuple[int, int]] = attrs.field(factory=deque, init=False)
 
     def note(self, offset: int, *, now_ms: int) -> None:
-        """Note the present offset, and drop those that are too old to be asked for."""
+        """Record the current offset and drop samples that are too old to be needed."""
         self._looks.append((now_ms, offset))
         while len(self._looks) > 1 and now_ms - self._looks[1][0] >= COUNTS_WITHIN_MS:
             self._looks.popleft()
 
     @property
     def counted_offset(self) -> int:
-        """The offset ``COUNTS_WITHIN_MS`` ago, or at the last check before that."""
+        """The offset ``COUNTS_WITHIN_MS`` ago, or at the last check before then."""
         return self._looks[0][1] if self._looks else 0
 
 
 @attrs.define
 class WatchedProcess:
-    """A run's process, with its page if it has one."""
+    """An incarnation's process and its heartbeat page, if any."""
 
     process: ProcessIdentity
     page: LifePage | None = None
     is_hung: bool = False
-    """Whether it was killed because it showed no sign of life."""
+    """Whether the process was killed for being unresponsive."""
     _seen: Signs | None = attrs.field(default=None, init=False)
     _cpu_ticks: int = attrs.field(default=0, init=False)
     _past: StreamPast = attrs.field(factory=StreamPast, init=False)
 
     def gets_on(self) -> bool:
-        """Whether the process has worked since the last check, or sleeps because there is nothing to do.
+        """Return whether the process has made progress since the last check, or is idle.
 
-        A process in a slow command is busy, not dead, as long as it uses the processor or waits for the disk.
+        A process in a slow command counts as busy, not dead, as long as it uses CPU time or waits for disk
+        I/O.
         """
         if not self.process.is_running():
             return False
@@ -69,11 +70,11 @@ class WatchedProcess:
         return bool(self._seen.command) and is_busy
 
     def last_signs(self) -> Signs | None:
-        """The last signs of life of the process, also after its end, until :meth:`close`."""
+        """Return the latest heartbeat. It remains readable after the process exits, until :meth:`close`."""
         return None if self.page is None else self.page.read()
 
     def end_of(self, run: Run) -> RunEnd | None:
-        """Where the stream of the process ended; it has to have ended, and to have been this run's."""
+        """Return the final replication offset. The process must have exited and must belong to `run`."""
         signs = self.last_signs()
         if signs is None:
             return None
@@ -81,8 +82,8 @@ class WatchedProcess:
         return RunEnd(run=run, offset=signs.stream_end, counted_offset=self._past.counted_offset)
 
     def close(self) -> None:
-        """Release the page."""
+        """Release the heartbeat page."""
         if self.page is not None:
             self.page.close()
-            # Another task may still look for the owner's first write.
+            # Another task may still be polling for the primary's first write.
             self.page = None

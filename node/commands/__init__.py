@@ -1,1 +1,1 @@
-"""The handlers of the commands that the engine leaves to Python."""
+"""Handlers for the commands that the engine delegates to Python."""

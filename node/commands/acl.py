@@ -1,4 +1,4 @@
-"""``ACL LOAD`` and ``ACL SAVE``, which read and write the ACL file while the node serves."""
+"""``ACL LOAD`` and ``ACL SAVE``, which read and write the ACL file at runtime."""
 
 import logging
 from functools import partial
@@ -15,22 +15,22 @@ log = logging.getLogger(__name__)
 
 
 class AclFileCommands:
-    """Handlers of ``ACL LOAD`` and ``ACL SAVE``; without an ACL file the engine answers them itself."""
+    """Handlers for ``ACL LOAD`` and ``ACL SAVE``. If there is no ACL file, the engine replies itself."""
 
     def __init__(self, engine: AclEngine) -> None:
         self._engine = engine
         self._in_use = trio.Lock()
 
     def table(self) -> Table:
-        """The handlers by name."""
+        """Return the handlers by command name."""
         return {"ACL LOAD": self.load, "ACL SAVE": self.save}
 
     async def load(self, _call: Call) -> Answer:
-        """Load the users from the file; if a line is wrong, nothing changes."""
+        """Load the users from the file. If any line is invalid, nothing changes."""
         path = path_of(self._engine)
         async with self._in_use:
             try:
-                # In a thread, so that clients are served while the disk takes its time.
+                # Read in a thread, so that a slow disk does not block clients.
                 load(self._engine, path, await trio.to_thread.run_sync(read, path))
             except EngineError as exc:
                 log.warning("ACL LOAD: %s", exc)
@@ -40,7 +40,7 @@ class AclFileCommands:
         return OK
 
     async def save(self, _call: Call) -> Answer:
-        """Write all users to the file, atomically."""
+        """Write all users to the file atomically."""
         path = Path(path_of(self._engine))
         async with self._in_use:
             text = self._engine.users_text()

@@ -1,4 +1,4 @@
-"""Commands that administer a node's process; so far ``SHUTDOWN``."""
+"""Commands that administer the node process; currently only ``SHUTDOWN``."""
 
 import logging
 from typing import Protocol
@@ -13,35 +13,31 @@ _SHUTDOWN_WORDS = frozenset({"SAVE", "NOSAVE", "NOW", "FORCE", "ABORT"})
 
 
 class End(Protocol):
-    """What ends the node; see :class:`pycluster.node.process.ending.Ending`."""
+    """Controls the node's shutdown. See :class:`pycluster.node.process.ending.Ending`."""
 
     async def begin(self, request: EndRequest) -> bool:
-        """End the node; False if it continues."""
+        """Shut the node down. Return False if it keeps running."""
 
     def abort(self) -> bool:
-        """Cancel the end; False if there is nothing to be cancelled."""
+        """Abort the shutdown. Return False if none is in progress."""
 
 
 class AdminCommands:
-    """Handlers that act on the process.
-
-    Args:
-        end: The node's.
-    """
+    """Handlers that act on the node process."""
 
     def __init__(self, end: End) -> None:
         self._end = end
 
     def table(self) -> Table:
-        """The handlers by name."""
+        """Return the handlers by command name."""
         return {"SHUTDOWN": self.shutdown}
 
     async def shutdown(self, call: Call) -> Answer:
-        """``SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]``; on success the client only sees the connection
-        close.
+        """``SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]``. On success, the connection closes without a
+        reply.
 
-        Unless NOW is given, replicas have ``shutdown-timeout`` seconds to receive everything, and another
-        client may ABORT meanwhile. If keys cannot be saved, the node keeps running, unless FORCE is given.
+        Without NOW, replicas get ``shutdown-timeout`` seconds to catch up, during which another client may
+        ABORT. If the save fails, the node keeps running unless FORCE is given.
         """
         words = {argument.decode("utf-8", "replace").upper() for argument in call.arguments}
         contradictory = {"SAVE", "NOSAVE"} <= words or ("ABORT" in words and len(words) > 1)

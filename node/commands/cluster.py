@@ -1,5 +1,6 @@
-"""The ``CLUSTER`` subcommands that Python answers; the engine answers those about keys and slots of this
-node."""
+"""The ``CLUSTER`` subcommands handled in Python. The engine handles those about this node's keys and
+slots.
+"""
 
 from collections.abc import Callable, Mapping
 from typing import Protocol
@@ -16,10 +17,11 @@ from pycluster.node.commands.handling import Call, Handler, Table
 
 @attrs.frozen(kw_only=True)
 class Standing:
-    """What a node knows of its cluster, and whether it serves.
+    """A node's current knowledge of its cluster, and whether it is serving.
 
-    ``heard`` is False before the first topology: ``replies`` then shows the node alone. ``offsets`` are those
-    of the nodes of this shard, as far as this one knows them. ``has_left``: it is no member any more.
+    ``heard`` is False until the first topology arrives; until then ``replies`` shows only this node.
+    ``offsets`` returns the known replication offsets of this shard's nodes. ``has_left`` is True once the
+    node is no longer a member.
     """
 
     replies: ClusterReplies
@@ -31,16 +33,16 @@ class Standing:
 
 
 class HandOver(Protocol):
-    """Asks for another owner of the node's shard; see ``BusLink.hand_over``."""
+    """Requests a switchover in the node's shard. See ``BusLink.hand_over``."""
 
     async def __call__(self, *, to_me: bool, is_forced: bool = False) -> str:
-        """Returns an empty text, or why the old owner remains."""
+        """Return an error message, or an empty string on success."""
 
 
 class ClusterCommands:
-    """Handlers that answer from what the node knows at the time of each call.
+    """Handlers that reply from the node's current view of the cluster.
 
-    ``hand_over`` asks the bus to give this node's shard another owner.
+    ``hand_over`` requests a switchover in this node's shard from the bus.
     """
 
     def __init__(
@@ -52,7 +54,7 @@ class ClusterCommands:
         self._hand_over = hand_over
 
     def table(self) -> Table:
-        """The handlers by name."""
+        """Return the handlers by command name."""
         answered: dict[str, Handler] = {
             "SLOTS": self.slots,
             "SHARDS": self.shards,
@@ -109,14 +111,15 @@ class ClusterCommands:
         return self._replies.replicas(primary, call.local_address)
 
     def count_failure_reports(self, call: Call) -> Answer:
-        """``CLUSTER COUNT-FAILURE-REPORTS node-id``: at most one, as a single bus judges each node."""
+        """``CLUSTER COUNT-FAILURE-REPORTS node-id``: at most 1, because a single bus monitors each node."""
         return int(named(self._replies.view, call).is_failing)
 
     async def failover(self, call: Call) -> Answer:
-        """``CLUSTER FAILOVER [FORCE | TAKEOVER]``: this replica takes over from its primary.
+        """``CLUSTER FAILOVER [FORCE | TAKEOVER]``: promote this replica.
 
-        The answer comes when it has. With FORCE it also takes over if the primary is down and other replicas
-        may have more data. TAKEOVER means the same, as a single host decides.
+        The reply is sent once the promotion is complete. FORCE promotes it even if the primary is down and
+        other replicas may have more data. TAKEOVER is treated like FORCE, because a single coordinator
+        decides.
         """
         words = [word.upper() for word in call.arguments]
         if words not in ([], [b"FORCE"], [b"TAKEOVER"]):
@@ -136,7 +139,7 @@ class ClusterCommands:
 
 
 def named(view: ClusterView, call: Call) -> NodeRecord:
-    """The node that the command's first argument names; raises CommandError."""
+    """Return the node named by the command's first argument. Raises `CommandError` if it is unknown."""
     text = call.arguments[0].decode("utf-8", "replace")
     record = view.get(text.lower())
     if record is None:

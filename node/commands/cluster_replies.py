@@ -1,7 +1,7 @@
 """Renders a view for ``CLUSTER SLOTS``, ``SHARDS``, ``NODES`` and related commands. No I/O.
 
-Each :class:`ClusterReplies` belongs to one view and keeps what it has rendered: after a failure all clients
-ask for the slots at once, and get the same rendering.
+Each :class:`ClusterReplies` belongs to one view and caches its output, because all clients request the slot
+map at the same time after a failure.
 """
 
 from collections.abc import Callable, Mapping
@@ -15,7 +15,7 @@ from pycluster.cluster.view import ClusterView, Health, LinkState, NodeId, NodeR
 from pycluster.node.answers import Plain
 
 ADDRESSES_KEPT_MAX = 64
-"""For how many addresses of this node renderings are kept; a host has far fewer."""
+"""Maximum number of cached replies, which vary by local address. A host has far fewer addresses."""
 
 _HEALTH_WORDS = {
     Health.ONLINE: "online",
@@ -35,12 +35,12 @@ class LinkCounters:
 
 
 class ClusterReplies:
-    """Renders a view as one of its members shows it.
+    """Renders a view from the perspective of one node.
 
     Args:
-        view: The view; ``node_id`` is in it.
-        node_id: The member that answers.
-        endpoint_type: How it names nodes to clients.
+        view: The view, which must contain ``node_id``.
+        node_id: The replying node.
+        endpoint_type: How nodes are addressed in replies to clients.
     """
 
     def __init__(
@@ -53,42 +53,41 @@ class ClusterReplies:
 
     @property
     def me(self) -> NodeRecord:
-        """The member that answers."""
+        """The replying node's record."""
         return self._me
 
     def slots(self, local_address: str) -> Plain:
-        """``CLUSTER SLOTS``: for every range of slots its start, end, primary and the replicas that are up.
+        """``CLUSTER SLOTS``: the start, end, primary and live replicas of each slot range.
 
         Args:
-            local_address: The address that the client has connected to; it replaces wildcard hosts.
+            local_address: The address that the client connected to. It replaces wildcard hosts.
         """
         return self._once("slots", local_address, self._slots)
 
     def shards(self, local_address: str, offsets: Mapping[NodeId, int]) -> Plain:
-        """``CLUSTER SHARDS``: for every shard its slots and all its nodes, up or not; Valkey 9's fields.
+        """``CLUSTER SHARDS``: the slots and all nodes, live or not, of each shard. The fields match Valkey 9.
 
         Args:
-            local_address: As for :meth:`slots`.
-            offsets: How far nodes' data goes, in bytes of their shard's stream; 0 is shown for all others.
-                They never stand still, so this reply is rendered for every call.
+            local_address: See :meth:`slots`.
+            offsets: Replication offsets by node; missing nodes show 0. Offsets change constantly, so this
+                reply is not cached.
         """
         shard_ids = dict.fromkeys(node.shard_id for node in (*self.view.owners, *self.view.nodes))
         return [self._shard(self.view.shard(shard_id), local_address, offsets) for shard_id in shard_ids]
 
     def nodes(self, local_address: str) -> str:
-        """``CLUSTER NODES``: one line a node."""
+        """``CLUSTER NODES``: one line per node."""
         return str(self._once("nodes", local_address, self._nodes))
 
     def replicas(self, primary: NodeRecord, local_address: str) -> Plain:
-        """``CLUSTER REPLICAS``: the lines of one primary's replicas."""
+        """``CLUSTER REPLICAS``: one line per replica of `primary`."""
         return [self._line(replica, local_address) for replica in self.view.replicas_of(primary)]
 
     def links(self) -> Plain:
-        """``CLUSTER LINKS``: the members that can be reached.
+        """``CLUSTER LINKS``: the reachable nodes.
 
-        Nodes have no connections with each other: their buses carry all messages, in both directions. So, as
-        in Redis, there are two entries for each member that is connected to its bus, with the time since when
-        it is, and without buffers of this node.
+        Nodes have no cluster bus links to each other; the buses carry all messages. To match Redis, each node
+        that is connected to its bus gets two entries, with the time it connected and zero buffer sizes.
         """
         return [
             {
@@ -105,7 +104,7 @@ class ClusterReplies:
         ]
 
     def info(self, *, serving: bool, counters: LinkCounters) -> str:
-        """``CLUSTER INFO``; ``serving`` is whether this node answers for its slots."""
+        """``CLUSTER INFO``. ``serving`` is whether this node currently serves its slots."""
         slots = dict.fromkeys(Health, 0)
         nodes = dict(slots)
         owners = dict(slots)
@@ -170,24 +169,25 @@ class ClusterReplies:
             + (f",{node.announced.hostname}" if node.announced.hostname else ""),
             ",".join(flags),
             primary.node_id if node.role is Role.REPLICA and primary is not None else "-",
-            # Buses do not ping their own nodes, so this shows since when the node is there or away.
+            # A bus does not ping its nodes, so the ping and pong fields show when the node's state last
+            # changed.
             "0" if connected else str(node.changed_unix_ms),
             "0" if mine else str(node.changed_unix_ms),
             str(self._epoch(node)),
             "connected" if connected else "disconnected",
             *map(str, node.slots),
-            # As in Redis, each node shows the slots that are open there, and tools ask all nodes.
+            # As in Redis, a node shows only its own migrating and importing slots. Tools query every node.
             *(_open_slot(each) for each in node.open_slots if mine),
         )
         return " ".join(fields)
 
     def _epoch(self, node: NodeRecord) -> int:
-        """The node's epoch; a replica shows its primary's."""
+        """Return the node's config epoch. A replica reports its primary's."""
         primary = self.view.primary_of(node)
         return node.config_epoch if primary is None else primary.config_epoch
 
     def _slots_node(self, node: NodeRecord, local_address: str) -> Plain:
-        # The map at the end has what the endpoint does not say.
+        # The trailing metadata map holds the addresses that are not already in the endpoint.
         others: dict[str, Plain] = {}
         if self._endpoint_type is not EndpointType.IP:
             others["ip"] = _ip(node, local_address)

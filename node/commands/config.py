@@ -1,4 +1,4 @@
-"""``CONFIG REWRITE``, which keeps settings that were changed while the node serves."""
+"""``CONFIG REWRITE``, which persists settings that were changed at runtime."""
 
 import logging
 from collections.abc import Collection, Mapping
@@ -16,35 +16,36 @@ log = logging.getLogger(__name__)
 
 
 class ConfigEngine(Protocol):
-    """The part of the engine that knows the settings."""
+    """The subset of the engine API that exposes settings."""
 
     def config_get(self, pattern: str) -> dict[str, str]:
-        """As ``Engine.config_get``."""
+        """See ``Engine.config_get``."""
 
     def users_text(self) -> bytes:
-        """As ``Engine.users_text``."""
+        """See ``Engine.users_text``."""
 
     def replication(self) -> dict[str, Any]:
-        """As ``Engine.replication``."""
+        """See ``Engine.replication``."""
 
 
 class SettingsFile(Protocol):
-    """Keeps settings for the next start."""
+    """Persists settings across restarts."""
 
     def started(self, actual: Mapping[str, str]) -> None:
-        """Note the settings that the node has changed itself when it started to listen, such as
-        ``maxclients`` where few files may be open."""
+        """Record the settings that the node adjusted itself at startup, such as ``maxclients`` under a low
+        open-file limit.
+        """
 
     def keep(self, present: Mapping[str, str]) -> Collection[str]:
-        """Keep the settings that differ; returns their names. Raises ConfigFileError and OSError."""
+        """Save the changed settings and return their names. Raises `ConfigFileError` or `OSError`."""
 
 
 class ConfigCommands:
-    """Handlers about the configuration.
+    """Handlers for configuration commands.
 
     Args:
-        engine: The engine with the settings.
-        file: Keeps them; None if the node was started without a file.
+        engine: The engine that holds the settings.
+        file: Persists the settings. None if the node was started without a configuration file.
     """
 
     def __init__(self, engine: ConfigEngine, file: SettingsFile | None) -> None:
@@ -53,17 +54,17 @@ class ConfigCommands:
         self._writing = trio.Lock()
 
     def table(self) -> Table:
-        """The handlers by name."""
+        """Return the handlers by command name."""
         return {"CONFIG REWRITE": self.rewrite}
 
     async def rewrite(self, _call: Call) -> Answer:
-        """Keep changed settings for the next start."""
+        """Persist the changed settings for the next start."""
         if self._file is None:
             raise CommandError("ERR The server is running without a config file")
         async with self._writing:
             present = {**present_settings(self._engine), "replicaof": self._primary()}
             try:
-                # In a thread, so that clients are served while the disk takes its time.
+                # Write in a thread, so that a slow disk does not block clients.
                 kept = await trio.to_thread.run_sync(partial(self._file.keep, present))
             except (OSError, ConfigFileError) as exc:
                 log.error("CONFIG REWRITE failed: %s", exc)
@@ -73,6 +74,6 @@ class ConfigCommands:
         return OK
 
     def _primary(self) -> str:
-        """The address of the primary as ``replicaof`` takes it; empty if there is none."""
+        """Return the primary's address in ``replicaof`` format, or an empty string if there is none."""
         state = self._engine.replication()
         return f"{state['host']} {state['port']}" if state["role"] == "replica" and state["host"] else ""

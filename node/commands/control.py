@@ -1,4 +1,4 @@
-"""Answers the commands that the engine leaves to Python, from a table of handlers."""
+"""Dispatches the commands that the engine delegates to Python, using a table of handlers."""
 
 import logging
 from collections.abc import Awaitable
@@ -17,23 +17,23 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 WAITING_MAX = 1_000
-"""How many handlers may be waiting for something; further commands are answered with an error at once."""
+"""Maximum number of pending async handlers. Further such commands fail immediately."""
 
 
 class Replier(Protocol):
-    """The part of the engine that takes answers."""
+    """The subset of the engine API that accepts replies."""
 
     def reply(self, request_id: int, value: "ReplyValue") -> None:
-        """As ``Engine.reply``."""
+        """See ``Engine.reply``."""
 
 
 class Control:
-    """Dispatches control requests; handlers that have to wait continue in tasks of ``tasks``.
+    """Dispatches control requests. Async handlers run as tasks in ``tasks``.
 
     Args:
-        engine: Takes the answers.
-        table: The handlers.
-        tasks: Ends when the node does, and the waiting handlers with it.
+        engine: Receives the replies.
+        table: The handlers by command name.
+        tasks: A nursery that is cancelled, along with pending handlers, when the node shuts down.
     """
 
     def __init__(self, engine: Replier, table: Table, tasks: trio.Nursery) -> None:
@@ -42,11 +42,12 @@ class Control:
         self._tasks = tasks
         self._waiting_count = 0
         self._latest: dict[int, trio.Event] = {}
-        """For each client, the end of its last command; the next command of the same transaction waits for
-        it."""
+        """For each client, an event set when its latest command completes. The next command in the same
+        transaction waits for it.
+        """
 
     def handle(self, request: ControlRequest) -> None:
-        """Answer a request now, or start a task that does; never raises for what a client has sent."""
+        """Reply to a request now, or start a task that will. Never raises because of client input."""
         try:
             handler, call = self._look_up(request)
             answer = handler(call)
@@ -58,7 +59,7 @@ class Control:
             if not isawaitable(answer):
                 self._reply(request.id, to_reply(answer))
             elif refusal := self._refusal_to_wait(request):
-                # A coroutine that is never awaited would log a warning when it is collected.
+                # Close the coroutine to avoid a "never awaited" warning.
                 getattr(answer, "close", lambda: None)()
                 self._reply(request.id, Reply.error(refusal))
             else:
@@ -68,9 +69,10 @@ class Control:
                 self._tasks.start_soon(self._answer_later, request, answer, before, ended)
 
     def _refusal_to_wait(self, request: ControlRequest) -> str:
-        """Why a command whose answer takes time is refused; empty if it is not."""
+        """Return the error for an async command that must be rejected, or an empty string."""
         if request.is_from_script:
-            # All clients would wait for the script or transaction, and its command perhaps for them.
+            # A script or transaction blocks all clients, and the command might wait for those clients in
+            # turn.
             name = b" ".join(request.argv[:2]).decode("utf-8", "replace")
             return f"ERR {name} takes time, which a script can't wait for"
         return "ERR too many commands are waiting in this node" if self._waiting_count >= WAITING_MAX else ""
@@ -99,7 +101,7 @@ class Control:
                 del self._latest[request.client_id]
 
     def _look_up(self, request: ControlRequest) -> tuple[Handler, Call]:
-        """Find the handler of a request, and make its call; raises LookupError if there is none."""
+        """Return a request's handler and its `Call`. Raises `LookupError` if there is no handler."""
         argv = request.argv
         for words_count in (2, 1):
             name = b" ".join(argv[:words_count]).decode("utf-8", "replace")
@@ -122,7 +124,7 @@ class Control:
 
 
 def to_reply(answer: Answer) -> "ReplyValue | Silence":
-    """Convert an answer to what the engine takes; Silence stays as it is."""
+    """Convert a handler's result to an engine reply value. `Silence` is returned unchanged."""
     match answer:
         case Simple(text):
             return Reply.simple(text)

@@ -1,4 +1,4 @@
-"""The interface of the handlers for commands that the engine leaves to Python."""
+"""The interface of handlers for commands that the engine delegates to Python."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from typing import TypeAlias
@@ -10,9 +10,10 @@ from pycluster.node.answers import Answer
 
 @attrs.frozen(kw_only=True)
 class Call:
-    """A client's command: its arguments after the name (and subcommand), and the address that it has come to.
+    """A command invocation: the arguments after the name and any subcommand, and the local address it arrived
+    on.
 
-    The engine has checked the number of arguments.
+    The engine has already checked the arity.
     """
 
     arguments: tuple[bytes, ...] = ()
@@ -20,8 +21,9 @@ class Call:
 
 
 Handler: TypeAlias = Callable[[Call], Answer | Awaitable[Answer]]
-"""Answers a call, or returns an awaitable if it has to wait. If it raises CommandError, that is the
-answer."""
+"""Returns the reply to a call, or an awaitable if it must wait. A raised `CommandError` becomes an error
+reply.
+"""
 
 Table: TypeAlias = Mapping[str, Handler]
-"""Handlers by the command's name, in upper case; a subcommand's key is ``NAME SUBCOMMAND``."""
+"""Handlers by upper-case command name. The key of a subcommand is ``NAME SUBCOMMAND``."""

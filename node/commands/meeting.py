@@ -1,4 +1,4 @@
-"""``CLUSTER MEET``, which makes the whole host join another cluster, through its supervisor."""
+"""``CLUSTER MEET``, which has the supervisor join this entire host to another cluster."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -9,21 +9,23 @@ from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.supervisor_request import RefusedError, ask
 
 BUS_PORT_ABOVE = 10_000
-"""A node's bus port is this much above its port, unless something else is given."""
+"""The default offset from a node's client port to its bus port."""
 
 
 class Meeting:
-    """Handles the command by a request to the supervisor, over the socket in the cluster's directory."""
+    """Handles ``CLUSTER MEET`` by sending a request to the supervisor's socket in the cluster directory."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
 
     def table(self) -> Table:
-        """The handler by its name."""
+        """Return the handlers by command name."""
         return {"CLUSTER MEET": self.meet}
 
     async def meet(self, call: Call) -> Answer:
-        """``CLUSTER MEET ip port [cluster-bus-port]``: answered when this node is part of that cluster."""
+        """``CLUSTER MEET ip port [cluster-bus-port]``. The reply is sent once this node has joined that
+        cluster.
+        """
         host, port, *rest = (argument.decode("utf-8", "replace") for argument in call.arguments)
         if len(rest) > 1:
             raise CommandError("ERR wrong number of arguments for 'cluster|meet' command")
@@ -41,7 +43,7 @@ class Meeting:
 
 
 async def ask_supervisor(directory: Path, request: Mapping[str, object]) -> str:
-    """Send a request to the supervisor of a cluster; returns an empty text, or why nothing was done."""
+    """Send a request to the cluster's supervisor. Return an error message, or an empty string on success."""
     try:
         await ask(directory, request)
     except RefusedError as exc:

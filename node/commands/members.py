@@ -1,4 +1,4 @@
-"""The ``CLUSTER`` subcommands that change which nodes belong to the cluster, and to which shard."""
+"""The ``CLUSTER`` subcommands that change cluster and shard membership."""
 
 import logging
 import re
@@ -18,29 +18,31 @@ log = logging.getLogger(__name__)
 
 
 class Membership(Protocol):
-    """Requests to the bus; see ``BusLink``. Each returns an empty text, or why nothing has changed."""
+    """Membership requests to the bus (see ``BusLink``). Each returns an error message, or an empty string on
+    success.
+    """
 
     async def move(self, shard_id: ShardId) -> str:
-        """Move this node, a replica, to another shard."""
+        """Move this replica to another shard."""
 
     async def begin_shard(self, shard_id: ShardId) -> str:
-        """Make this node, a replica, the primary of a new shard without slots."""
+        """Make this replica the primary of a new shard without slots."""
 
     async def give_shard_up(self, shard_id: ShardId) -> str:
-        """Make this node, a primary without data, a replica in another shard."""
+        """Make this empty primary a replica in another shard."""
 
     async def forget(self, node_id: NodeId) -> str:
         """Remove a node from the cluster."""
 
 
 class MemberCommands:
-    """Handlers that change the membership of this node and others.
+    """Handlers that change the membership of this node or other nodes.
 
     Args:
-        standing: Returns what the node knows of its cluster.
-        keys_count: Returns how many keys it has.
+        standing: Returns the node's current cluster state.
+        keys_count: Returns the node's number of keys.
         membership: Sends requests to the bus.
-        end: Ends the node with all its data, when it is no member any more.
+        end: Shuts the node down and discards its data, once it is no longer a member.
     """
 
     def __init__(
@@ -57,13 +59,13 @@ class MemberCommands:
         self._has_been_reset = trio.Event()
 
     async def run(self) -> None:
-        """Wait until the node has been reset and end it; until cancelled."""
+        """Wait for ``CLUSTER RESET``, then shut the node down."""
         await self._has_been_reset.wait()
         if problem := await self._end():
             log.warning("this node has left its cluster, and goes on: %s", problem)
 
     def table(self) -> Table:
-        """The handlers by name."""
+        """Return the handlers by command name."""
         return {
             "CLUSTER BUMPEPOCH": self.bump_epoch,
             "CLUSTER FORGET": self.forget,
@@ -74,7 +76,7 @@ class MemberCommands:
         }
 
     async def replicate(self, call: Call) -> Answer:
-        """``CLUSTER REPLICATE <node-id | NO ONE>``: this node replicates a primary, or none."""
+        """``CLUSTER REPLICATE <node-id | NO ONE>``: replicate the given primary, or stop replicating."""
         me = self._standing().replies.me
         if len(call.arguments) > 1:
             if [word.upper() for word in call.arguments] != [b"NO", b"ONE"]:
@@ -97,7 +99,7 @@ class MemberCommands:
         return await self._membership.begin_shard(clock.new_node_id())
 
     async def forget(self, call: Call) -> Answer:
-        """``CLUSTER FORGET node-id``: a node without slots leaves. All members know that at once."""
+        """``CLUSTER FORGET node-id``: remove a node without slots. This takes effect on all nodes at once."""
         node_id = call.arguments[0].decode("utf-8", "replace")
         replies = self._standing().replies
         primary = replies.view.primary_of(replies.me)
@@ -110,7 +112,7 @@ class MemberCommands:
         return _done(await self._membership.forget(node_id))
 
     async def reset(self, call: Call) -> Answer:
-        """``CLUSTER RESET [HARD | SOFT]``: this node leaves the cluster, and its process ends."""
+        """``CLUSTER RESET [HARD | SOFT]``: leave the cluster and exit."""
         if [word.upper() for word in call.arguments] not in ([], [b"HARD"], [b"SOFT"]):
             raise CommandError("ERR syntax error")
         standing = self._standing()
@@ -123,7 +125,7 @@ class MemberCommands:
         return OK
 
     def set_config_epoch(self, call: Call) -> Answer:
-        """``CLUSTER SET-CONFIG-EPOCH``: always refused, as a node gets its epoch from the charter."""
+        """``CLUSTER SET-CONFIG-EPOCH``: always rejected, because epochs come from the cluster map."""
         epoch = read_integer(call.arguments[0])
         if epoch is None:
             raise CommandError("ERR value is not an integer or out of range")
@@ -136,14 +138,15 @@ class MemberCommands:
         raise CommandError("ERR Node config epoch is already non-zero")
 
     def bump_epoch(self, _call: Call) -> Answer:
-        """``CLUSTER BUMPEPOCH``: changes nothing, as each change of owner has an epoch of its own."""
+        """``CLUSTER BUMPEPOCH``: a no-op, because every change of primary already gets a unique epoch."""
         replies = self._standing().replies
         primary = replies.view.primary_of(replies.me)
         return Simple(f"STILL {0 if primary is None else primary.config_epoch}")
 
     def save_config(self, _call: Call) -> Answer:
-        """``CLUSTER SAVECONFIG``: nothing to do, as the bus saves every change before any node hears of
-        it."""
+        """``CLUSTER SAVECONFIG``: a no-op, because the bus persists every change before publishing it to
+        nodes.
+        """
         return OK
 
 

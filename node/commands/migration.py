@@ -1,7 +1,7 @@
-"""``CLUSTER MIGRATESLOTS`` and its relatives, which move slots with their data while clients use them.
+"""``CLUSTER MIGRATESLOTS`` and related commands, for live migration of slots and their data.
 
-The command is answered when the migration has begun; GETSLOTMIGRATIONS says how far it is. As in Valkey, the
-sending node knows its migrations, and forgets them when it ends.
+The reply is sent once the migration has started, and GETSLOTMIGRATIONS reports the progress. As in Valkey,
+the source node tracks its migrations in memory and loses the list when it exits.
 """
 
 from collections import deque
@@ -21,7 +21,7 @@ from pycluster.node.commands.slot_arguments import read_migrations
 from pycluster.runtime import clock
 
 JOBS_MAX = 1_000
-"""How many migrations are remembered, and may be under way."""
+"""Maximum number of tracked migrations, whether running or finished."""
 
 TransferSlots = Callable[[tuple[Transfer, ...], Callable[[TransferProgress], None]], Awaitable[str]]
 """See ``BusLink.transfer_slots``."""
@@ -29,7 +29,9 @@ TransferSlots = Callable[[tuple[Transfer, ...], Callable[[TransferProgress], Non
 
 @attrs.define(kw_only=True, eq=False)
 class Job:
-    """One migration; ``state`` is Valkey's word for it, ``message`` why it has failed."""
+    """One slot migration. ``state`` uses Valkey's state names, and ``message`` holds the error if it
+    failed.
+    """
 
     name: str
     slots: tuple[SlotRange, ...]
@@ -44,16 +46,16 @@ class Job:
 
     @property
     def is_over(self) -> bool:
-        """Whether it has ended, with or without success."""
+        """Whether the migration has succeeded, failed or been cancelled."""
         return self.state in ("success", "failed", "cancelled")
 
     def change(self, state: str, message: str = "") -> None:
-        """Change its state."""
+        """Set the state and, if it changed, the update time."""
         if (state, message) != (self.state, self.message):
             self.state, self.message, self.updated_s = state, message, clock.unix_ms() // 1_000
 
     def shown(self) -> dict[str, str | int]:
-        """Its entry in the reply of GETSLOTMIGRATIONS."""
+        """Return this job's entry in the GETSLOTMIGRATIONS reply."""
         return {
             "name": self.name,
             "operation": "EXPORT",
@@ -71,7 +73,7 @@ class Job:
 
 
 class MigrationCommands:
-    """Handles the commands, and carries out the migrations while :meth:`run` runs."""
+    """Handles the slot migration commands, and runs the migrations while :meth:`run` is running."""
 
     def __init__(self, standing: Callable[[], Standing], transfer: TransferSlots) -> None:
         self._standing = standing
@@ -80,7 +82,7 @@ class MigrationCommands:
         self._tasks: trio.Nursery | None = None
 
     def table(self) -> Table:
-        """The handlers by name."""
+        """Return the handlers by command name."""
         return {
             "CLUSTER MIGRATESLOTS": self.migrate_slots,
             "CLUSTER GETSLOTMIGRATIONS": self.migrations,
@@ -88,7 +90,7 @@ class MigrationCommands:
         }
 
     async def run(self) -> None:
-        """Carry out migrations, until cancelled."""
+        """Run migrations until cancelled."""
         async with trio.open_nursery() as self._tasks:
             await trio.sleep_forever()
 
@@ -128,7 +130,7 @@ class MigrationCommands:
         return OK
 
     def migrations(self, _call: Call) -> Answer:
-        """``CLUSTER GETSLOTMIGRATIONS``, the newest migration first."""
+        """``CLUSTER GETSLOTMIGRATIONS``: list migrations, newest first."""
         return [job.shown() for job in self._jobs]
 
     def cancel(self, _call: Call) -> Answer:
@@ -152,6 +154,6 @@ class MigrationCommands:
             job.change("failed" if problem else "success", problem)
 
     def _forget_old(self, room: int) -> None:
-        """Forget the oldest migrations that have ended, until there is room for new ones."""
+        """Drop the oldest finished migrations until `room` new ones fit."""
         while self._jobs and self._jobs[-1].is_over and len(self._jobs) + room > JOBS_MAX:
             self._jobs.pop()

@@ -1,4 +1,4 @@
-"""``REPLICAOF``, its old name ``SLAVEOF``, and ``FAILOVER``."""
+"""``REPLICAOF``, its legacy alias ``SLAVEOF``, and ``FAILOVER``."""
 
 import re
 
@@ -14,18 +14,18 @@ _NUMBER = re.compile(rb"-?(0|[1-9][0-9]{0,18})")
 
 
 class ReplicationCommands:
-    """Handlers about the link with the primary; in a cluster, it cannot be changed by hand."""
+    """Handlers that control the replication link. In a cluster, they reject manual changes."""
 
     def __init__(self, link: PrimaryLink | None, failover: Failover | None = None) -> None:
         self._link = link
         self._failover = failover
 
     def table(self) -> Table:
-        """The handlers by name."""
+        """Return the handlers by command name."""
         return {"REPLICAOF": self.replicaof, "SLAVEOF": self.replicaof, "FAILOVER": self.failover}
 
     def replicaof(self, call: Call) -> Answer:
-        """``REPLICAOF host port | NO ONE``: answered at once, whether that server is there or not."""
+        """``REPLICAOF host port | NO ONE``. Replies immediately, whether or not the primary is reachable."""
         if self._link is None:
             raise CommandError("ERR REPLICAOF not allowed in cluster mode.")
         if self._failover is not None and self._failover.is_running:
@@ -40,7 +40,9 @@ class ReplicationCommands:
         return OK
 
     def failover(self, call: Call) -> Answer:
-        """``FAILOVER [TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]``: answered when it has begun."""
+        """``FAILOVER [TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]``. Replies once the failover has
+        started.
+        """
         if self._failover is None:
             raise CommandError("ERR FAILOVER not allowed in cluster mode.")
         if [word.lower() for word in call.arguments] == [b"abort"]:
@@ -51,7 +53,7 @@ class ReplicationCommands:
 
 
 def parse_address(call: Call) -> PrimaryAddress | None:
-    """Read the address for REPLICAOF; None for ``NO ONE``. Raises CommandError."""
+    """Parse the REPLICAOF address, or return None for ``NO ONE``. Raises `CommandError` if it is invalid."""
     host, port = call.arguments
     if (host.lower(), port.lower()) == (b"no", b"one"):
         return None

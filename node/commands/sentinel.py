@@ -1,8 +1,8 @@
-"""``SENTINEL`` behind a plain port, for programs whose configuration names sentinels.
+"""``SENTINEL`` emulation on a plain port, for applications that are configured to use Sentinel.
 
-Every name of a master means the plain port, at the address that the client has asked at. That is the same
-before and after a failover, so an answer from before is right, too. A client that a relay has brought is told
-the address that the relay has come to, on the owner's host.
+Every master name resolves to the plain port, at the address that the client connected to. That address does
+not change on failover, so a cached reply stays valid. A relayed client gets the address that the relay
+connected to, on the primary's host.
 """
 
 from collections.abc import Callable
@@ -24,25 +24,27 @@ _UNSEEN = {
     "last-ok-ping-reply": "0",
     "last-ping-reply": "0",
 }
-"""What Sentinel says of its own connections. Here the buses watch nodes, and nothing is ever pending."""
+"""Sentinel's statistics about its own monitoring links. They are constant, because the buses monitor the
+nodes.
+"""
 
 
 class Settings(Protocol):
-    """The part of the engine that knows the settings."""
+    """The subset of the engine API that exposes settings."""
 
     def config_get(self, pattern: str) -> dict[str, str]:
-        """As ``Engine.config_get``."""
+        """See ``Engine.config_get``."""
 
 
 class SentinelCommands:
-    """Handlers that answer from what the node knows at the time of each call."""
+    """Handlers that reply from the node's current view of the cluster."""
 
     def __init__(self, standing: Callable[[], Standing], settings: Settings) -> None:
         self._standing = standing
         self._settings = settings
 
     def table(self) -> Table:
-        """The handlers by name."""
+        """Return the handlers by command name."""
         return {
             "SENTINEL MASTERS": self.masters,
             "SENTINEL PRIMARIES": self.masters,
@@ -58,7 +60,7 @@ class SentinelCommands:
         }
 
     def masters(self, call: Call) -> Answer:
-        """``SENTINEL MASTERS``: the primary, once for each name of the setting."""
+        """``SENTINEL MASTERS``: the primary, once for each configured master name."""
         return [self._primary(name, call) for name in master_names(self._settings)]
 
     def master(self, call: Call) -> Answer:
@@ -75,14 +77,14 @@ class SentinelCommands:
         return [_address(me, me, call), str(me.plain_port)]
 
     def replicas(self, call: Call) -> Answer:
-        """``SENTINEL REPLICAS name``: the nodes that only follow, each at the port of its own."""
+        """``SENTINEL REPLICAS name``: the replicas, each with its own node port."""
         me, standing = self._me, self._standing()
         offsets = standing.offsets()
         replicas = [node for node in standing.replies.view.shard(me.shard_id) if not _leads(node)]
         return [self._replica(node, call, offsets.get(node.node_id, 0)) for node in replicas]
 
     def sentinels(self, call: Call) -> Answer:
-        """``SENTINEL SENTINELS name``: the plain port of each other host that has a copy."""
+        """``SENTINEL SENTINELS name``: the plain port of every other host that has a node of this shard."""
         me = self._me
         return [
             {
@@ -101,7 +103,9 @@ class SentinelCommands:
         ]
 
     def check_quorum(self, _call: Call) -> Answer:
-        """``SENTINEL CKQUORUM name``: the engine has refused it if this host cannot reach most voters."""
+        """``SENTINEL CKQUORUM name``. The engine rejects it earlier if this host cannot reach a majority of
+        voters.
+        """
         usable = 1 + sum(node.health is Health.ONLINE for node in _on_other_hosts(self._view, self._me))
         return Simple(f"OK {usable} usable Sentinels. Quorum and failover authorization can be reached")
 
@@ -130,7 +134,7 @@ class SentinelCommands:
         }
 
     def _replica(self, node: NodeRecord, call: Call, offset: int) -> Plain:
-        # One that has just started is empty, and clients that read there would miss every key.
+        # Report only in-sync replicas as ready: a new replica is empty, so every read from it would miss.
         me, is_linked = self._me, node.health is Health.ONLINE and node.counts
         ip, port = _address(node, me, call), str(shown_port(node))
         return {
@@ -159,7 +163,7 @@ class SentinelCommands:
 
     @property
     def _me(self) -> NodeRecord:
-        """This node; raises CommandError while it does not know its shard."""
+        """This node's record. Raises `CommandError` while its shard is unknown."""
         standing = self._standing()
         if not standing.heard or standing.has_left:
             raise CommandError(f"CLUSTERDOWN {NOT_HEARD}")
@@ -172,18 +176,20 @@ class SentinelCommands:
 
 
 def master_names(settings: Settings) -> list[str]:
-    """The names under which programs look for the primary."""
+    """Return the master names under which applications look up the primary."""
     return words_of(settings.config_get(NAMES_SETTING)[NAMES_SETTING])
 
 
 def known_address(node: NodeRecord) -> str:
-    """The address of a node for whoever asks; empty if only the one that a client has used is known."""
+    """Return an address of `node` that is valid for every client, or an empty string if none is known."""
     return shown_ip(node) or ("" if node.bus_host in WILDCARD_HOSTS else node.bus_host)
 
 
 def _address(node: NodeRecord, me: NodeRecord, call: Call) -> str:
-    """The address of a node for this client: on this host, the one that it has come to."""
-    # A Unix socket has no address, and its client is on this host.
+    """Return a node's address for this client. For a local node, this is the address that the client
+    connected to.
+    """
+    # A Unix socket connection has no IP address, but its client is on this host.
     here = call.local_address or shown_ip(me) or ("::1" if me.host == "::" else "127.0.0.1")
     if _host(node) == _host(me):
         return node.announced.ip or here
@@ -195,8 +201,8 @@ def _host(node: NodeRecord) -> tuple[str, int]:
 
 
 def _on_other_hosts(view: ClusterView, me: NodeRecord) -> list[NodeRecord]:
-    """One node of the shard for each other host that has any."""
-    # The last one counts, so a host is down if all of its nodes are.
+    """Return one node of the shard from each other host that has any."""
+    # Online nodes sort last and win, so a host is reported down only if all of its nodes are.
     nodes = sorted(view.shard(me.shard_id), key=lambda node: node.health is Health.ONLINE)
     return [node for host, node in {_host(node): node for node in nodes}.items() if host != _host(me)]
 
@@ -206,7 +212,7 @@ def _leads(node: NodeRecord) -> bool:
 
 
 def _flags(node: NodeRecord, role: str, *, is_ready: bool = True) -> str:
-    """The flags as Sentinel writes them; clients pass over those that are down."""
+    """Return the flags in Sentinel's format. Clients skip nodes that are flagged as down."""
     match node.health:
         case Health.ONLINE if is_ready:
             return role

@@ -1,6 +1,6 @@
-"""Lets the owner behind a plain port follow another server until it has taken over all of its data.
+"""Lets the primary behind a plain port import another server's data by temporarily replicating from it.
 
-Meanwhile its clients can read, as from any replica, and its own replicas follow it as always.
+During the import, clients can read as from any replica, and the node's own replicas keep replicating from it.
 """
 
 from typing import Protocol
@@ -12,20 +12,22 @@ from pycluster.node.replication.replication import PrimaryAddress
 
 
 class Link(Protocol):
-    """The node's link with its primary; see ``PrimaryLink``."""
+    """The node's replication link. See ``PrimaryLink``."""
 
     def follow(self, primary: PrimaryAddress) -> None:
-        """Follow this primary."""
+        """Replicate from `primary`."""
 
     def lead(self) -> None:
-        """Follow no primary."""
+        """Stop replicating and act as a primary."""
 
     def stand_by(self) -> None:
-        """Follow no primary yet."""
+        """Stop replicating and wait until a primary is known."""
 
 
 class OwnersLink:
-    """The link as the charter wants it. While the charter wants none, the owner may follow another server."""
+    """Sets the replication link according to the cluster map, but lets a primary import from an external
+    server.
+    """
 
     def __init__(self, link: Link) -> None:
         self._link = link
@@ -33,27 +35,27 @@ class OwnersLink:
         self._source: PrimaryAddress | None = None
 
     def lead(self) -> None:
-        """The node owns the data."""
+        """Act as the shard's primary. An import in progress continues."""
         self._is_owner = True
         if self._source is None:
             self._link.lead()
 
     def follow(self, primary: PrimaryAddress) -> None:
-        """Another node owns the data, which ends a take-over that has begun here."""
+        """Replicate from the shard's primary, cancelling any import in progress."""
         self._is_owner, self._source = False, None
         self._link.follow(primary)
 
     def stand_by(self) -> None:
-        """The owner is not known yet."""
+        """Wait until the shard's primary is known."""
         self._is_owner, self._source = False, None
         self._link.stand_by()
 
     def table(self) -> Table:
-        """The handler by its names."""
+        """Return the handlers by command name."""
         return {"REPLICAOF": self.replicaof, "SLAVEOF": self.replicaof}
 
     def replicaof(self, call: Call) -> Answer:
-        """``REPLICAOF host port`` begins to take over a server's data, ``REPLICAOF NO ONE`` ends that."""
+        """``REPLICAOF host port`` starts importing a server's data, and ``REPLICAOF NO ONE`` stops it."""
         if not self._is_owner:
             raise CommandError("ERR REPLICAOF not allowed in cluster mode.")
         self._source = parse_address(call)

@@ -1,4 +1,4 @@
-"""Reads slots and nodes from the arguments of ``CLUSTER`` commands; errors have Valkey's texts."""
+"""Parses slots and nodes from ``CLUSTER`` command arguments. Error messages match Valkey's."""
 
 import re
 from collections.abc import Iterable, Sequence
@@ -9,18 +9,18 @@ from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress
 from pycluster.cluster.view import ClusterView, NodeRecord, Role
 from pycluster.node.answers import CommandError
 
-# Redis accepts fewer forms than int(): "+1", "01" and "1 " are no integers.
+# Redis is stricter than `int`: it rejects "+1", "01" and "1 ".
 _INTEGER = re.compile(rb"-?[1-9][0-9]{0,18}|0")
 
 
 def read_integer(argument: bytes) -> int | None:
-    """An integer of at most 64 bits; None if the argument is not one."""
+    """Parse a signed 64-bit integer, or return None if the argument is not one."""
     number = int(argument) if _INTEGER.fullmatch(argument) else None
     return number if number is not None and -(2**63) <= number < 2**63 else None
 
 
 def read_slot(argument: bytes) -> int:
-    """A slot's number; raises CommandError."""
+    """Parse a slot number. Raises `CommandError` if it is invalid."""
     slot = read_integer(argument)
     if slot is None or not 0 <= slot < SLOT_COUNT:
         raise CommandError("ERR Invalid or out of range slot")
@@ -30,7 +30,7 @@ def read_slot(argument: bytes) -> int:
 def read_range(
     first: bytes, last: bytes, *, complaint: str = "start slot number {} is greater than end slot number {}"
 ) -> range:
-    """The slots of a range; raises CommandError, with ``complaint`` if the range is empty."""
+    """Parse a slot range. Raises `CommandError`, with the ``complaint`` template if the range is reversed."""
     start, end = read_slot(first), read_slot(last)
     if start > end:
         raise CommandError(f"ERR {complaint.format(start, end)}")
@@ -38,7 +38,10 @@ def read_range(
 
 
 def slots_to_change(view: ClusterView, wanted: Iterable[int], *, are_owned: bool) -> tuple[SlotRange, ...]:
-    """The slots that a command names. All must have an owner, or all must have none; raises CommandError."""
+    """Validate and compress the slots that a command names.
+
+    Raises `CommandError` unless all are assigned (if `are_owned`) or all are unassigned.
+    """
     owned = {slot for owner in view.owners for slots in owner.slots for slot in slots}
     named: set[int] = set()
     for slot in wanted:
@@ -51,7 +54,9 @@ def slots_to_change(view: ClusterView, wanted: Iterable[int], *, are_owned: bool
 
 
 def primary_named(view: ClusterView, argument: bytes, *, unknown: str) -> NodeRecord:
-    """The primary of this id. Raises CommandError; its text for an unknown id begins with ``unknown``."""
+    """Return the primary with this node id. Raises `CommandError`, prefixed with ``unknown`` for an unknown
+    id.
+    """
     text = argument.decode("utf-8", "replace")
     record = view.get(text)
     if record is None:
@@ -63,14 +68,16 @@ def primary_named(view: ClusterView, argument: bytes, *, unknown: str) -> NodeRe
 
 @attrs.frozen
 class Migration:
-    """Slots that CLUSTER MIGRATESLOTS is to move, and the node that gets them."""
+    """The slots and the target node of one CLUSTER MIGRATESLOTS clause."""
 
     slots: tuple[SlotRange, ...]
     target: NodeRecord
 
 
 def read_migrations(arguments: Sequence[bytes], view: ClusterView, me: NodeRecord) -> list[Migration]:
-    """``SLOTSRANGE first last [first last ...] NODE node-id``, once or several times; raises CommandError."""
+    """Parse one or more ``SLOTSRANGE first last [first last ...] NODE
+    node-id`` clauses. Raises `CommandError`.
+    """
     migrations: list[Migration] = []
     rest = list(arguments)
     taken: set[int] = set()
@@ -91,7 +98,7 @@ def read_migrations(arguments: Sequence[bytes], view: ClusterView, me: NodeRecor
 
 
 def _take_ranges(rest: list[bytes], view: ClusterView) -> list[range]:
-    """Take the ranges at the front of the arguments, whose slots must have one owner."""
+    """Consume the leading slot ranges from `rest`. All of their slots must belong to one primary."""
     owners = {slot: owner for owner in view.owners for slots in owner.slots for slot in slots}
     ranges: list[range] = []
     while rest and read_integer(rest[0]) is not None:

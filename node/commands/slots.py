@@ -1,6 +1,7 @@
-"""The ``CLUSTER`` subcommands by which tools assign slots, and move their keys one by one.
+"""The ``CLUSTER`` subcommands that tools use to assign slots and migrate them key by key.
 
-Nothing changes in this node alone: the bus changes the charter, and the answer comes when the change counts.
+None of them changes only local state. The bus changes the cluster map, and the reply is sent once that is
+committed.
 """
 
 import math
@@ -32,21 +33,21 @@ SETSLOT_MS = 2_000
 
 
 class SlotKeys(Protocol):
-    """The part of the engine that knows which slots hold keys."""
+    """The subset of the engine API that counts keys."""
 
     def count_keys_in_slot(self, slot: int) -> int:
-        """As ``Engine.count_keys_in_slot``."""
+        """See ``Engine.count_keys_in_slot``."""
 
     def dbsize(self) -> int:
-        """As ``Engine.dbsize``."""
+        """See ``Engine.dbsize``."""
 
 
 AskForSlots: TypeAlias = Callable[[Callable[[int], ChangeSlots]], Awaitable[str]]
-"""Changes the charter; see ``BusLink.change_slots``. This node knows of the change when it returns."""
+"""Changes the cluster map (see ``BusLink.change_slots``). Returns after this node has applied the change."""
 
 
 class SlotCommands:
-    """Handlers that change slots, with what the node knows at the time of each call."""
+    """Handlers that change slot assignments, based on the node's current view."""
 
     def __init__(self, standing: Callable[[], Standing], keys: SlotKeys, ask: AskForSlots) -> None:
         self._standing = standing
@@ -54,7 +55,7 @@ class SlotCommands:
         self._ask = ask
 
     def table(self) -> Table:
-        """The handlers by name."""
+        """Return the handlers by command name."""
         return {
             "CLUSTER ADDSLOTS": self.add_slots,
             "CLUSTER ADDSLOTSRANGE": self.add_slots_range,
@@ -111,16 +112,17 @@ class SlotCommands:
         return await _within(_timeout_ms(rest[1:]), partial(self._change, open=[opened]))
 
     async def _give(self, slot: int, target: NodeRecord) -> str:
-        """Assign a slot to a node that has received its keys, or for which there are none."""
+        """Assign a slot to `target`, which has already received all of its keys, if there were any."""
         slots = (SlotRange(slot, slot),)
         me, owner = self._me, self._view.owner_of(slot)
         if owner is not None and owner.node_id == target.node_id:
             if not _is_open(owner, slot):
-                # Tools send the same command to one node after the other.
+                # Already assigned: tools send the same command to each node in turn.
                 return ""
             return await self._change(close=[CloseSlots(shard_id=target.shard_id, slots=slots)])
         if self._owns(slot) and not _is_open(target, slot):
-            # Now the slot gets no new keys in this node, so it is still empty when it is given away.
+            # Mark the slot as migrating, so that it gets no new keys here and is still empty when it is
+            # reassigned.
             opened = (
                 _opened(me, slot, target, is_import=False),
                 _opened(target, slot, me, is_import=True),
@@ -132,7 +134,7 @@ class SlotCommands:
                 await self._change(close=closed)
                 self._check_empty(slot)
         problem = await self._change(assign=[AssignSlots(shard_id=target.shard_id, slots=slots)])
-        # Another node may have received the same command just now.
+        # Another node may have handled the same command concurrently.
         owner = self._view.owner_of(slot)
         return "" if owner is not None and owner.node_id == target.node_id else problem
 
@@ -161,7 +163,7 @@ class SlotCommands:
         close: Iterable[CloseSlots] = (),
         open: Iterable[OpenSlots] = (),
     ) -> str:
-        """Change the charter; returns an empty text, or why nothing has changed."""
+        """Change the cluster map. Return an error message, or an empty string on success."""
         wish = ChangeSlots(
             number=0, unassign=tuple(unassign), assign=tuple(assign), close=tuple(close), open=tuple(open)
         )
@@ -180,7 +182,7 @@ class SlotCommands:
 
 
 def _ranges(call: Call, name: str) -> Iterator[int]:
-    """The slots of the ranges in the arguments."""
+    """Return the slots of all ranges in the arguments."""
     if len(call.arguments) % 2:
         raise CommandError(f"ERR wrong number of arguments for 'cluster|{name}' command")
     pairs = zip(call.arguments[::2], call.arguments[1::2], strict=True)
@@ -197,7 +199,7 @@ def _is_open(node: NodeRecord, slot: int) -> bool:
 
 
 def _timeout_ms(options: Sequence[bytes]) -> int:
-    """Read ``TIMEOUT milliseconds`` from the options as Valkey does; 0 means without a limit."""
+    """Parse ``TIMEOUT milliseconds`` from the options as Valkey does. 0 means no timeout."""
     timeout_ms = SETSLOT_MS
     for index, word in enumerate(options):
         if word.upper() == b"TIMEOUT":

@@ -1,2 +1,1 @@
-"""A node as a member of a cluster: its links to the bus and to other nodes, and how it follows the
-charter."""
+"""A node as a cluster member: its links to the bus and to other nodes, and how it applies the cluster map."""

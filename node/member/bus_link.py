@@ -1,7 +1,7 @@
-"""A node's connection with its host's bus: says hello, receives views, and reports the node's state.
+"""A node's connection to its host's bus, over which it receives views and reports its state.
 
-The bus may be away (not started yet, killed, restarting). Then the node continues with the last view that it
-has received, and the link reconnects by itself.
+The bus may be unavailable (not yet started, killed or restarting). The node then keeps using the last view it
+received, and the link reconnects automatically.
 """
 
 import logging
@@ -58,57 +58,57 @@ log = logging.getLogger(__name__)
 RECONNECT_FIRST_MS = 10
 RECONNECT_MAX_MS = 200
 STATUS_INTERVAL_MS = 5_000
-"""How often a node reports its figures: rarely, as an idle node should stay idle."""
+"""How often a node reports its stats. The interval is long so that an idle node stays idle."""
 CANCEL_S = 1.0
-"""How long a cancelled request may still wait for a bus that does not read."""
+"""Timeout for sending a cancellation or final message to a bus that is not reading."""
 
 BUS_AWAY = "there is no connection with the bus"
 
 
 class LinkedMember(Protocol):
-    """The node at this end of the link."""
+    """The node-side state that the link reports and updates."""
 
     @property
     def hello(self) -> NodeHello:
-        """The first message of this process."""
+        """The hello message for this process."""
 
     @property
     def status(self) -> NodeStatus:
-        """The node's present figures."""
+        """The node's current stats."""
 
     def apply(self, view: ClusterView) -> None:
-        """Follow this view from now on."""
+        """Replace the current view."""
 
     def update(self, update: TopologyUpdate) -> None:
-        """Apply changes of the view; raises MessageError if they do not continue it."""
+        """Apply a view delta. Raises `MessageError` if it does not follow from the current view."""
 
 
 class LinkedPubSub(Protocol):
-    """The node's part in pub/sub across nodes."""
+    """The node's side of cluster-wide pub/sub."""
 
     async def send(self, send: Callable[[object], Awaitable[None]]) -> None:
-        """Tell the bus of subscriptions, until cancelled."""
+        """Send subscription updates to the bus until cancelled."""
 
     def handle(self, message: FromBus) -> None:
-        """Take the bus's messages about other nodes' subscriptions, and about who knows this node's."""
+        """Handle a bus message with other nodes' subscriptions, or an acknowledgement of this node's."""
 
 
 class LinkedCopy(Protocol):
-    """The node's copy of its shard."""
+    """The node's local copy of its shard's data."""
 
     @property
     def changed(self) -> trio.Event:
-        """Set when there may be something new to report."""
+        """Set when there may be new state to report."""
 
     def data(self) -> RunData | None:
-        """What the copy is worth."""
+        """Return the replication state to report to the bus."""
 
     def handle_errand(self, errand: Errand | ExportErrand) -> None:
-        """Take an errand of the coordinator."""
+        """Handle a directive from the coordinator."""
 
 
 class _Question:
-    """A request that the bus has yet to answer; ``problem`` is the answer."""
+    """A pending request to the bus. ``problem`` holds the result: an error message, or empty on success."""
 
     def __init__(self, on_progress: Callable[[TransferProgress], None]) -> None:
         self.on_progress = on_progress
@@ -117,7 +117,7 @@ class _Question:
 
 
 class _LinkLostError(Exception):
-    """The conversation with the bus has ended; the text says how."""
+    """The connection to the bus was lost."""
 
 
 async def _at_once(_update: TopologyUpdate) -> None:
@@ -125,16 +125,16 @@ async def _at_once(_update: TopologyUpdate) -> None:
 
 
 class BusLink:
-    """Keeps one connection with the bus while :meth:`run` runs.
+    """Maintains the connection to the bus while :meth:`run` is running.
 
     Args:
         socket_path: The bus's Unix socket.
         member: The node.
-        rng: For the jitter between attempts to connect.
-        pubsub: The node's part in pub/sub across nodes.
-        copy: The node's copy of its shard.
-        wait_ready: Returns when a change of the view may be applied.
-        handle_users: Takes news of users, which come before the views that they belong to.
+        rng: Source of jitter for the reconnect backoff.
+        pubsub: The node's side of cluster-wide pub/sub.
+        copy: The node's local copy of its shard's data.
+        wait_ready: Waits until a view delta may be applied.
+        handle_users: Handles user updates, which arrive before the views that they belong to.
     """
 
     def __init__(
@@ -169,38 +169,38 @@ class BusLink:
         return LinkCounters(sent_count=self._sent_count, received_count=self._received_count)
 
     async def hand_over(self, *, to_me: bool, is_forced: bool = False) -> str:
-        """Give this node's shard another owner: this node, or any replica.
+        """Request a switchover in this node's shard, to this node or to any replica.
 
-        Returns once that is decided: an empty text, or why the old owner remains.
+        Waits for the outcome, then returns an error message, or an empty string on success.
         """
         return await self._ask(
             lambda number: HandoverRequest(number=number, to_me=to_me, is_forced=is_forced)
         )
 
     async def move(self, shard_id: ShardId) -> str:
-        """Move this node, a replica, to another shard.
+        """Move this replica to another shard.
 
-        Returns once that is decided: an empty text, or why it stays.
+        Waits for the outcome, then returns an error message, or an empty string on success.
         """
         return await self._ask(lambda number: MoveRequest(number=number, shard_id=shard_id))
 
     async def begin_shard(self, shard_id: ShardId) -> str:
-        """Make this node, a replica, the primary of a new shard without slots; returns as :meth:`move`."""
+        """Make this replica the primary of a new shard without slots. The result is as for :meth:`move`."""
         return await self._ask(lambda number: MoveRequest(number=number, shard_id=shard_id, begins=True))
 
     async def give_shard_up(self, shard_id: ShardId) -> str:
-        """Make this node, a primary without data, a replica in another shard; returns as :meth:`move`."""
+        """Make this empty primary a replica in another shard. The result is as for :meth:`move`."""
         node_id = self._member.hello.node_id
         return await self._ask(lambda number: JoinShard(number=number, node_id=node_id, shard_id=shard_id))
 
     async def forget(self, node_id: NodeId) -> str:
-        """Remove a node from the cluster; returns as :meth:`move`."""
+        """Remove a node from the cluster. The result is as for :meth:`move`."""
         return await self._ask(lambda number: ForgetNode(number=number, node_id=node_id))
 
     async def change_slots(self, request_of: Callable[[int], ChangeSlots]) -> str:
-        """Assign or open slots; ``request_of`` makes the request with the given number.
+        """Assign or open slots. ``request_of`` builds the request from its request number.
 
-        Returns once that is decided: an empty text, or why nothing has changed.
+        Waits for the outcome, then returns an error message, or an empty string on success.
         """
         return await self._ask(request_of)
 
@@ -209,9 +209,9 @@ class BusLink:
         transfers: tuple[Transfer, ...],
         on_progress: Callable[[TransferProgress], None] = lambda _progress: None,
     ) -> str:
-        """Move slots to other shards with their data; slots that have not moved when this is cancelled stay.
+        """Migrate slots and their data to other shards. On cancellation, slots that have not moved yet stay.
 
-        Returns once all transfers are over: an empty text, or what went wrong first.
+        Waits for all transfers, then returns the first error message, or an empty string on success.
         """
         frames, sent_as = self._frames, -1
 
@@ -247,8 +247,7 @@ class BusLink:
         return question.problem
 
     async def leave(self, last_word: EndsInOrder) -> None:
-        """Tell the bus that this run ends, and send nothing more, so that the run cannot be chosen to
-        lead."""
+        """Tell the bus that this incarnation is exiting, then disconnect so that it cannot be promoted."""
         self._has_left = True
         if self._frames is not None:
             with trio.move_on_after(CANCEL_S), suppress(trio.BrokenResourceError):
@@ -256,7 +255,9 @@ class BusLink:
         self._running.cancel()
 
     async def run(self) -> None:
-        """Connect, talk, and connect again, until cancelled or :meth:`leave`."""
+        """Stay connected to the bus, reconnecting with backoff, until cancelled or :meth:`leave` is
+        called.
+        """
         with self._running:
             await self._run()
 
@@ -265,24 +266,26 @@ class BusLink:
             try:
                 await self._converse()
             except _LinkLostError as exc:
-                # Nodes start beside the bus and often before it.
+                # Nodes start concurrently with the bus and are often ready first.
                 text = (
                     "lost the connection to the bus: %s"
                     if self._received_count
                     else "waiting for the bus: %s"
                 )
                 log.log(logging.INFO if self._is_fresh else logging.DEBUG, text, exc)
-            # The jitter keeps the nodes of a host from reconnecting all at the same moment.
+            # Jitter prevents all of a host's nodes from reconnecting at the same moment.
             await trio.sleep(self._delay_ms * (0.5 + self._rng.random() / 2) / 1_000)
             self._delay_ms = min(2 * self._delay_ms, RECONNECT_MAX_MS)
 
     @property
     def _is_fresh(self) -> bool:
-        """Whether this is the first loss since the last welcome; further ones say nothing new."""
+        """Whether this is the first failure since the last welcome. Repeated failures are logged at debug
+        level.
+        """
         return self._delay_ms == RECONNECT_FIRST_MS
 
     async def _converse(self) -> None:
-        """Talk with the bus until the connection is lost, which always happens in the end.
+        """Connect to the bus and exchange messages until the connection is lost.
 
         Raises:
             _LinkLostError: always.
@@ -300,7 +303,7 @@ class BusLink:
 
     async def _receive_welcome(self, frames: FrameStream) -> ClusterView:
         parts: list[ViewPart] = []
-        # There are never more parts than a view can have nodes.
+        # A view never has more parts than the maximum number of nodes.
         while isinstance(message := await self._receive(frames), ViewPart) and len(parts) < NODE_COUNT_MAX:
             parts.append(message)
         match message:
@@ -323,7 +326,7 @@ class BusLink:
             tasks.start_soon(self._send_data, frames)
             self._frames = frames
             try:
-                # The reason is raised outside the nursery, which would wrap it in a group.
+                # Raise the error outside the nursery, which would wrap it in an exception group.
                 lost = await self._apply_views(frames)
             finally:
                 self._frames = None
@@ -333,14 +336,14 @@ class BusLink:
         raise lost
 
     async def _apply_views(self, frames: FrameStream) -> Exception:
-        """Apply views as they come; returns the error that ended the conversation."""
+        """Handle incoming messages, and return the error that ended the connection."""
         try:
             while True:
                 match await self._receive(frames):
                     case TopologyUpdate() as update:
                         await self._wait_ready(update)
-                        # Changes that do not continue the view end the conversation; the next welcome has the
-                        # whole view.
+                        # A delta that does not match the current view drops the connection. The next welcome
+                        # carries a full view.
                         self._member.update(update)
                     case TransferProgress(number=number) as progress:
                         if (question := self._questions.get(number)) is not None:
@@ -363,7 +366,7 @@ class BusLink:
             return exc
 
     async def _send_status(self, frames: FrameStream) -> None:
-        # If the connection breaks here, the receiving side notices that as well and ends the conversation.
+        # If the connection breaks here, the receiving task also detects it and closes the link.
         with suppress(trio.BrokenResourceError):
             while True:
                 if (hello := self._member.hello) != self._said:
@@ -397,7 +400,7 @@ class BusLink:
             try:
                 message = decode(frame)
             except UnknownMessageError as exc:
-                # A bus of a later version may send messages that this node does not know.
+                # A bus running a newer version may send unknown message types.
                 log.debug("passed over an %s from the bus", exc)
                 continue
             if not isinstance(message, UserNews):

@@ -1,4 +1,4 @@
-"""Applies the cluster's views to the engine, and tracks what this node is in its cluster."""
+"""Applies the cluster's views to the engine, and tracks this node's role."""
 
 import logging
 import os
@@ -36,7 +36,7 @@ FULL_COVERAGE_SETTING = "cluster-require-full-coverage"
 
 
 class MemberEngine(Protocol):
-    """The part of the engine that a member needs."""
+    """The subset of the engine API that `Member` uses."""
 
     def set_topology(
         self,
@@ -49,88 +49,88 @@ class MemberEngine(Protocol):
         importing: bytes | None = None,
         open_slots: Sequence[tuple[int, int, bool]] = (),
     ) -> None:
-        """As ``Engine.set_topology``."""
+        """See ``Engine.set_topology``."""
 
     def config_get(self, pattern: str) -> dict[str, str]:
-        """As ``Engine.config_get``."""
+        """See ``Engine.config_get``."""
 
     def info(self, *sections: str) -> dict[str, str]:
-        """As ``Engine.info``."""
+        """See ``Engine.info``."""
 
     def dbsize(self) -> int:
-        """As ``Engine.dbsize``."""
+        """See ``Engine.dbsize``."""
 
     def life_page(self) -> int:
-        """As ``Engine.life_page``."""
+        """See ``Engine.life_page``."""
 
     def follow_lease(self, fd: int | None) -> None:
-        """As ``Engine.follow_lease``."""
+        """See ``Engine.follow_lease``."""
 
     def replication(self) -> dict[str, Any]:
-        """As ``Engine.replication``."""
+        """See ``Engine.replication``."""
 
 
 class Replication(Protocol):
-    """The node's link with its primary."""
+    """The node's replication link to its primary."""
 
     def follow(self, primary: PrimaryAddress) -> None:
-        """Follow this primary from now on; if it is the same as before, the link stays."""
+        """Replicate from `primary`. If it is unchanged, the existing link is kept."""
 
     def lead(self) -> None:
-        """Follow no primary: the data may be changed here."""
+        """Stop replicating and act as a primary."""
 
     def stand_by(self) -> None:
-        """Follow no primary yet, and accept no replicas."""
+        """Stop replicating and reject replicas until a primary is known."""
 
 
 class Copy(Protocol):
-    """The node's copy of its shard."""
+    """The node's local copy of its shard's data."""
 
     @property
     def is_sealed(self) -> bool:
-        """Whether the copy takes nothing from anybody."""
+        """Whether the node is fenced, so that it must not replicate from any primary."""
 
     def handle_entry(self, entry_version: int, owner: RunId | None, sync_set: Sequence[RunId]) -> None:
-        """Take over the owner and the sync set from the charter."""
+        """Apply the primary and the in-sync set from the cluster map."""
 
     def handle_role(self, shard_id: ShardId, *, leads: bool) -> None:
-        """The node leads or follows this shard."""
+        """Record whether the node is this shard's primary or a replica."""
 
     def end_pause(self, entry_version: int) -> None:
-        """Resume after a pause: the charter has decided who owns the data."""
+        """Resume paused writes, now that the cluster map has determined the primary."""
 
 
 class Exporting(Protocol):
-    """Sends slots to another shard."""
+    """Exports slots to another shard."""
 
     def handle_imports(self, destinations: Mapping[int, Destination]) -> None:
-        """Take over the imports of slots that this run owns."""
+        """Apply the pending imports of slots that this incarnation owns."""
 
 
 class OwnersPort(Protocol):
-    """A port at which only the owner of the data serves clients."""
+    """A port on which only the shard's primary serves clients."""
 
     def open(self) -> None:
-        """Serve clients from now on."""
+        """Start serving clients."""
 
     def close(self) -> None:
         """Stop serving clients."""
 
 
 class Member:
-    """Makes the engine and the link with the primary follow the newest view.
+    """Keeps the engine and the replication link in line with the latest view.
 
-    Until the first view the node serves no slot.
+    The node serves no slots until it has received a view.
 
     Args:
-        spec: The node.
-        pid: The node's process.
-        engine: Gets the topology, and the first one ("nothing heard yet") at once.
-        replication: Follows the node that the view names.
-        copy: Is told who owns the data.
-        keep: Called with the view when the charter has a new version.
-        plain_port: Is open while the node owns its shard's data.
-        export: Is told which of the shard's slots are on their way elsewhere.
+        spec: The node's configuration.
+        pid: The node's process id.
+        engine: Receives the topology, starting immediately with a placeholder that serves no slots.
+        replication: Replicates from the primary in the view.
+        copy: Is notified of the shard's primary.
+        keep: Called with the view whenever the cluster map version changes.
+        plain_port: Kept open while the node is its shard's primary.
+        export: Is notified of which of the shard's slots are being migrated away.
     """
 
     def __init__(
@@ -165,7 +165,7 @@ class Member:
 
     @property
     def hello(self) -> NodeHello:
-        """The first message of this process to a bus."""
+        """The hello message that this process sends to a bus."""
         spec = self._spec
         return NodeHello(
             node_id=spec.node_id,
@@ -179,7 +179,7 @@ class Member:
 
     @property
     def status(self) -> NodeStatus:
-        """The node's present figures."""
+        """The node's current stats."""
         info = self._engine.info("memory", "clients")
         return NodeStatus(
             keys_count=self._engine.dbsize(),
@@ -188,7 +188,7 @@ class Member:
         )
 
     def standing(self, counters: LinkCounters) -> Standing:
-        """What the ``CLUSTER`` commands answer from; ``counters`` are those of the link with the bus."""
+        """Return the state from which ``CLUSTER`` commands reply. ``counters`` come from the bus link."""
         return Standing(
             replies=self._replies,
             heard=self._heard,
@@ -199,12 +199,12 @@ class Member:
         )
 
     def shard_peers(self) -> dict[NodeId, tuple[str, int]]:
-        """The replication addresses of the other nodes of this node's shard."""
+        """Return the replication addresses of the other nodes in this shard."""
         peers = (node for node in self._known.shard(self._me.shard_id) if node.node_id != self._spec.node_id)
         return {node.node_id: (reachable_host(node), node.port) for node in peers}
 
     def follow_settings(self) -> None:
-        """React to changed settings: clients may reach this node at another address now."""
+        """Apply changed settings, which may affect the addresses advertised to clients."""
         before = self._endpoint_type
         self._read_settings()
         if self._endpoint_type is before or not self._heard:
@@ -230,7 +230,7 @@ class Member:
         )
 
     def _offsets(self) -> dict[NodeId, int]:
-        """The offsets of this node, and of its replicas as far as they have reported them."""
+        """Return this node's offset and the offsets that its replicas have acknowledged."""
         me, state = self._replies.me, self._engine.replication()
         by_port = {replica.port: replica.node_id for replica in self._replies.view.replicas_of(me)}
         offsets = {me.node_id: int(state["offset"])}
@@ -242,17 +242,19 @@ class Member:
 
     @property
     def _replies(self) -> ClusterReplies:
-        """Replies for the present view; made when a client asks, as most views are replaced before."""
+        """The replies for the current view. Built lazily, because most views are replaced before any client
+        needs them.
+        """
         if self._rendered is None:
             view = self._known.view if self._spec.plain_port else self._known.view.sharded
             self._rendered = ClusterReplies(view, self._spec.node_id, self._endpoint_type)
         return self._rendered
 
     def apply(self, view: ClusterView) -> None:
-        """Follow this view from now on. It comes from the bus, so it is the newest.
+        """Replace the current view with a full view from the bus, which is always the latest.
 
-        If the node is not in it, it has left the cluster: it still knows the others, and sends clients to
-        them.
+        If the node is not in the view, it has left the cluster. It still redirects clients to the other
+        nodes.
         """
         self._follow_lease()
         self._has_left = view.get(self._spec.node_id) is None
@@ -266,7 +268,7 @@ class Member:
         self._take_role()
 
     def update(self, update: TopologyUpdate) -> None:
-        """Apply changes of the view; raises MessageError if they do not continue it."""
+        """Apply a view delta. Raises `MessageError` if it does not follow from the current view."""
         epoch = self._known.current_epoch
         is_routing_changed = self._known.update(update)
         self._rendered = None
@@ -282,7 +284,7 @@ class Member:
             self._keep(self._known)
 
     def _follow_lease(self) -> None:
-        """Use the page of the bus that has just welcomed this node; raises OSError, EngineError."""
+        """Attach the lease file of the newly connected bus. Raises `OSError` or `EngineError`."""
         try:
             descriptor = os.open(self._spec.bus_socket.with_name(PAGE_NAME), os.O_RDONLY | os.O_CLOEXEC)
         except FileNotFoundError:
@@ -299,8 +301,8 @@ class Member:
 
     @property
     def _needs_full_coverage(self) -> bool:
-        # The setting that the node was started with counts, not the engine's default (Redis's): with that
-        # one, a slot that is down for the moment of a restart would stop the whole cluster.
+        # Use the node's startup setting, not the engine's default. With Redis's default, a slot that is
+        # briefly down during a restart would stop the entire cluster.
         return self._spec.settings.get(FULL_COVERAGE_SETTING) == "yes"
 
     def _topology_of(self, view: ClusterView) -> Topology:
@@ -310,16 +312,16 @@ class Member:
             require_full_coverage=self._needs_full_coverage,
             endpoint_type=self._endpoint_type,
         )
-        # A node that has left is in a shard of its own without slots, but keeps its data.
+        # A node that has left is alone in a shard without slots, but must keep its data.
         return attrs.evolve(topology, importing=None) if self._has_left else topology
 
     def _take_role(self) -> None:
-        """Lead, follow or wait, as the shard's entry says."""
+        """Become a primary, become a replica or wait, according to the shard's entry in the view."""
         topology, me = self._placed, self._me
         members = self._known.shard(me.shard_id)
         primary = next((node for node in members if node.role is Role.PRIMARY), None)
         owner = None if primary is None else primary.run_id
-        # A shard belongs to a run: a process that has just started owns nothing until the charter names it.
+        # A shard belongs to an incarnation: a restarted process owns nothing until the cluster map names it.
         leads = me.role is Role.PRIMARY and owner == self._spec.run_id
         if me.role is Role.PRIMARY and not leads:
             topology = attrs.evolve(topology, down_reason=topology.down_reason or vacant_reason(me))
@@ -329,14 +331,14 @@ class Member:
         copies = [node for node in members if node.role is Role.REPLICA] if me.role is Role.PRIMARY else []
         sync_set = [replica.run_id for replica in copies if replica.counts and replica.run_id is not None]
         self._copy.handle_entry(me.entry_version, owner, sync_set)
-        # A node that becomes a replica refuses writes before it follows. One that becomes a primary stops
-        # following before it accepts them.
+        # Order matters: a demoted node rejects writes before it starts replicating, and a promoted node stops
+        # replicating before it accepts writes.
         if leads:
             self._replication.lead()
         if topology != self._topology:
             self._set_topology(topology)
-        # A replica would refuse these clients' writes and serve them stale reads. They reconnect and reach
-        # the new primary.
+        # A replica would reject these clients' writes and serve stale reads. Disconnect them, so that they
+        # reconnect to the new primary.
         if not leads and self._plain_port is not None:
             self._plain_port.close()
         if not leads and not self._copy.is_sealed:
@@ -349,19 +351,21 @@ class Member:
             self._export.handle_imports(self._destinations() if leads else {})
 
     def _destinations(self) -> dict[int, Destination]:
-        """Where slots of this node's shard are on their way to."""
+        """Return the targets of this shard's outgoing slot migrations, by import number."""
         found = self._known.imports_from(self._me.shard_id)
         return {each.number: Destination(node=self._address(node), since=each.since) for each, node in found}
 
     def _follow(self, primary: NodeRecord | None) -> None:
-        """Follow the run that owns the data; nobody while there is none, or it is known to have ended."""
+        """Replicate from the primary's incarnation. Stand by if there is none, or if it is known to have
+        exited.
+        """
         if primary is None or primary.node_id == self._spec.node_id or primary.run_id is None:
             self._replication.stand_by()
         else:
             self._replication.follow(self._address(primary))
 
     def _address(self, node: NodeRecord) -> PrimaryAddress:
-        """Where another node is reached."""
+        """Return the replication address of another node."""
         host, spec = reachable_host(node), self._spec
         if host != reachable_host(self._me):
             return PrimaryAddress(host, node.port, is_member=True)
@@ -386,13 +390,13 @@ class Member:
 
 
 def _alone(spec: NodeSpec) -> ClusterView:
-    """The view before anything was heard: the node itself, without slots."""
+    """Return the placeholder view used before the bus sends one: only this node, without slots."""
     myself = attrs.evolve(_without_slots(spec, 0), run_id=None)
     return ClusterView(cluster_id=spec.node_id, version=0, current_epoch=0, nodes=(myself,))
 
 
 def _without_slots(spec: NodeSpec, entry_version: int) -> NodeRecord:
-    """The node itself, in a shard of its own."""
+    """Return this node's record as the only member of a shard without slots."""
     return NodeRecord(
         node_id=spec.node_id,
         shard_id=spec.node_id,
@@ -409,7 +413,7 @@ def _without_slots(spec: NodeSpec, entry_version: int) -> NodeRecord:
 
 
 def _standing(down_reason: str | None, role: Role) -> str:
-    """The node's state for the log and for its clients."""
+    """Describe the node's serving state for the log."""
     if down_reason is None:
         return f"serving as {role.value}"
     return f"not serving: {down_reason.removeprefix(f'{NOT_COVERED}: ')}"

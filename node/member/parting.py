@@ -1,5 +1,6 @@
-"""What the cluster does for a node that ends: another one takes over, or waits for the file that it
-leaves."""
+"""Coordinates a node's shutdown with the cluster: either a replica is promoted, or the cluster waits for the
+node to restart from its file.
+"""
 
 import json
 import logging
@@ -19,60 +20,60 @@ log = logging.getLogger(__name__)
 
 SUPERVISOR_RECORD = "supervisor.lock"
 HAND_OVER_S = 8.0
-"""How long the cluster may take to find another owner; it gives up sooner by itself if it can decide."""
+"""Timeout for a switchover request. The coordinator gives up sooner on its own if it has a quorum."""
 SETTLE_S = 5.0
-"""How long a change of owner that has begun may take."""
+"""Timeout for a change of primary that is already in progress."""
 COPY_S = 60.0
-"""How long a node that ends keeps serving while a replica gets its data. A supervisor waits longer."""
+"""How long a stopping node keeps serving while a replica syncs. The supervisor's timeout is longer."""
 CONNECT_S = 2.0
-"""How long a replica that has loaded its files may take to catch up."""
+"""How long a replica may take to catch up after it has loaded its files."""
 RETRY_S = 0.1
 LOOK_S = 0.02
 LOOKS_MAX = 15
-"""After this many checks, it is certain that not all processes were told to end at once."""
+"""How many times to poll for a full stop before concluding that there is none."""
 
 
 _MAY_PASS = (Outcome.LOADING.value, Outcome.NO_COPY.value)
 
 
 class Link(Protocol):
-    """The connection with the bus; see ``BusLink``."""
+    """The connection to the bus. See ``BusLink``."""
 
     async def hand_over(self, *, to_me: bool) -> str:
-        """Give the shard another owner."""
+        """Request a switchover."""
 
     async def leave(self, last_word: EndsInOrder) -> None:
-        """Send this message as the last one."""
+        """Send the exit notice and disconnect."""
 
 
 class Copy(Protocol):
-    """The node's copy of its shard; see ``ShardCopy``."""
+    """The node's local copy of its shard's data. See ``ShardCopy``."""
 
     changed: trio.Event
 
     @property
     def is_settled(self) -> bool:
-        """Whether it is decided who leads the shard."""
+        """Whether the shard's primary is determined."""
 
 
 class Engine(Protocol):
-    """The part of the engine that is needed here; see ``Engine``."""
+    """The subset of the engine API used here. See ``Engine``."""
 
     def replication(self) -> dict[str, Any]:
-        """The state of replication."""
+        """Return the replication state."""
 
     def set_failover_state(self, state: str) -> None:
-        """Set what INFO says about a change of primary."""
+        """Set the failover state that INFO reports."""
 
 
 class Parting:
-    """Arranges the end of a node with its cluster.
+    """Coordinates a node's shutdown with its cluster.
 
     Args:
-        engine: The node's.
-        link: The node's connection with the bus.
-        copy: The node's copy of its shard.
-        directory: The cluster's.
+        engine: The node's engine.
+        link: The node's connection to the bus.
+        copy: The node's local copy of its shard's data.
+        directory: The cluster directory.
     """
 
     def __init__(self, engine: Engine, link: Link, copy: Copy, directory: Path) -> None:
@@ -83,29 +84,31 @@ class Parting:
 
     @property
     def all_end(self) -> bool:
-        """Whether all nodes end: then `save` alone says what is kept."""
+        """Whether the entire cluster is stopping, in which case only `save` determines what is persisted."""
         return is_full_stop(self._directory)
 
     @property
     def is_led(self) -> bool:
-        """Whether it is known who leads the shard."""
+        """Whether the shard's primary is determined."""
         return self._copy.is_settled
 
     @property
     def file_name(self) -> str | None:
-        """The file in which the node's next run looks for data that no other node has; None: the dump."""
+        """The file from which the next incarnation loads data that no other node has. None means the regular
+        RDB file.
+        """
         try:
             record = json.loads((self._directory / SUPERVISOR_RECORD).read_bytes())
             return RESTART_NAME if RESTART_NAME in record["formats"] else None
         except (OSError, ValueError, KeyError, TypeError):
-            # Nobody starts the node now. Whatever starts it later can be expected to be of this version.
+            # No supervisor is running. Assume that whatever starts the node later runs this version.
             return RESTART_NAME
 
     async def hand_over(self, *, is_patient: bool) -> str:
-        """Have another node take over; returns an empty text, or why none does.
+        """Switch over to a replica. Return an error message, or an empty string on success.
 
-        With ``is_patient``, the node keeps serving while a replica gets its data; writes pause when it has
-        nearly all.
+        With ``is_patient``, the node keeps serving while a replica syncs. Writes pause once the replica has
+        nearly caught up.
         """
         began_s, got_on_s, is_waiting = trio.current_time(), -inf, False
         try:
@@ -122,7 +125,7 @@ class Parting:
                 if not is_waiting:
                     is_waiting = True
                     log.info("serving on while a replica gets its data, for %.0f s at most", COPY_S)
-                    # Logged so that a person who ends this node sees what it is waiting for.
+                    # Show in INFO what the shutdown is waiting for.
                     self._engine.set_failover_state("waiting-for-sync")
                 await trio.sleep(RETRY_S)
         finally:
@@ -135,12 +138,14 @@ class Parting:
         return any(replica["state"] != "online" for replica in self._engine.replication()["replicas"])
 
     async def _hand_over_now(self) -> str:
-        """Have another node take over that has nearly all data; returns as :meth:`hand_over`."""
+        """Try one switchover to a replica that has nearly caught up. The result is as for
+        :meth:`hand_over`.
+        """
         problem = "nobody has decided in time"
         with trio.move_on_after(HAND_OVER_S):
             problem = await self._link.hand_over(to_me=False)
         if problem == BUS_AWAY:
-            # If all processes are told to end at once, the bus may have heard of it first.
+            # In a full stop, the bus may have received its signal before the stop is visible here.
             for _ in range(LOOKS_MAX):
                 if self.all_end:
                     break
@@ -150,7 +155,7 @@ class Parting:
         return problem
 
     async def settle(self) -> None:
-        """Return when it is decided who leads, if that is about to change."""
+        """Wait for any change of primary in progress to finish."""
         with trio.move_on_after(SETTLE_S):
             while not (self._copy.is_settled or self.all_end):
                 changed = self._copy.changed
@@ -158,6 +163,8 @@ class Parting:
                     await changed.wait()
 
     async def leave(self, *, offset: int, is_kept: bool) -> None:
-        """Tell the bus that this run ends at this offset, and whether its files have all data. It can't be
-        chosen any more."""
+        """Report this incarnation's final offset to the bus, and whether its files hold all of its data.
+
+        The node can no longer be promoted afterwards.
+        """
         await self._link.leave(EndsInOrder(offset=offset, is_kept=is_kept))

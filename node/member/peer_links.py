@@ -1,8 +1,8 @@
-"""Connects this node with the others that have subscribers for what is published here.
+"""Connects this node to the nodes that subscribe to messages published here.
 
-The engine sends and receives; this module makes the connections. Each node listens on a Unix socket in the
-cluster's directory, and so does the bus, for all nodes of other hosts. The sender connects, so what a node
-receives comes over links that others have made.
+This module only establishes the connections; the engine sends and receives on them. Each node listens on a
+Unix socket in the cluster directory, and the bus listens on behalf of all remote nodes. Links are one-way and
+opened by the sender.
 """
 
 import logging
@@ -25,63 +25,66 @@ log = logging.getLogger(__name__)
 RECONNECT_FIRST_MS = 10
 RECONNECT_MAX_MS = 1_000
 LASTING_MS = 5_000
-"""A link that has lasted this long was good: when it ends, the next one is made at once."""
+"""If a link stayed up for this long, the reconnect backoff is reset when it closes."""
 
 
 class LinkEngine(Protocol):
-    """The part of the engine that has the links."""
+    """The subset of the engine API that manages pub/sub links."""
 
     def take_ended_links(self) -> Sequence[tuple[str, bool, str]]:
-        """As ``Engine.take_ended_links``."""
+        """See ``Engine.take_ended_links``."""
 
     def send_on(self, fd: int, link: str) -> None:
-        """As ``Engine.send_on``."""
+        """See ``Engine.send_on``."""
 
     def receive_on(self, fd: int) -> None:
-        """As ``Engine.receive_on``."""
+        """See ``Engine.receive_on``."""
 
     def forget_peer(self, node_id: str) -> bool:
-        """As ``Engine.forget_peer``."""
+        """See ``Engine.forget_peer``."""
 
 
 @attrs.define
 class _Link:
-    """The link to all nodes that are reached at one socket."""
+    """The link to all nodes behind one socket."""
 
     node_ids: set[NodeId] = attrs.field(factory=set)
     is_known: bool = True
     """Whether the current bus has announced one of these nodes."""
     is_wanted: bool = False
-    """Whether one of these nodes has had subscribers for anything."""
+    """Whether one of these nodes has had any subscription."""
     is_made: bool = False
     made_at_s: float = 0.0
     due_s: float = 0.0
-    """When the next attempt to connect is due."""
+    """The time of the next connection attempt."""
     delay_ms: int = RECONNECT_FIRST_MS
 
 
 def link_path(directory: Path, port: int) -> Path:
-    """The socket of the node with this port; its path is no longer than those of other sockets there."""
+    """Return the pub/sub socket path of the node with this port. It is no longer than the other socket paths
+    in the directory.
+    """
     return directory / f"node-{port}.sock"
 
 
 class PeerLinks:
-    """Keeps a link to every socket that leads to a node with subscribers.
+    """Maintains a link to every socket behind which a node has subscribers.
 
     Args:
-        engine: Takes over the connections.
-        path: The socket of this node, beside those of the others.
-        rng: For the jitter between attempts to connect.
+        engine: Takes over the established connections.
+        path: This node's socket, in the same directory as those of the other nodes.
+        rng: Source of jitter for the reconnect backoff.
     """
 
     def __init__(self, engine: LinkEngine, path: Path, rng: random.Random) -> None:
         self._engine = engine
         self._path = path
         self._rng = rng
-        # An existing socket is that of an earlier run: this process has the node's port.
+        # An existing socket file is stale: this process holds the node's port, so an earlier incarnation left
+        # it.
         self._server = listen_privately(path)
         self._links: dict[str, _Link] = {}
-        """Links by the name of their socket."""
+        """Links by socket name."""
         self._names: dict[NodeId, str] = {}
         self._changed = trio.Event()
 
@@ -91,7 +94,7 @@ class PeerLinks:
         return self._path.name
 
     async def run(self) -> None:
-        """Accept links and make new ones where they were lost, until cancelled."""
+        """Accept incoming links and reconnect lost outgoing ones, until cancelled."""
         listener = trio.SocketListener(trio.socket.from_stdlib_socket(self._server))
         try:
             async with trio.open_nursery() as tasks:
@@ -104,7 +107,7 @@ class PeerLinks:
             self._path.unlink(missing_ok=True)
 
     def hear(self, node_id: NodeId, name: str) -> None:
-        """The bus announces a node, and the name of the socket that leads to it."""
+        """Register a node announced by the bus, with the name of the socket through which it is reached."""
         if self._names.get(node_id, name) != name:
             self.forget(node_id)
         self._names[node_id] = name
@@ -113,11 +116,11 @@ class PeerLinks:
         link.is_known = True
 
     def link_to(self, node_id: NodeId) -> str | None:
-        """The name of the socket that leads to a node; None if the node is unknown."""
+        """Return the name of the socket through which a node is reached, or None if the node is unknown."""
         return self._names.get(node_id)
 
     def want(self, node_id: NodeId) -> None:
-        """A node has subscribers for something."""
+        """Ensure that there is a link to a node, because it has subscribers."""
         name = self._names[node_id]
         link = self._links[name]
         if not link.is_wanted:
@@ -126,7 +129,7 @@ class PeerLinks:
             self._changed.set()
 
     def forget(self, node_id: NodeId) -> None:
-        """A node is gone."""
+        """Remove a node and its subscriptions."""
         is_closed = self._engine.forget_peer(node_id)
         name = self._names.pop(node_id, None)
         if name is None:
@@ -136,17 +139,18 @@ class PeerLinks:
         if not link.node_ids:
             del self._links[name]
         elif is_closed:
-            # The link is made again when another of its nodes has subscribers.
+            # The link is reopened when another node behind it has subscribers.
             link.is_wanted = link.is_made = False
 
     def hear_nobody(self) -> None:
-        """The bus is gone. The links stay, and so do the others' subscriptions, until a socket cannot be
-        reached."""
+        """Handle the loss of the bus. Links and subscriptions are kept until their socket becomes
+        unreachable.
+        """
         for link in self._links.values():
             link.is_known = False
 
     def note_ended(self) -> None:
-        """Take from the engine which links have ended."""
+        """Process the links that the engine reports as closed."""
         for name, is_outgoing, reason in self._engine.take_ended_links():
             if not is_outgoing:
                 if reason:
@@ -169,7 +173,7 @@ class PeerLinks:
             log.warning("cannot take a link: %s", exc)
 
     def _connect_due(self) -> float:
-        """Make the links that are due; returns when the next one is."""
+        """Connect the links that are due, and return the time of the next attempt."""
         now_s = trio.current_time()
         for name, link in tuple(self._links.items()):
             if link.is_wanted and not link.is_made and link.due_s <= now_s:
@@ -178,7 +182,7 @@ class PeerLinks:
         return min(waiting, default=float("inf"))
 
     def _connect(self, name: str, link: _Link) -> None:
-        """Connect, which never blocks with a Unix socket, or postpone that."""
+        """Connect, or schedule a retry on failure. Connecting to a Unix socket does not block."""
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as stream:
             stream.setblocking(False)
             try:
@@ -186,8 +190,7 @@ class PeerLinks:
                 self._engine.send_on(stream.fileno(), name)
             except (FileNotFoundError, ConnectionRefusedError) as exc:
                 if not link.is_known:
-                    # There is no process, so there are no subscribers, and the bus is gone too, or would have
-                    # said so.
+                    # The process has exited, and there is no bus to report it. Drop its subscriptions.
                     for node_id in tuple(link.node_ids):
                         self.forget(node_id)
                     return
@@ -203,6 +206,6 @@ class PeerLinks:
         self._put_off(link)
 
     def _put_off(self, link: _Link) -> None:
-        # The jitter keeps nodes from connecting all at the same moment.
+        # Jitter prevents all nodes from reconnecting at the same moment.
         link.due_s = trio.current_time() + link.delay_ms * (0.5 + self._rng.random() / 2) / 1_000
         link.delay_ms = min(2 * link.delay_ms, RECONNECT_MAX_MS)

@@ -1,5 +1,6 @@
-"""The plain port of the node's shard, and those of memcached's clients: all nodes of the shard have the
-sockets, and the owner accepts clients."""
+"""The plain and memcached ports of the node's shard. Every node of the shard holds the listening sockets, but
+only the primary accepts clients.
+"""
 
 import os
 import socket
@@ -13,27 +14,26 @@ from pycluster.node.process.turns import Turns
 from pycluster.runtime.client_sockets import port_of
 
 BUSY_S = 0.02
-"""A client that sends one command after the other has sent the next one within this time, and is disconnected
-after its reply."""
+"""An active client sends its next command within this time, and is disconnected after the reply."""
 PARTING_S = 0.25
-"""How long clients may take to read their last replies before another node takes over."""
+"""How long clients get to read their last replies before a switchover."""
 NO_PORTS: Mapping[int, int] = MappingProxyType({})
 
 
 class PlainEngine(Protocol):
-    """The part of the engine that is needed here; see ``Engine``."""
+    """The subset of the engine API used here. See ``Engine``."""
 
     def hold_plain_port(self, fd: int) -> None:
-        """Take over a socket, without accepting clients."""
+        """Hold a listening socket without accepting clients."""
 
     def hold_memcached_port(self, fd: int, database: int = 0) -> None:
-        """The same for one whose clients speak memcached's protocol to this database."""
+        """Hold a listening socket that serves this database over the memcached protocol."""
 
     def open_plain_port(self) -> None:
-        """Accept clients."""
+        """Start accepting clients."""
 
     def take_leave(self) -> None:
-        """Stop accepting clients, and close each connection after the next reply."""
+        """Stop accepting clients, and close each connection after its next reply."""
 
     def part_with_idle(self) -> None:
         """Close the remaining connections, which are idle."""
@@ -43,17 +43,17 @@ class PlainEngine(Protocol):
 
     @property
     def plain_clients_count(self) -> int:
-        """How many clients are left."""
+        """The number of clients that are still connected."""
 
 
 class PlainPort:
-    """Opens and closes the port as the charter says. For a node with slots, it does nothing.
+    """Opens and closes the plain port according to the cluster map. Does nothing on a node with slots.
 
     Args:
-        engine: The node's.
-        turns: Tell when clients may have gone.
-        descriptors: Of the listening sockets.
-        memcached: The ports of those that are for memcached's clients, each with its database.
+        engine: The node's engine.
+        turns: Used to recheck the client count after each event-loop iteration.
+        descriptors: File descriptors of the listening sockets.
+        memcached: Maps each memcached port among them to its database.
     """
 
     def __init__(
@@ -74,12 +74,14 @@ class PlainPort:
                 engine.hold_memcached_port(each, database)
 
     def open(self) -> None:
-        """The node owns the data: serve all clients, including those that have connected before."""
+        """Start serving clients as the primary, including those already in the accept queue."""
         if self._is_held:
             self._engine.open_plain_port()
 
     async def part(self) -> None:
-        """Another node is to take over: answer what clients have sent, and disconnect them."""
+        """Drain the port before a switchover: reply to the requests already sent, then disconnect the
+        clients.
+        """
         if not self._is_held:
             return
         for begin, seconds in ((self._engine.take_leave, BUSY_S), (self._engine.part_with_idle, PARTING_S)):
@@ -88,7 +90,7 @@ class PlainPort:
                 await self._turns.until(lambda: not self._engine.plain_clients_count)
 
     def close(self) -> None:
-        """The data belongs to another node, or to nobody yet."""
+        """Stop serving clients, because this node is not the primary."""
         if self._is_held:
             self._engine.close_plain_port()
 

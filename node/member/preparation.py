@@ -1,4 +1,4 @@
-"""What is the same for every node, and so is worked out before the fork."""
+"""Work that is identical for every node, and is therefore done once before forking."""
 
 from pycluster.cluster.messages import local, pubsub, runs
 from pycluster.cluster.wire import codec_of
@@ -6,7 +6,7 @@ from pycluster.node.setting_facts import facts_by_name
 
 
 def prepare_members() -> None:
-    """Fill the caches that each node would fill for itself while it starts."""
+    """Warm the caches that each node would otherwise fill during startup."""
     facts_by_name()
     for module in (local, pubsub, runs):
         for kind in vars(module).values():

@@ -1,4 +1,4 @@
-"""The process of a cluster's node: its engine, and its links to the bus and to other nodes."""
+"""Entry point of a cluster node's process: its engine, and its links to the bus and to other nodes."""
 
 import logging
 import os
@@ -53,12 +53,12 @@ log = logging.getLogger(__name__)
 
 
 def run_member(spec: NodeSpec) -> None:
-    """Run a member of a cluster until SIGTERM, SIGINT or SHUTDOWN; blocks.
+    """Run a cluster node, blocking until SIGTERM, SIGINT or SHUTDOWN.
 
-    Exits with status 1 and one line in the log if it cannot start, and with :data:`STATUS_UNSAVED` if its
-    data could not be saved at the end.
+    Logs one line and exits with status 1 if the node cannot start. Exits with :data:`STATUS_UNSAVED` if its
+    data could not be saved at shutdown.
     """
-    # An invalid log level is left to the engine, which refuses it like any other setting.
+    # Leave an invalid log level to the engine, which rejects it like any other invalid setting.
     level = spec.settings.get("loglevel", "notice").lower()
     level = level if level in logs.LEVELS else "notice"
     logs.setup(
@@ -71,12 +71,12 @@ def run_member(spec: NodeSpec) -> None:
     )
     prepare_process()
     try:
-        # All files of the node are in its own folder.
+        # All of the node's files are in its own directory.
         os.chdir(spec.directory)
         host_loop = HostLoop()
         has_saved = host_loop.run(partial(serve_member, spec, host_loop=host_loop))
     except ConfigFileError as exc:
-        # `up` and `status` quote this entry, and the invalid line itself may contain a password.
+        # `up` and `status` display this log entry, so omit the invalid line, which may contain a password.
         log.critical("cannot run: line %d of %s: %s", exc.number, KEPT_NAME, exc.reason)
         sys.exit(1)
     except (EngineError, ListenError, OSError) as exc:
@@ -92,14 +92,14 @@ async def serve_member(
     host_loop: HostLoop | None = None,
     task_status: trio.TaskStatus[int] = trio.TASK_STATUS_IGNORED,
 ) -> bool:
-    """Run a cluster's node within trio; started with the port when it listens.
+    """Run a cluster node under trio. Reports started, with the port, once it is listening.
 
-    Returns whether everything that had to be saved at the end was saved.
+    Returns whether all data that had to be saved at shutdown was saved.
 
     Raises:
         EngineError: a setting is unknown or out of range.
         ListenError: the port is in use, or the address does not belong to this machine.
-        ConfigFileError: a line of the file that CONFIG REWRITE writes is wrong.
+        ConfigFileError: the CONFIG REWRITE file has an invalid line.
     """
     engine, baseline = open_member(spec)
     is_leased = partial(has_lease, spec.bus_socket.parent, engine.users_text)

@@ -1,6 +1,7 @@
-"""Passes subscriptions on between this node's engine and the bus, in both directions.
+"""Exchanges subscriptions between this node's engine and the bus.
 
-Published messages go from engine to engine, over the links of :mod:`pycluster.node.member.peer_links`.
+Published messages go directly from engine to engine, over the links in
+:mod:`pycluster.node.member.peer_links`.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -26,94 +27,93 @@ from pycluster.cluster.pubsub.interest import portions
 from pycluster.cluster.view import NodeId
 
 PORTIONS_PER_CHECK = 16
-"""After this many portions, the bus is asked who knows of them, even if more follow."""
+"""Request an acknowledgement from the bus after this many batches, even if more follow."""
 
 Portion: TypeAlias = tuple[bool, list[tuple[str, list[bytes], list[bytes]]], bool, int]
 
 
 class PubSubEngine(Protocol):
-    """The part of the engine that knows subscriptions."""
+    """The subset of the engine API that manages subscriptions."""
 
     def announce_subscriptions(self) -> None:
-        """As ``Engine.announce_subscriptions``."""
+        """See ``Engine.announce_subscriptions``."""
 
     def bus_lost(self) -> None:
-        """As ``Engine.bus_lost``."""
+        """See ``Engine.bus_lost``."""
 
     def take_subscriptions(self) -> Portion | None:
-        """As ``Engine.take_subscriptions``."""
+        """See ``Engine.take_subscriptions``."""
 
     def subscriptions_heard(self, number: int) -> None:
-        """As ``Engine.subscriptions_heard``."""
+        """See ``Engine.subscriptions_heard``."""
 
     def change_interest(
         self, node_id: str, link: str, topic: str, added: Sequence[bytes], removed: Sequence[bytes]
     ) -> None:
-        """As ``Engine.change_interest``."""
+        """See ``Engine.change_interest``."""
 
     def renew_interest(self, node_id: str) -> None:
-        """As ``Engine.renew_interest``."""
+        """See ``Engine.renew_interest``."""
 
     def complete_interest(self, node_id: str) -> None:
-        """As ``Engine.complete_interest``."""
+        """See ``Engine.complete_interest``."""
 
 
 class Links(Protocol):
-    """Makes the links to other nodes; see ``PeerLinks``."""
+    """Manages the links to other nodes. See ``PeerLinks``."""
 
     @property
     def name(self) -> str:
         """The name of this node's socket."""
 
     def hear(self, node_id: NodeId, name: str) -> None:
-        """A node exists, and this socket leads to it."""
+        """Register a node and the socket through which it is reached."""
 
     def link_to(self, node_id: NodeId) -> str | None:
-        """The name of the socket that leads to a node; None if the node is unknown."""
+        """Return the name of the socket through which a node is reached, or None if the node is unknown."""
 
     def want(self, node_id: NodeId) -> None:
-        """A node has subscribers for something."""
+        """Ensure that there is a link to a node, because it has subscribers."""
 
     def forget(self, node_id: NodeId) -> None:
-        """A node is gone."""
+        """Remove a node and its subscriptions."""
 
     def hear_nobody(self) -> None:
-        """The bus is gone, so nobody announces nodes."""
+        """Handle the loss of the bus, after which no nodes are announced."""
 
     def note_ended(self) -> None:
-        """Take from the engine which links have ended."""
+        """Process the links that the engine reports as closed."""
 
 
 class NoPubSubLink:
-    """Replaces :class:`PubSubLink` in a node that publishes only to its own clients, like a single server."""
+    """A stand-in for :class:`PubSubLink` on a node whose pub/sub is local, like a standalone server's."""
 
     async def send(self, send: Callable[[object], Awaitable[None]]) -> None:
-        """Tell the bus nothing."""
+        """Wait forever: there is nothing to send."""
         await trio.sleep_forever()
 
     def handle(self, message: FromBus) -> None:
-        """Does nothing, as nobody sends this node any."""
+        """Raise `MessageError`: the bus must not send pub/sub messages to this node."""
         raise MessageError(f"the bus sent {type(message).__name__} to a node behind a plain port")
 
 
 class PubSubLink:
-    """Tells the bus this node's subscriptions, and the engine those of the others."""
+    """Sends this node's subscriptions to the bus, and passes other nodes' subscriptions to the engine."""
 
     def __init__(self, engine: PubSubEngine, links: Links) -> None:
         self._engine = engine
         self._links = links
         self._question: int | None = None
-        """The number of the bus's last question whether this node has heard everything."""
+        """The number of the bus's latest `SubscriptionsCheck`, if it is still unacknowledged."""
         self._something = trio.Event()
 
     def fetch(self) -> None:
-        """Wake the sender: the engine has new subscriptions, or links have ended."""
+        """Handle new subscriptions or closed links in the engine, and wake the sender."""
         self._links.note_ended()
         self._something.set()
 
     async def send(self, send: Callable[[object], Awaitable[None]]) -> None:
-        """Tell a bus that has just welcomed this node all subscriptions, and then what changes, until
-        cancelled."""
+        """Send all subscriptions to a newly connected bus, then stream changes until cancelled."""
         self._engine.announce_subscriptions()
         try:
             while True:
@@ -121,13 +121,15 @@ class PubSubLink:
                 if not await self._send_some(send):
                     await self._something.wait()
         finally:
-            # Not at the beginning: the next bus may ask before anything is sent to it.
+            # Reset on exit rather than on entry: the next bus may send a check before this method runs again.
             self._question = None
             self._engine.bus_lost()
             self._links.hear_nobody()
 
     async def _send_some(self, send: Callable[[object], Awaitable[None]]) -> bool:
-        """Send what there is, up to a check or an answer; False if there was nothing."""
+        """Send pending acknowledgements and updates, followed by a check if needed. Return False if there
+        were none.
+        """
         question, self._question = self._question, None
         if question is not None:
             await send(SubscriptionsHeard(number=question))
@@ -153,12 +155,12 @@ class PubSubLink:
         return question is not None or check > 0 or portion is not None
 
     def handle(self, message: FromBus) -> None:
-        """Pass a message of the bus on to the engine."""
+        """Pass a message from the bus to the engine."""
         match message:
             case PeerSubscriptions(node_id=node_id, topic=topic, added=added, removed=removed):
                 link = self._links.link_to(node_id)
                 if link is None:
-                    # The full list of the subscriptions is yet to come, and includes these.
+                    # The node's full subscription list is still to come, and will include these.
                     return
                 self._engine.change_interest(node_id, link, topic.value, added, removed)
                 if added:
@@ -171,7 +173,7 @@ class PubSubLink:
             case PeerGone(node_id=node_id):
                 self._links.forget(node_id)
             case SubscriptionsCheck(number=number):
-                # By now, the engine has everything that came before the question.
+                # The engine has already applied everything that preceded the check.
                 self._question = number
                 self._something.set()
             case SubscriptionsHeard(number=number):

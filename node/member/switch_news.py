@@ -1,4 +1,4 @@
-"""``+switch-master``, which sentinels publish when there is a new primary; here, that one does."""
+"""Publishes Sentinel's ``+switch-master`` event from the newly promoted primary."""
 
 from collections.abc import Callable
 from typing import Protocol
@@ -10,25 +10,25 @@ from pycluster.cluster.view import NodeId, NodeRecord, Role
 
 CHANNEL = b"+switch-master"
 DELAY_S = 1.0
-"""Subscribers have lost their connections with the old primary: they come back before the news."""
+"""Gives subscribers, whose connections to the old primary were lost, time to reconnect first."""
 
 
 class Publisher(Protocol):
-    """The part of the engine that publishes."""
+    """The subset of the engine API that publishes messages."""
 
     def announce(self, channel: bytes, message: bytes) -> None:
-        """As ``Engine.announce``."""
+        """See ``Engine.announce``."""
 
 
 class SwitchNews:
-    """Compares the primaries of successive views.
+    """Detects a change of primary between successive views and publishes ``+switch-master``.
 
     Args:
-        node_id: The node.
-        engine: Publishes the news.
-        names: The names of the master.
-        address: The address of a node for all clients; empty if there is none that suits them all. Then there
-            is no news: clients would go where nobody is.
+        node_id: This node's id.
+        engine: Publishes the event.
+        names: Returns the configured master names.
+        address: Returns an address of a node that is valid for all clients. If it is empty, nothing is
+            published, because clients would be sent to a wrong address.
     """
 
     def __init__(
@@ -44,11 +44,11 @@ class SwitchNews:
         self._address = address
         self._primary: NodeRecord | None = None
         self._replaced: NodeRecord | None = None
-        """The primary that this node has taken over from, until that is published."""
+        """The primary that this node replaced, until the event is published."""
         self._wake = trio.Event()
 
     def follow(self, known: KnownView) -> None:
-        """Look who leads now."""
+        """Check whether the primary has changed in this view."""
         shard = known.shard(known.node(self._node_id).shard_id)
         primary = next((node for node in shard if node.role is Role.PRIMARY), None)
         if primary is None:

@@ -1,4 +1,4 @@
-"""Writes the newest view to the node's directory, where it helps if the bus loses its state."""
+"""Saves the latest view in the node's directory, for recovery if the bus loses its state."""
 
 import logging
 from pathlib import Path
@@ -12,15 +12,18 @@ from pycluster.files.view_file import save_view
 log = logging.getLogger(__name__)
 
 PAUSE_MS = 0.2
-"""The pause between two writes, for each pair of nodes: all nodes write, and each view contains all nodes. So
-the cost for a host is limited while a cluster of any size starts."""
+"""The delay between writes, multiplied by the square of the node count. Every node writes a view of all
+nodes, so this bounds a host's I/O during startup for any cluster size.
+"""
 PAUSE_MS_MIN = 30
-"""Clients of a new owner come first: all nodes of a host would write just while these look for it."""
+"""Without a minimum delay, all of a host's nodes would write just as clients are looking for a new
+primary.
+"""
 PAUSE_MS_MAX = 10_000
 
 
 class ViewKeeper:
-    """Writes views one at a time, in a thread: a slow disk delays no request."""
+    """Writes views one at a time in a thread, so that a slow disk does not delay requests."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -29,13 +32,13 @@ class ViewKeeper:
         self._wake = trio.Event()
 
     def keep(self, known: KnownView) -> None:
-        """Set the newest view; one in which only the health of nodes differs is not worth a write."""
+        """Schedule a write of the latest view, unless only node health has changed."""
         if known.current_epoch != self._kept_epoch:
             self._newest = known
             self._wake.set()
 
     async def run(self) -> None:
-        """Write views until cancelled, and the newest one then."""
+        """Write views until cancelled, then flush the latest one."""
         try:
             while True:
                 await self._wake.wait()

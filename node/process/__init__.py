@@ -1,1 +1,1 @@
-"""A node's process from its start to its end: the loop, listening, loading, saving."""
+"""The lifecycle of a node process: event loop, listening, loading and shutdown."""

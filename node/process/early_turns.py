@@ -1,4 +1,4 @@
-"""Serves clients while the process still imports what it needs beside the engine."""
+"""Serves clients during startup, while the process is still importing its other modules."""
 
 import os
 import select
@@ -11,42 +11,44 @@ from pycluster.node._engine import ControlRequest
 from pycluster.node.process.engine_log import write_engine_lines
 
 TURN_BUDGET_US = 1_000_000
-"""A turn ends at a tick without traffic, or with the block: at each end the thread waits for the
-interpreter."""
+"""A long budget, because the thread must reacquire the GIL after each iteration. An iteration also ends on an
+idle tick or when the ``with`` block exits.
+"""
 
 
 class TurningEngine(Protocol):
-    """The part of the engine that is needed; see ``Engine``."""
+    """The subset of the engine API used here. See ``Engine``."""
 
     @property
     def is_loading(self) -> bool:
         """Whether data is being loaded."""
 
     def fileno(self) -> int:
-        """The descriptor of the engine's epoll instance."""
+        """Return the descriptor of the engine's epoll instance."""
 
     def turn(self, *, budget_us: int) -> list[ControlRequest]:
-        """Serve clients."""
+        """Run one event-loop iteration."""
 
     def watch(self, fd: int) -> None:
-        """End turns early when this descriptor is readable."""
+        """Make `turn` return early when this descriptor is readable."""
 
     def unwatch(self, fd: int) -> None:
         """Stop watching this descriptor."""
 
 
 class EarlyTurns:
-    """Runs an engine's turns in a thread during a ``with`` block, in which nobody else may use the engine.
+    """Runs the engine in a thread for the duration of a ``with`` block. No other code may use the engine
+    meanwhile.
 
-    The block's end raises what a turn has raised.
+    An exception from the engine is re-raised when the block exits.
 
     Args:
-        engine: It listens already.
-        on_loaded: Called as soon as there is nothing (more) to load, in the thread.
+        engine: An engine that is already listening.
+        on_loaded: Called in the thread as soon as there is nothing left to load.
 
     Attributes:
-        waiting: Commands that Python has to answer.
-        is_loaded: Whether ``on_loaded`` was called.
+        waiting: Control requests that Python has yet to handle.
+        is_loaded: Whether ``on_loaded`` has been called.
     """
 
     def __init__(self, engine: TurningEngine, on_loaded: Callable[[], None]) -> None:
@@ -87,5 +89,5 @@ class EarlyTurns:
                 self.waiting += self._engine.turn(budget_us=TURN_BUDGET_US)
                 write_engine_lines()
         except Exception as exc:
-            # The error is raised by __exit__, and ends the node like one of any other turn.
+            # `__exit__` re-raises the error, which stops the node like any other engine error.
             self._failure = exc

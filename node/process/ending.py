@@ -1,4 +1,4 @@
-"""Ends a node: its data goes to its replicas or to a file, and then its loop may stop."""
+"""Graceful node shutdown: hands the data to a replica or saves it to a file before the event loop stops."""
 
 import enum
 import logging
@@ -18,41 +18,45 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 LOOK_S = 0.1
-"""How often a node that writes its data checks whether that is still useful."""
+"""How often a saving node checks whether the save is still needed."""
 LINK_S = 5.0
-"""How long a node that can't write its data may take to connect to the new leader."""
+"""How long a node whose save failed may take to connect to the new primary."""
 
 
 class Cluster(Protocol):
-    """The node's cluster, as far as it matters at the end; see ``Parting``."""
+    """The cluster operations that a shutdown needs. See ``Parting``."""
 
     @property
     def all_end(self) -> bool:
-        """Whether all nodes end: then `save` alone says what is kept."""
+        """Whether the entire cluster is stopping, in which case only `save` determines what is persisted."""
 
     @property
     def is_led(self) -> bool:
-        """Whether it is known who leads the shard."""
+        """Whether the shard's primary is determined."""
 
     @property
     def file_name(self) -> str | None:
-        """The file in which the node's next run looks for data that no other node has; None: the dump."""
+        """The file from which the next incarnation loads data that no other node has. None means the regular
+        RDB file.
+        """
 
     async def hand_over(self, *, is_patient: bool) -> str:
-        """Have another node take over; returns an empty text, or why none does.
+        """Switch over to a replica. Return an error message, or an empty string on success.
 
-        With ``is_patient``, the node keeps serving while a replica gets its data.
+        With ``is_patient``, the node keeps serving while a replica syncs.
         """
 
     async def settle(self) -> None:
-        """Return when it is decided who leads, if that is about to change."""
+        """Wait for any change of primary in progress to finish."""
 
     async def leave(self, *, offset: int, is_kept: bool) -> None:
-        """Tell the cluster that this run ends at this offset, and whether its files have all data."""
+        """Report this incarnation's final offset to the cluster, and whether its files hold all of its
+        data.
+        """
 
 
 class EndingEngine(Protocol):
-    """The part of the engine that is needed; see ``Engine``."""
+    """The subset of the engine API used here. See ``Engine``."""
 
     @property
     def is_loading(self) -> bool:
@@ -60,52 +64,53 @@ class EndingEngine(Protocol):
 
     @property
     def is_saving(self) -> bool:
-        """Whether a save is being made."""
+        """Whether a save is in progress."""
 
     @property
     def is_aof_beginning(self) -> bool:
-        """Whether the append-only file lacks its first base."""
+        """Whether the AOF still lacks its first base file."""
 
     @property
     def is_rewriting(self) -> bool:
-        """Whether a rewrite of the append-only file is under way."""
+        """Whether an AOF rewrite is in progress."""
 
     def config_get(self, pattern: str) -> dict[str, str]:
-        """Settings."""
+        """Return the settings that match a glob pattern."""
 
     def info(self, *sections: str) -> dict[str, str]:
-        """Fields of INFO."""
+        """Return the fields of INFO."""
 
     def replication(self) -> dict[str, Any]:
-        """The state of replication."""
+        """Return the replication state."""
 
     def pause_writes(self, reason: "PauseReason", *, ends_in_ms: int | None = None) -> int:
-        """Pause writes."""
+        """Pause writes and return the replication offset."""
 
     def resume_writes(self, reason: "PauseReason") -> None:
-        """End that pause."""
+        """End the pause for `reason`."""
 
     def is_replicated(self, offset: int) -> bool:
-        """Whether replicas have the stream up to this offset."""
+        """Return whether all replicas have acknowledged the stream up to `offset`."""
 
     def begin_final_rewrite(self) -> None:
-        """Begin to write the missing base of the append-only file."""
+        """Start writing the AOF's missing base file."""
 
     def begin_final_save(self, *, name: str | None = None) -> None:
-        """Begin to save all keys, to the dump or to this file."""
+        """Start saving all keys to the file `name`, or to the regular RDB file."""
 
     def end_final_save(self) -> bool:
-        """Finish the save; returns whether it has succeeded."""
+        """Finish the save and return whether it succeeded."""
 
 
 @attrs.frozen(kw_only=True)
 class EndRequest:
-    """How a node should end.
+    """Shutdown options.
 
     Attributes:
-        save: Save all keys first; None: if there are save points, or if no other node has them.
-        force: End even if they cannot be saved; :attr:`Ending.has_saved` has the result.
-        now: Wait for no other node: no replica takes over before the end.
+        save: Whether to save all keys first. None saves if save points are configured or no other node has
+            the data.
+        force: Exit even if the save fails. :attr:`Ending.has_saved` holds the result.
+        now: Do not wait for other nodes, so no switchover happens before the exit.
     """
 
     save: bool | None = None
@@ -114,20 +119,21 @@ class EndRequest:
 
 
 class _Fate(enum.Enum):
-    """Where the data is that the node had as a leader."""
+    """The outcome of trying to hand the primary role to another node."""
 
     ELSEWHERE = enum.auto()
-    """Another node leads."""
+    """Another node is the primary."""
     HERE = enum.auto()
-    """This node still leads."""
+    """This node is still the primary, or may have the only copy of the data."""
     ABORTED = enum.auto()
     """The shutdown was aborted."""
 
 
 class Ending:
-    """The end of one node; :attr:`decided` is set when nothing is left to be waited for.
+    """The shutdown procedure of one node. :attr:`decided` is set when the process may exit.
 
-    While its cluster lives, an owner ends when another node has taken over, or with its data in a file.
+    While its cluster keeps running, a primary exits only after a switchover or after saving its data to a
+    file.
     """
 
     def __init__(self, engine: EndingEngine, turns: Turns, cluster: Cluster | None = None) -> None:
@@ -137,16 +143,17 @@ class Ending:
         self._waits: set[trio.CancelScope] = set()
         self._is_saving = self._has_dump = False
         self.has_refused = False
-        """Whether the node continues because keys could not be saved."""
+        """Whether the shutdown was cancelled because the save failed."""
         self.has_saved = True
-        """False if the node has ended although keys could not be saved that should have been."""
+        """False if the node is exiting without a save that was required."""
         self.decided = trio.Event()
 
     async def begin(self, request: EndRequest) -> bool:
-        """End the node; False if it continues because keys could not be saved, or the shutdown was
-        aborted."""
+        """Shut the node down. Return False if it keeps running because the save failed or the shutdown was
+        aborted.
+        """
         if self._engine.is_loading:
-            # A save now would replace the complete files by the part that has been loaded.
+            # Saving now would overwrite the complete files with partially loaded data.
             request = attrs.evolve(request, save=False, now=True)
         while not self.decided.is_set():
             fate = await self._pass_on(request)
@@ -172,12 +179,12 @@ class Ending:
         return True
 
     def hurry(self) -> None:
-        """End without waiting any longer."""
+        """Exit without waiting any longer."""
         self.has_saved = False
         self.decided.set()
 
     def abort(self) -> bool:
-        """Cancel the end; False if the node is not waiting for replicas."""
+        """Abort the shutdown. Return False if the node is not waiting for replicas."""
         for wait in self._waits:
             wait.cancel()
         return bool(self._waits)
@@ -187,11 +194,11 @@ class Ending:
         return bool(self._engine.replication()["role"] == "primary")
 
     async def _pass_on(self, request: EndRequest) -> _Fate:
-        """Have a replica take over, or at least receive everything."""
+        """Switch over to a replica, or at least let the replicas catch up."""
         if self._cluster is not None and not request.now:
             await self._cluster.settle()
         if not self._leads:
-            # While nobody leads, this may be the only copy.
+            # While the shard has no primary, this node may have the only copy of the data.
             return _Fate.HERE if self._cluster is not None and not self._cluster.is_led else _Fate.ELSEWHERE
         if request.now:
             return _Fate.HERE
@@ -209,7 +216,7 @@ class Ending:
                 return _Fate.ELSEWHERE
             log.info("no replica takes over: %s", problem)
             if self._has_to_be_kept(request):
-                # The next run loads everything from files, so replicas need not have it.
+                # The next incarnation loads everything from disk, so there is no need to wait for replicas.
                 self._engine.pause_writes("shutdown")
                 return _Fate.HERE
         if self._engine.replication()["replicas"] and not await self._replicate():
@@ -217,11 +224,11 @@ class Ending:
         return _Fate.HERE
 
     def _has_to_be_kept(self, request: EndRequest) -> bool:
-        """Whether data that only this node leads with has to survive it, whatever `save` says."""
+        """Return whether data that only this node has must be persisted, regardless of the `save` setting."""
         return request.save is None and self._cluster is not None and not self._cluster.all_end
 
     async def _replicate(self) -> bool:
-        """Wait until replicas have everything, at most ``shutdown-timeout``; False if that was aborted."""
+        """Wait up to ``shutdown-timeout`` for the replicas to catch up. Return False if aborted."""
         timeout_s = int(self._setting("shutdown-timeout"))
         offset = self._engine.pause_writes("shutdown", ends_in_ms=timeout_s * 1_000)
         is_replicated = partial(self._engine.is_replicated, offset)
@@ -243,7 +250,7 @@ class Ending:
         return not wait.cancelled_caught
 
     async def _keep(self, request: EndRequest, fate: _Fate) -> bool:
-        """Write the data to files if that is asked for or needed; False if it failed."""
+        """Persist the data if that was requested or is required. Return False on failure."""
         if not await self._complete_append_only_file():
             return False
         if request.save or (request.save is None and self._setting("save")):
@@ -254,17 +261,19 @@ class Ending:
         if self._cluster is not None and self._has_to_be_kept(request):
             is_needed = partial(self._has_to_be_kept, request)
             return await self._save(self._cluster.file_name, is_needed=is_needed)
-        # A file that could not be written lacks writes that clients have had a reply to.
+        # If the AOF is enabled, it could not be written and lacks writes that clients saw acknowledged.
         return self._setting("appendonly") != "yes"
 
     @property
     def _has_append_only_file(self) -> bool:
-        """Whether there is an append-only file with all data."""
+        """Whether an append-only file holds all of the data."""
         is_on = self._setting("appendonly") == "yes" and not self._engine.is_aof_beginning
         return is_on and self._engine.info("persistence")["aof_last_write_status"] == "ok"
 
     async def _is_elsewhere(self, request: EndRequest) -> bool:
-        """Whether a node that leads has all data. Then this one need not write it, unless it was told to."""
+        """Return whether another primary has all of the data, so that a failed save is harmless unless it was
+        explicitly requested.
+        """
         if self._cluster is None or request.save or request.now:
             return False
         with trio.move_on_after(LINK_S):
@@ -276,11 +285,11 @@ class Ending:
         return False
 
     async def _complete_append_only_file(self) -> bool:
-        """Complete the append-only file if the next start would not find the data in it; False if that
-        failed.
+        """Write the AOF's base file if the next start would not find the data otherwise. Return False on
+        failure.
 
-        A new file, after ``CONFIG SET appendonly yes`` or with a primary's data, counts only when its base is
-        whole. As the file is asked for, it is completed in spite of NOSAVE, which is about the dump.
+        A new AOF, created by ``CONFIG SET appendonly yes`` or after a full sync, is valid only once its base
+        is complete. It is completed even with NOSAVE, which applies only to the RDB file.
         """
         if not self._engine.is_aof_beginning:
             return True
@@ -292,9 +301,9 @@ class Ending:
         return not self._engine.is_aof_beginning
 
     async def _save(self, name: str | None, is_needed: Callable[[], bool] = lambda: True) -> bool:
-        """Save all keys while clients cannot change them; False if that failed, and the node keeps serving.
+        """Save all keys with writes blocked. Return False on failure, in which case the node keeps serving.
 
-        ``name`` is the file's; None: the dump's.
+        ``name`` is the file name. None uses the regular RDB file.
         """
         if not self._is_saving:
             log.info("saving all keys before shutdown%s", f", in {name}" if name else "")

@@ -1,4 +1,4 @@
-"""Writes the engine's messages to the log of its process."""
+"""Forwards the engine's log messages to the process's log."""
 
 import logging
 
@@ -8,7 +8,7 @@ log = logging.getLogger(__name__)
 
 
 def write_engine_lines() -> None:
-    """Write the engine's messages, if there are any, in the present format of the log."""
+    """Log any pending engine messages in the current log format."""
     if has_log_lines():
         for line in take_log_lines():
             log.warning("%s", line)

@@ -1,8 +1,8 @@
-"""The loop of a node's process, which runs the engine's turns, with trio as its guest.
+"""The node's main event loop, which drives the engine and runs trio in guest mode.
 
-A client's request wakes this loop and nothing else. If trio waited for the engine's descriptor, each request
-to an idle node would wait for a pass of trio's loop, which takes as long as the request itself. Instead, trio
-waits for its own events in a thread, and wakes this loop when there are any.
+A client request wakes only this loop. If trio polled the engine's descriptor, each request to an idle node
+would pay for one trio loop iteration, which takes as long as the request itself. Instead, trio waits for its
+own events in a thread and wakes this loop when any arrive.
 """
 
 import os
@@ -17,31 +17,31 @@ T = TypeVar("T")
 
 
 class ServedEngine(Protocol):
-    """The part of the engine that the loop needs."""
+    """The subset of the engine API that the loop uses."""
 
     def fileno(self) -> int:
-        """As ``Engine.fileno``."""
+        """See ``Engine.fileno``."""
 
     def watch(self, fd: int) -> None:
-        """As ``Engine.watch``."""
+        """See ``Engine.watch``."""
 
     def unwatch(self, fd: int) -> None:
-        """As ``Engine.unwatch``."""
+        """See ``Engine.unwatch``."""
 
 
 class HostLoop:
-    """Runs one trio main function, and beside it the turns of that function's engine."""
+    """Runs a trio main function in guest mode, interleaved with the engine's event-loop iterations."""
 
     def __init__(self) -> None:
         self._wake = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
         self._calls: deque[Callable[[], object]] = deque()
-        """Functions that trio wants to be called."""
+        """Callbacks scheduled by trio."""
         self._poll = select.epoll()
         self._poll.register(self._wake, select.EPOLLIN)
         self._turn: Callable[[], None] | None = None
 
     def run(self, main: Callable[[], Awaitable[T]]) -> T:
-        """Run ``main`` like ``trio.run``: blocks, and returns or raises what ``main`` does."""
+        """Run ``main`` like ``trio.run``: block, then return its result or raise its exception."""
         done: list[Any] = []
         trio.lowlevel.start_guest_run(
             main,
@@ -52,7 +52,7 @@ class HostLoop:
             ready = {descriptor for descriptor, _ in self._poll.poll()}
             if self._wake in ready:
                 os.eventfd_read(self._wake)
-                # Functions that these calls add are called after the engine's next turn.
+                # Callbacks scheduled by these callbacks run after the engine's next iteration.
                 for _ in range(len(self._calls)):
                     self._calls.popleft()()
             if self._turn is not None and len(ready) > (self._wake in ready):
@@ -65,7 +65,9 @@ class HostLoop:
     async def serve(
         self, engine: ServedEngine, turn: Callable[[], None], *, goes_on: Callable[[], bool] = lambda: True
     ) -> None:
-        """Call ``turn`` when the engine has something to do, while ``goes_on``; raises what that raises."""
+        """Call ``turn`` whenever the engine has work, as long as ``goes_on`` returns True. Propagates their
+        exceptions.
+        """
         failures: list[BaseException] = []
         ended = trio.Event()
 
@@ -75,12 +77,12 @@ class HostLoop:
                 if goes_on():
                     return
             except BaseException as exc:
-                # Raised in the task, like everything else that ends the node.
+                # Re-raised in the task, like every other error that stops the node.
                 failures.append(exc)
             self._turn = None
             ended.set()
 
-        # A turn ends when trio has something to do.
+        # Make the engine return from its iteration when trio has work.
         engine.watch(self._wake)
         self._poll.register(engine.fileno(), select.EPOLLIN)
         self._turn = guarded

@@ -1,4 +1,4 @@
-"""Listens for clients, on addresses and on Unix sockets."""
+"""Opens the node's TCP and Unix listening sockets."""
 
 import errno
 import logging
@@ -14,7 +14,9 @@ log = logging.getLogger(__name__)
 
 
 class ListenError(Exception):
-    """The port is in use, or the address does not belong to this machine; a Unix socket has no port."""
+    """The port is in use, or the address does not belong to this machine. `port` is None for a Unix
+    socket.
+    """
 
     def __init__(self, host: str, port: int | None, cause: OSError) -> None:
         reason = cause.strerror or str(cause)
@@ -25,17 +27,19 @@ class ListenError(Exception):
 
 
 def listen(engine: Engine, bind: str, port: int, *, tls: bool = False) -> int:
-    """Listen on all addresses of ``bind`` that this host has.
+    """Listen on all addresses in ``bind`` that exist on this host.
 
     Args:
-        engine: whose clients will come there.
-        bind: as :func:`parse_bind` reads it.
-        port: 0 lets the system choose.
-        tls: Whoever comes there has to speak TLS.
+        engine: The engine that serves the clients.
+        bind: Addresses in the format of :func:`parse_bind`.
+        port: The port; 0 picks a free one.
+        tls: Whether clients must use TLS.
+
     Returns:
-        The port.
+        The bound port.
+
     Raises:
-        ListenError: one of the others cannot be listened on, or all are missing.
+        ListenError: an address fails that is not both optional and missing, or all addresses are missing.
     """
     try:
         addresses = resolve_bind(bind)
@@ -63,7 +67,7 @@ def listen(engine: Engine, bind: str, port: int, *, tls: bool = False) -> int:
 
 
 def listen_memcached(engine: Engine, bind: str, port: int) -> None:
-    """Listen on all addresses of ``bind`` for memcached's clients, who get database 0; raises ListenError."""
+    """Listen for memcached clients on all addresses in ``bind``, serving database 0. Raises `ListenError`."""
     try:
         listeners = open_listeners(bind, port)
     except OSError as exc:
@@ -77,7 +81,7 @@ def listen_memcached(engine: Engine, bind: str, port: int) -> None:
 
 
 def listen_unix(engine: Engine) -> None:
-    """Listen on a Unix socket as well if ``unixsocket`` names one; raises ListenError."""
+    """Also listen on the Unix socket configured in ``unixsocket``, if any. Raises `ListenError`."""
     path = engine.config_get("unixsocket")["unixsocket"]
     if not path:
         return
@@ -89,9 +93,9 @@ def listen_unix(engine: Engine) -> None:
 
 
 def listen_on_this_host(engine: Engine, directory: Path, port: int) -> None:
-    """Listen on the Unix socket beside a port of the cluster in this directory, if that is possible.
+    """Try to listen on the Unix socket that corresponds to `port` in the cluster directory.
 
-    Otherwise clients on this host come by the port, as all others do.
+    If that fails, local clients use TCP like remote ones.
     """
     path = socket_path(directory, port)
     try:
@@ -105,7 +109,7 @@ def listen_on_this_host(engine: Engine, directory: Path, port: int) -> None:
 
 
 def _listen_at(engine: Engine, path: str, mode_default: int | None = None) -> None:
-    """Listen on a Unix socket that the settings name a group and a mode for; raises OSError."""
+    """Listen on a Unix socket with the configured mode and group. Raises `OSError`."""
     settings = engine.config_get("unixsocket*")
     mode, group = int(settings["unixsocketperm"], 8), settings["unixsocketgroup"]
     engine.listen_unix(path, mode=mode or mode_default, group=group_number(group) if group else None)

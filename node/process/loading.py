@@ -1,4 +1,4 @@
-"""Chooses the data that a node loads when it starts: of several files, the one with the most."""
+"""Chooses which file a node loads at startup: the one with the most recent data."""
 
 import logging
 from collections.abc import Container, Iterable
@@ -23,23 +23,23 @@ LOAD_INSTEAD = (
 
 
 class StoringEngine(Protocol):
-    """The part of the engine that knows the files; see ``Engine``."""
+    """The subset of the engine API that inspects data files. See ``Engine``."""
 
     def config_get(self, pattern: str) -> dict[str, str]:
-        """Settings."""
+        """Return the settings that match a glob pattern."""
 
     def stored_aof(self) -> "StoredAof | None":
-        """Look for an append-only file."""
+        """Inspect the append-only file, if there is one."""
 
 
 class Stored(NamedTuple):
-    """Data that a node can load at its start.
+    """A data file that a node can load at startup.
 
     Attributes:
-        name: Its name in the log.
-        path: An RDB file; None: it is the append-only file.
-        place: How far the data is; None if the files don't say, as those of other servers.
-        written_ms: Unix time in milliseconds of the last write.
+        name: Its name in log messages.
+        path: The RDB file, or None for the append-only file.
+        place: Its replication position. None if the file has none, like those written by other servers.
+        written_ms: The time of the last modification, in Unix milliseconds.
     """
 
     name: str
@@ -49,21 +49,21 @@ class Stored(NamedTuple):
 
     @property
     def shard_id(self) -> str:
-        """The shard that the data belongs to; empty if it is unknown, or the data was not in a cluster."""
+        """The shard that the data belongs to. Empty if it is unknown or the data is not from a cluster."""
         return "" if self.place is None else self.place[3]
 
     def has_more_than(self, other: "Stored") -> bool:
-        """Whether this is known to be the later data."""
+        """Return whether this data is known to be newer than `other`."""
         if self.place is None or other.place is None:
             return False
-        # Imported late: a node alone should answer at once, and mostly has nothing to compare.
+        # Imported lazily: a standalone node should start quickly and rarely has anything to compare.
         from pycluster.cluster.copies import Place
 
         mine, others = (
             Place(version=version, history=history, offset=offset)
             for version, history, offset, _ in (self.place, other.place)
         )
-        # Without a version, offsets of different histories can't be compared.
+        # Without shard versions, offsets under different replication ids are not comparable.
         is_comparable = mine.history == others.history or bool(mine.version and others.version)
         return is_comparable and mine.has_more_than(others)
 
@@ -71,11 +71,11 @@ class Stored(NamedTuple):
 def find(
     engine: StoringEngine, directory: Path, *, is_member: bool = False, left: Container[str] = ()
 ) -> Stored | None:
-    """Find the data in the directory that a node has to load at its start; None if there is none.
+    """Return the data that a node must load from `directory` at startup, or None if there is none.
 
-    The settings say which file is loaded, unless another one is known to have more. ``is_member``: the node
-    may have left a file for its next run. ``left``: shards that it does not belong to any more; their data is
-    used only if there is no other.
+    The settings determine the file, unless another one is known to be newer. If ``is_member`` is true, the
+    restart file of the previous incarnation is considered too. ``left`` lists shards that the node no longer
+    belongs to; their data is used only as a last resort.
 
     Raises:
         OSError: a file cannot be read.
@@ -99,7 +99,7 @@ def find(
 
 
 def newest(found: Iterable[Stored]) -> Stored | None:
-    """The data with the most, by place; the first, if that is not known."""
+    """Return the data with the highest replication position, or the first if positions are not comparable."""
     best: Stored | None = None
     for each in found:
         if best is None or each.has_more_than(best):
@@ -110,10 +110,10 @@ def newest(found: Iterable[Stored]) -> Stored | None:
 
 
 def begin(engine: Engine, stored: Stored | None) -> None:
-    """Begin to load what :func:`find` has found; the engine's turns continue that.
+    """Start loading the data chosen by :func:`find`. The engine's event loop continues the load.
 
     Raises:
-        EngineError: it cannot be read.
+        EngineError: the file cannot be read.
     """
     appends = engine.config_get("appendonly")["appendonly"] == "yes"
     if stored is not None and stored.path is not None:
@@ -143,18 +143,18 @@ def _appended(engine: StoringEngine) -> Stored | None:
 
 def _written_ms(paths: Iterable[Path]) -> int:
     times = [path.stat().st_mtime_ns // 1_000_000 for path in paths if path.is_file()]
-    # A time in the future means that the clock has been set back since.
+    # A future timestamp means that the clock has been set back.
     return min(max(times, default=0), clock.unix_ms())
 
 
 class Stopwatch:
-    """Logs what was loaded, and how long it took."""
+    """Logs how many keys were loaded and how long it took."""
 
     def __init__(self) -> None:
         self._started_ms = clock.monotonic_ms()
 
     def report_to(self, engine: Engine) -> None:
-        """Log that loading has ended."""
+        """Log the result of the finished load."""
         done = engine.loading_progress()
         elapsed_s = (clock.monotonic_ms() - self._started_ms) / 1_000
         log.info(

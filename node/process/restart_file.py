@@ -1,4 +1,6 @@
-"""The file in which a node leaves its data to its next run, while no other node has the data."""
+"""The restart file: a snapshot that a node leaves for its next incarnation when no other node has the
+data.
+"""
 
 import logging
 from pathlib import Path
@@ -13,34 +15,34 @@ log = logging.getLogger(__name__)
 
 
 class Engine(Protocol):
-    """The part of the engine that is needed here; see ``Engine``."""
+    """The subset of the engine API used here. See ``Engine``."""
 
     @property
     def is_aof_beginning(self) -> bool:
-        """Whether the append-only file lacks its first base."""
+        """Whether the AOF still lacks its first base file."""
 
     def config_get(self, pattern: str) -> dict[str, str]:
-        """Settings."""
+        """Return the settings that match a glob pattern."""
 
     def replication(self) -> dict[str, Any]:
-        """The state of replication."""
+        """Return the replication state."""
 
 
 class Copy(Protocol):
-    """The node's copy of its shard."""
+    """The node's local copy of its shard's data."""
 
     changed: trio.Event
-    """Set, and replaced, when the node may have begun to lead or to follow."""
+    """Set, and then replaced, when the node's role may have changed."""
 
 
 class RestartFile:
-    """Removes the file once its data is in another place again.
+    """Removes the restart file once it is no longer needed.
 
     Args:
-        directory: The node's.
-        engine: The node's; it has loaded its files when :meth:`run` begins.
-        copy: Tells when the node leads or follows.
-        turns: Tell when the engine may have got further.
+        directory: The node's directory.
+        engine: The node's engine, which must have finished loading before :meth:`run` starts.
+        copy: Signals role changes.
+        turns: Used to recheck the engine after each event-loop iteration.
     """
 
     def __init__(self, directory: Path, engine: Engine, copy: Copy, turns: Turns) -> None:
@@ -50,10 +52,12 @@ class RestartFile:
         self._turns = turns
 
     async def run(self) -> None:
-        """Remove the file when the node leads or follows, and its other files have the data."""
+        """Remove the file once the node is a primary or a synced replica, and its regular files have the
+        data.
+        """
         if not self._path.exists():
             return
-        # Until then, the next start has to find the file, even after a crash.
+        # Until then, the next start needs the file, even after a crash.
         while not self._has_place():
             changed = self._copy.changed
             await changed.wait()
@@ -63,7 +67,7 @@ class RestartFile:
                 await self._turns.until(lambda: not self._engine.is_aof_beginning)
                 self._path.unlink()
             elif settings["save"] and self._engine.replication()["role"] == "primary":
-                # The file becomes the dump, so nothing has to be written again.
+                # Reuse the file as the regular RDB file instead of saving again.
                 self._path.replace(self._path.with_name(settings["dbfilename"]))
             else:
                 self._path.unlink()

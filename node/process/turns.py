@@ -1,4 +1,4 @@
-"""Lets tasks wait for the effect of the engine's turns."""
+"""Lets tasks wait for conditions that change during the engine's event-loop iterations."""
 
 from collections.abc import Callable
 
@@ -6,24 +6,24 @@ import trio
 
 
 class Turns:
-    """Wakes tasks that wait for the engine's next turn."""
+    """Wakes the tasks that are waiting for the engine's next event-loop iteration."""
 
     def __init__(self) -> None:
         self._next: trio.Event | None = None
 
     @property
     def is_awaited(self) -> bool:
-        """Whether a task waits for the end of the next turn."""
+        """Whether any task is waiting for the next iteration to finish."""
         return self._next is not None
 
     def turned(self) -> None:
-        """The engine has had a turn."""
+        """Wake the waiting tasks. Called after each iteration."""
         if self._next is not None:
             self._next.set()
             self._next = None
 
     async def until(self, is_so: Callable[[], bool]) -> None:
-        """Return when this condition is true; it is checked after each turn."""
+        """Wait until the predicate is true. It is checked after each iteration."""
         while not is_so():
             if self._next is None:
                 self._next = trio.Event()

@@ -1,2 +1,1 @@
-"""Replication as a node sees it: the link with its primary, the worth of its copy, and slots that it
-sends."""
+"""The node's side of replication: the link to its primary, the state of its data, and slot exports."""

@@ -1,7 +1,8 @@
-"""Remembers which shard a node's data is from, as a node that changes its shard brings the old data along.
+"""Tracks which shard a node's data came from, because a node that changes shards still has its old data.
 
-When all nodes of a shard have stopped, their files are compared, and the newest leads. Files say which shard
-they are of, and a node that has ever moved remembers which shards it has left.
+After all nodes of a shard have stopped, their files are compared and the node with the newest data becomes
+primary. Data from another shard must not win that comparison. Files therefore record their shard, and a node
+that has moved records the shards that it has left.
 """
 
 import json
@@ -19,40 +20,39 @@ ORIGIN_NAME = "moved.json"
 
 
 class Origin(Protocol):
-    """Knows where a copy's data is from."""
+    """Tracks which shard the node's data came from."""
 
     @property
     def is_foreign(self) -> bool:
-        """Whether the data is another shard's."""
+        """Whether the data belongs to another shard."""
 
     def handle_shard(self, shard_id: ShardId) -> None:
-        """The node belongs to this shard."""
+        """Record that the node belongs to this shard."""
 
     def handle_whole(self) -> None:
-        """The node has all data of its shard."""
+        """Record that the node has a complete copy of its shard's data."""
 
 
 class Stored(Protocol):
-    """The data that a node loads."""
+    """The data that a node loads at startup."""
 
     @property
     def shard_id(self) -> str:
-        """The shard that the data belongs to, if the files say so."""
+        """The shard that the data belongs to, if the files record it."""
 
     @property
     def written_ms(self) -> int:
-        """Unix time in milliseconds of the last write."""
+        """The time of the last modification, in Unix milliseconds."""
 
 
 class DataOrigin:
-    """Knows which shard a node's data is from, also after restarts.
+    """Tracks which shard a node's data came from, across restarts.
 
     Args:
-        directory: The node's.
-        stored: What it loads; None: nothing.
-        shard_id: The node's shard when it last heard of the cluster; None if it never has. It may have moved
-            while
-            it was away.
+        directory: The node's directory.
+        stored: The data that the node loads, if any.
+        shard_id: The node's shard in its last saved view, or None if it has none. The node may have been
+            moved while it was down.
     """
 
     def __init__(self, directory: Path, stored: Stored | None, shard_id: ShardId | None = None) -> None:
@@ -61,30 +61,32 @@ class DataOrigin:
         self._left = set() if moved is None else set(moved.left)
         of_shard = "" if stored is None else stored.shard_id
         if of_shard:
-            # Data of a shard in which the node never was has been put here on purpose.
+            # Data from a shard that the node never belonged to was copied here deliberately.
             self._shard_id = shard_id if shard_id == of_shard else None
             self.is_foreign = of_shard in self._left
-            """Whether it is another shard's."""
+            """Whether the data belongs to another shard."""
         else:
-            # A node that has moved may have ended before it had saved a view with that.
+            # A node that has moved may have exited before it saved a view that shows the move.
             self._shard_id = shard_id if moved is None else None
             written_ms = 0 if stored is None else stored.written_ms
             self.is_foreign = moved is not None and (moved.since_ms < 0 or written_ms < moved.since_ms)
 
     def handle_shard(self, shard_id: ShardId) -> None:
-        """The node belongs to this shard."""
+        """Record that the node belongs to this shard."""
         if self._shard_id not in (None, shard_id):
             self._left = {*self._left, str(self._shard_id)} - {shard_id}
             self._set(is_foreign=True)
         self._shard_id = shard_id
 
     def handle_whole(self) -> None:
-        """The node has all data of its shard, and so have files that are written from now on."""
+        """Record that the node, and any file that it writes from now on, has a complete copy of its shard's
+        data.
+        """
         if self.is_foreign:
             self._set(is_foreign=False)
 
     def _set(self, *, is_foreign: bool) -> None:
-        # Saved before anybody hears of it; this is rare enough to be waited for.
+        # Persist the change before it is reported. It is rare enough for a blocking write.
         self.is_foreign = is_foreign
         record = {"whole_unix_ms": -1 if is_foreign else clock.unix_ms(), "left": sorted(self._left)}
         try:
@@ -94,16 +96,17 @@ class DataOrigin:
 
 
 def left_shards(directory: Path) -> frozenset[ShardId]:
-    """The shards that a node has belonged to, and does not any more."""
+    """Return the shards that the node has left."""
     moved = _read(directory / ORIGIN_NAME)
     return frozenset() if moved is None else frozenset(moved.left)
 
 
 class _Moved(NamedTuple):
-    """What a node has recorded about its moves.
+    """A node's persistent record of its moves between shards.
 
-    ``left``: the shards whose data is useless now. ``since_ms`` is for files that don't name their shard, as
-    those of earlier versions: since when they are of the present shard; negative if they are not yet.
+    ``left`` lists the shards whose data is now obsolete. ``since_ms`` applies to files without a shard id,
+    such as those from older versions: files written since then belong to the current shard. It is negative if
+    none do yet.
     """
 
     since_ms: int
@@ -111,7 +114,7 @@ class _Moved(NamedTuple):
 
 
 def _read(path: Path) -> _Moved | None:
-    """Read the record; None if the node has never moved."""
+    """Read the record, or return None if the node has never moved."""
     try:
         record = json.loads(path.read_bytes())
         return _Moved(int(record["whole_unix_ms"]), tuple(map(str, record.get("left", ()))))

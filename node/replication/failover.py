@@ -1,8 +1,8 @@
-"""``FAILOVER``: a primary and one of its replicas change their roles, and no write is lost.
+"""``FAILOVER``: a primary and one of its replicas swap roles without losing writes.
 
-The primary pauses writes until a replica has everything. Then it follows that replica, and asks it to lead
-with the words ``PSYNC ... FAILOVER``. As the two are equal, both, and all other replicas, continue without an
-image.
+The primary pauses writes until a replica has caught up. It then connects to that replica with
+``PSYNC ... FAILOVER``, which promotes the replica. Because their offsets are equal, the old primary and all
+other replicas only need a partial resync.
 """
 
 import logging
@@ -23,29 +23,29 @@ log = logging.getLogger(__name__)
 
 
 class FailoverEngine(Protocol):
-    """The part of the engine that a failover needs; see ``Engine``."""
+    """The subset of the engine API that a failover uses. See ``Engine``."""
 
     def replication(self) -> Mapping[str, Any]:
-        """The state of replication."""
+        """Return the replication state."""
 
     def pause_writes(self, reason: "PauseReason") -> int:
-        """Pause writes."""
+        """Pause writes and return the replication offset."""
 
     def resume_writes(self, reason: "PauseReason") -> None:
-        """End that pause."""
+        """End the pause for `reason`."""
 
     def set_failover_state(self, state: str) -> None:
-        """Set what INFO says about it."""
+        """Set the failover state that INFO reports."""
 
 
 @attrs.frozen(kw_only=True)
 class FailoverRequest:
-    """The options of a failover.
+    """The options of a ``FAILOVER`` command.
 
     Attributes:
-        target: The replica that should lead; None: the first that has everything.
-        timeout_ms: How long a replica may take to get everything; None: without a limit.
-        force: Continue with the target after that time, although it lacks something.
+        target: The replica to promote. None picks the first that catches up.
+        timeout_ms: How long to wait for a replica to catch up. None waits indefinitely.
+        force: Promote the target after the timeout, even if it is still behind.
     """
 
     target: PrimaryAddress | None = None
@@ -54,7 +54,7 @@ class FailoverRequest:
 
 
 class Failover:
-    """Carries out the failovers of one node, one at a time, while :meth:`run` runs."""
+    """Executes a node's ``FAILOVER`` commands, one at a time, while :meth:`run` is running."""
 
     def __init__(self, engine: FailoverEngine, link: PrimaryLink, turns: Turns) -> None:
         self._engine = engine
@@ -66,11 +66,11 @@ class Failover:
 
     @property
     def is_running(self) -> bool:
-        """Whether a failover is under way."""
+        """Whether a failover is in progress."""
         return self._request is not None
 
     def begin(self, request: FailoverRequest) -> None:
-        """Begin a failover; raises CommandError if that is not possible now."""
+        """Start a failover. Raises `CommandError` if that is not currently possible."""
         if self.is_running:
             raise CommandError("ERR FAILOVER already in progress.")
         state = self._engine.replication()
@@ -96,14 +96,14 @@ class Failover:
         self._begun.set()
 
     def abort(self) -> None:
-        """Stay the primary; raises CommandError if there is nothing to be aborted."""
+        """Abort the failover and remain the primary. Raises `CommandError` if none is in progress."""
         if not self.is_running:
             raise CommandError("ERR No failover in progress.")
         self._scope.cancel()
         self._end("aborted by hand")
 
     async def run(self) -> None:
-        """Carry out failovers, until cancelled."""
+        """Execute failovers until cancelled."""
         while True:
             await self._begun.wait()
             self._begun = trio.Event()
@@ -122,7 +122,7 @@ class Failover:
         self._end(refusal)
 
     async def _find_equal(self, request: FailoverRequest) -> PrimaryAddress | None:
-        """The replica that should lead, once it has everything; None if that takes too long."""
+        """Wait for a replica to catch up and return it. On timeout, return the forced target or None."""
         found: list[PrimaryAddress] = []
 
         def is_found() -> bool:

@@ -1,7 +1,7 @@
-"""The handshake of a replica with its primary. No I/O.
+"""The replica's side of the replication handshake. No I/O.
 
-The same commands open the link of a replica and that of an import. The conversation ends with the line that
-answers PSYNC. Whatever came after that line belongs to the stream, and is handed over untouched.
+Replicas and imports use the same handshake. It ends with the reply line to PSYNC. Any bytes after that line
+belong to the replication stream and are passed on unchanged.
 """
 
 from collections.abc import Sequence
@@ -11,17 +11,18 @@ import attrs
 from pycluster.runtime.member_login import IMPOSTOR, INTERNAL_USER, MemberLogin
 
 LINE_BYTES_MAX = 4_096
-"""The longest line that a primary may answer with; the longest that make sense have some 70 bytes."""
+"""Maximum length of a reply line from the primary. Valid replies are at most about 70 bytes."""
 
 NOTHING_YET = "?"
-"""The replication id of a replica without data; its offset is -1."""
+"""The replication id that a replica without data sends, together with offset -1."""
 
 
-# Answers to a PING before the login that show that the server is there.
+# Replies to an unauthenticated PING that show that the server is up but requires authentication.
 _LOGIN_WANTED = ("-NOAUTH", "-NOPERM", "-ERR operation not permitted")
 _CANNOT_SAVE = "-MISCONF"
-"""The answer of a server that refuses writes because its disk is full: its data should be elsewhere all the
-more."""
+"""The reply of a server that rejects writes because its disk is full. That makes replicating its data more
+urgent, so the handshake continues.
+"""
 LOGIN = "the login of a node"
 RUN = ("REPLCONF", "pycluster-run")
 SINCE = ("REPLCONF", "pycluster-since")
@@ -29,29 +30,29 @@ LATER = ("-NOMASTERLINK", "-LOADING", "-BUSY", "-MASTERDOWN", "-TRYAGAIN")
 
 
 class HandshakeError(Exception):
-    """The primary does not let this node follow it; the text gives the reason, in the primary's words if
-    possible."""
+    """The replication handshake failed. The message includes the primary's reply where possible."""
 
 
 class AccessRefusedError(HandshakeError):
-    """The user or password is missing or wrong."""
+    """The username or password is missing or wrong."""
 
 
 class NotYetError(HandshakeError):
-    """The primary cannot serve a replica just now: it loads its data, or waits for its own primary."""
+    """The primary cannot serve a replica yet, because it is loading or waiting for its own primary."""
 
 
 @attrs.frozen(kw_only=True)
 class Introduction:
-    """What a replica tells its primary.
+    """The parameters that a replica sends in the handshake.
 
     Attributes:
-        listening_port: The port for clients, which the primary shows in ROLE and INFO; 0 if it is not known.
-        announced_host: The replica's address, if it is not the one that the primary sees; otherwise empty.
-        user, password: For AUTH, which is sent only with a password.
-        replication_id, offset: The stream that the replica's data is from, and how much of it is in the data.
-        run_id: The run, if the replica is a node of a cluster; otherwise empty.
-        hands_over: The replica is the primary of the other server, which should lead from now on.
+        listening_port: The client port, which the primary shows in ROLE and INFO; 0 if unknown.
+        announced_host: The replica's address if it differs from the one that the primary sees; otherwise
+            empty.
+        user, password: Credentials for AUTH, which is only sent if there is a password.
+        replication_id, offset: The replication id and offset of the replica's data.
+        run_id: The replica's run id if it is a cluster node; otherwise empty.
+        hands_over: Send ``PSYNC ... FAILOVER``: this node is the other server's primary and is promoting it.
     """
 
     listening_port: int = 0
@@ -66,17 +67,18 @@ class Introduction:
 
 @attrs.frozen(kw_only=True)
 class SyncStart:
-    """The beginning of the stream.
+    """The result of a successful handshake.
 
     Attributes:
-        full: A whole image comes first; otherwise only what the replica lacks.
-        replication_id: The stream's name from now on.
-        offset: The offset of the image, or that of the replica's data.
-        received: The stream's first bytes, which arrived with the primary's last line.
-        run_id: The primary's run, if both are of one cluster; empty if it does not say.
-        data_version: The newest version of the shard's entry in which its data was the owner's; None if it
-            does not say.
-        version_since: Offset at which the primary began to own it: who has less has older data.
+        full: True for a full sync, which starts with a snapshot; False for a partial resync.
+        replication_id: The replication id from now on.
+        offset: The offset of the snapshot, or of the replica's data for a partial resync.
+        received: The first bytes of the stream, which arrived together with the last reply line.
+        run_id: The primary's run id if both nodes are in the same cluster; empty if not reported.
+        data_version: The latest version of the shard's entry at which the primary's data was current; None if
+            not reported.
+        version_since: The offset at which that version took effect. A replica at a lower offset has older
+            data.
     """
 
     full: bool
@@ -89,10 +91,10 @@ class SyncStart:
 
 
 class Handshake:
-    """One conversation: send what :meth:`begin` and :meth:`feed` return until there is a :attr:`start`.
+    """One handshake. Send the output of :meth:`begin` and :meth:`feed` until :attr:`start` is set.
 
-    ``login`` proves that both are nodes of one cluster. No password is sent then, as a server that fails to
-    prove that must not get one.
+    ``login`` mutually authenticates two nodes of the same cluster. No password is sent in that case, so that
+    an impostor cannot obtain it.
     """
 
     def __init__(self, introduction: Introduction, version: str, login: MemberLogin | None = None) -> None:
@@ -111,19 +113,19 @@ class Handshake:
         self.start: SyncStart | None = None
 
     def begin(self) -> bytes:
-        """The first bytes to send."""
+        """Return the first bytes to send."""
         return self._next_step()
 
     def feed(self, data: bytes) -> bytes:
-        """Take bytes in pieces of any size; returns the answer to send, which may be empty.
+        """Process a chunk of received bytes and return the bytes to send, which may be empty.
 
         Raises:
-            HandshakeError: it has failed, and the connection is of no more use.
+            HandshakeError: the handshake failed and the connection is unusable.
         """
         self._buffer += data
         answers = bytearray()
         while self.start is None and (line := self._next_line()) is not None:
-            # A primary that needs time sends empty lines, so that its replica does not give it up.
+            # A busy primary sends empty lines as keepalives.
             if line:
                 self._take(line)
                 if self.start is None and not self._asked:
@@ -175,20 +177,21 @@ class Handshake:
             raise AccessRefusedError(IMPOSTOR if line[0] == "+" else f"it refuses {LOGIN}: {line[1:]}")
 
     def _take_run(self, line: str) -> None:
-        """Read the primary's run id; earlier versions only say OK."""
+        """Parse the primary's run id and data version. Older versions reply with just OK."""
         match line.split():
             case [_, run_id, version] if _is_replication_id(run_id) and version.isdecimal():
                 self._run_id, self._data_version = run_id, int(version)
 
     def _take_since(self, line: str) -> None:
-        """Read from which offset on the primary's data is its own."""
+        """Parse the offset at which the primary's data version took effect."""
         match line.split():
             case [_, offset] if offset.isdecimal():
                 self._version_since = int(offset)
 
     def _take_error(self, asked: str, line: str) -> None:
-        """Ignore an unknown REPLCONF option, which older servers may lack; any other refusal raises
-        HandshakeError."""
+        """Handle an error reply. Unknown REPLCONF options are ignored for older servers; fatal errors raise
+        `HandshakeError`.
+        """
         if line.startswith(LATER):
             raise NotYetError(line[1:])
         if asked == "AUTH":
@@ -236,7 +239,9 @@ class Handshake:
 
 
 def _steps(introduction: Introduction, version: str) -> list[list[tuple[str, ...]]]:
-    """The commands in groups: each group is sent after the answers to the one before."""
+    """Return the handshake commands in pipelined batches. Each batch is sent after all replies to the
+    previous one.
+    """
     words: list[tuple[str, ...]] = []
     if introduction.password:
         user = (introduction.user,) if introduction.user else ()
@@ -250,14 +255,14 @@ def _steps(introduction: Introduction, version: str) -> list[list[tuple[str, ...
         words.append((*RUN, introduction.run_id))
         words.append((*SINCE, "0"))
     words.append(("REPLCONF", "version", version))
-    # PSYNC names the first byte that is missing, not the last one that is there.
+    # PSYNC takes the offset of the first missing byte, not of the last received one.
     offset = introduction.offset if introduction.offset < 0 else introduction.offset + 1
     rest = ("FAILOVER",) if introduction.hands_over else ()
     return [[("PING",)], words, [("PSYNC", introduction.replication_id, str(offset), *rest)]]
 
 
 def _name_of(command: Sequence[str]) -> str:
-    """The name of a command in error messages."""
+    """Return a command's name for error messages."""
     if command[:2] == ("AUTH", INTERNAL_USER):
         return LOGIN
     return " ".join(command[:2]) if command[0] == "REPLCONF" else command[0]

@@ -1,4 +1,4 @@
-"""Opens the link from a node that sends slots to the one that gets them."""
+"""Opens the slot migration link from the source node to the target node."""
 
 from contextlib import suppress
 
@@ -13,7 +13,7 @@ from pycluster.node.replication.replication import PrimaryAddress
 
 @attrs.frozen(kw_only=True)
 class Destination:
-    """The node that gets the slots of an import, and the version since which the source may write to them."""
+    """The target node of a slot migration, and the version since which the source may write to the slots."""
 
     node: PrimaryAddress
     since: int
@@ -22,16 +22,16 @@ class Destination:
 async def open_import_link(
     engine: SecuringEngine, node: PrimaryAddress, secret: str, number: int, *, silence_max_s: float
 ) -> tuple[LinkStream, bytes]:
-    """Connect to the node, prove that this one belongs to the cluster, and name the import.
+    """Connect to the target node, authenticate as a cluster member and identify the import.
 
-    Returns the connection, and the bytes that came after the last answer.
+    Returns the connection and any bytes received after the last reply.
 
     Raises:
-        EngineError: the settings want TLS and name no certificates.
-        NotYetError: the node does not know of the import yet, or loads its data.
-        HandshakeError: it refuses.
-        OSError, trio.BrokenResourceError: it cannot be reached, or the connection broke.
-        trio.TooSlowError: it was silent for ``silence_max_s``.
+        EngineError: TLS is enabled but no certificates are configured.
+        NotYetError: the target does not know about the import yet, or is still loading.
+        HandshakeError: the target rejects the link.
+        OSError, trio.BrokenResourceError: the target is unreachable, or the connection was lost.
+        trio.TooSlowError: the target did not respond within ``silence_max_s``.
     """
     with trio.fail_after(silence_max_s):
         stream = await open_link(engine, node.host, node.port, is_member=True, neighbour=node.neighbour)

@@ -1,8 +1,9 @@
-"""A replica begins to follow a primary on another host only while its own host has a lease.
+"""Delays replication from a primary on another host until the local host holds a lease.
 
-Users change without a host only while it is out, and it gets no lease again before it has heard of that. So
-no data comes to a node whose users may have been revoked. A node that asks nobody for a password has nothing
-that could be, and does not wait: a host that starts gets its lease only after some tenths of a second.
+Users can change without a host's participation only while that host is fenced, and it regains its lease only
+after it has received those changes. So no data reaches a node whose users may have been revoked. A node
+without authentication has nothing to revoke and does not wait, which saves the few tenths of a second that a
+starting host needs to get its lease.
 """
 
 from collections.abc import Callable
@@ -17,23 +18,25 @@ NO_LEASE = "this host has yet to hear from the hosts that decide"
 LOOK_FIRST_S = 0.01
 LOOK_LATER_S = 0.2
 USUAL_S = 2.0
-"""How long it may take until a host that starts or joins has its lease."""
+"""How long a starting or joining host normally needs at most to get its lease."""
 
 
 def has_lease(directory: Path, users_text: Callable[[], bytes]) -> bool:
-    """Whether the host of this directory has a lease now, or the node needs none; raises OSError."""
+    """Return whether the host in `directory` holds a lease, or the node does not need one. Raises
+    `OSError`.
+    """
     until_ms, _text = read_page(directory)
     return until_ms is None or clock.boottime_ms() < until_ms or _is_open(users_text())
 
 
 def _is_open(users_text: bytes) -> bool:
-    """Whether there is only the default user, and it needs no password."""
+    """Return whether the default user is the only user and needs no password."""
     lines = users_text.splitlines()
     return len(lines) == 1 and {b"on", b"nopass"} <= {*lines[0].split(b" ")}
 
 
 async def wait_for_lease(is_there: Callable[[], bool], on_late: Callable[[], None]) -> None:
-    """Return when the host has a lease, at once if it has one; ``on_late`` is called if that takes long."""
+    """Wait until the host holds a lease. Calls ``on_late`` if that takes unusually long."""
     with trio.move_on_after(USUAL_S):
         await _look(is_there, LOOK_FIRST_S)
         return

@@ -1,6 +1,6 @@
-"""A connection from a node to another server, with or without TLS.
+"""An outgoing connection from a node to another server, with or without TLS.
 
-The engine encrypts, as it takes the connection over after the handshake.
+The engine's TLS implementation is used, because the engine takes over the connection after the handshake.
 """
 
 from socket import AF_UNIX
@@ -17,24 +17,24 @@ RECORDS_BYTES = 64 * 1024
 
 
 class SecuringEngine(Protocol):
-    """The part of the engine that knows the certificates; see ``Engine``."""
+    """The subset of the engine API that provides TLS. See ``Engine``."""
 
     def connect_tls(self, host: str) -> "TlsLink":
-        """Begin a TLS connection."""
+        """Start a client TLS session."""
 
     def secure(self, fd: int, tls: "TlsLink") -> None:
-        """Take over the encryption of a connection."""
+        """Attach a TLS session to a connection."""
 
     def config_get(self, pattern: str) -> dict[str, str]:
-        """Settings."""
+        """Return the settings that match a glob pattern."""
 
 
 class LinkStream(trio.abc.AsyncResource):
-    """A connected stream.
+    """A connected stream with optional TLS.
 
     Args:
         stream: The connection.
-        tls: Encrypts it; None if it is not encrypted.
+        tls: The TLS session, or None for plaintext.
     """
 
     def __init__(self, stream: trio.SocketStream, tls: "TlsLink | None" = None) -> None:
@@ -43,16 +43,16 @@ class LinkStream(trio.abc.AsyncResource):
 
     @property
     def socket(self) -> trio.socket.SocketType:
-        """The connection's socket."""
+        """The underlying socket."""
         return self._stream.socket
 
     @property
     def is_over_unix(self) -> bool:
-        """Whether it goes over a Unix socket, on which the other server sees no address."""
+        """Whether this is a Unix socket connection, on which the peer sees no IP address."""
         return self.socket.family == AF_UNIX
 
     def hand_over(self, engine: SecuringEngine) -> None:
-        """Hand the encryption over to the engine, just before it takes over the socket."""
+        """Pass the TLS session to the engine. Call this just before the engine takes over the socket."""
         if self._tls is not None:
             engine.secure(self.socket.fileno(), self._tls)
 
@@ -61,13 +61,13 @@ class LinkStream(trio.abc.AsyncResource):
         await self._stream.aclose()
 
     async def send_all(self, data: bytes) -> None:
-        """Send; raises trio.BrokenResourceError."""
+        """Send all of `data`. Raises `trio.BrokenResourceError` if the connection is lost."""
         await self._stream.send_all(data if self._tls is None else self._tls.encrypt(data))
 
     async def receive_some(self, max_bytes: int) -> bytes:
-        """Receive some bytes, none at the end; more than ``max_bytes`` if the connection is encrypted.
+        """Receive some bytes, or ``b""`` at EOF. With TLS, the result may exceed ``max_bytes``.
 
-        Raises trio.BrokenResourceError, also if the other server's certificate is not accepted.
+        Raises `trio.BrokenResourceError` if the connection is lost or the server's certificate is rejected.
         """
         if self._tls is None:
             return bytes(await self._stream.receive_some(max_bytes))
@@ -85,14 +85,14 @@ class LinkStream(trio.abc.AsyncResource):
 async def open_link(
     engine: SecuringEngine, host: str, port: int, *, is_member: bool, neighbour: Neighbour | None = None
 ) -> LinkStream:
-    """Connect to another server, with TLS if the settings say so, or to a neighbour's socket.
+    """Connect to another server over TCP, or to a node on the same host over its Unix socket.
 
-    Within a cluster that is ``tls-cluster``, but connections that stay on this host are not encrypted. For
-    all other servers it is ``tls-replication``.
+    TLS is controlled by ``tls-cluster`` for cluster members and by ``tls-replication`` for other servers.
+    Connections to members on the same host are never encrypted.
 
     Raises:
-        EngineError: the settings name no certificates.
-        OSError: the server cannot be reached.
+        EngineError: TLS is enabled but no certificates are configured.
+        OSError: the server is unreachable.
     """
     if neighbour is not None and (stream := neighbour.connect()) is not None:
         return LinkStream(stream)

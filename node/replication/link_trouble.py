@@ -1,4 +1,4 @@
-"""Tracks a link with a primary that fails: logs each reason once, and tells INFO since when and why."""
+"""Tracks replication link failures: logs each distinct error once and reports the current one in INFO."""
 
 import logging
 from collections.abc import Callable
@@ -8,46 +8,51 @@ import attrs
 log = logging.getLogger(__name__)
 
 SAID_MAX = 20
-"""After this many different reasons, which then have other texts each time, nothing more is logged."""
+"""Maximum number of distinct errors logged per outage, in case their text differs each time."""
 
 
 @attrs.define
 class LinkTrouble:
-    """The trouble begins when a link is lost or can't be made, and ends when a link makes progress.
+    """Tracks an outage, which starts when the link is lost or cannot connect and ends when a link makes
+    progress.
 
     Args:
-        show: Sets what INFO says; empty: all is well.
+        show: Sets the error that INFO reports. An empty string clears it.
     """
 
     _show: Callable[[str], None]
     _said: set[str] = attrs.field(factory=set, init=False)
     _links: int = attrs.field(default=0, init=False)
     has_lost_sync: bool = attrs.field(default=False, init=False)
-    """Whether a full sync has failed: if another one begins, that is no sign of progress yet."""
+    """Whether a full sync has failed during this outage, so that starting another does not count as
+    progress.
+    """
 
     @property
     def is_on(self) -> bool:
-        """Whether no link has made progress since one was lost."""
+        """Whether an outage is ongoing: no link has made progress since the last failure."""
         return bool(self._said)
 
     def note(self, problem: str, level: int = logging.WARNING) -> None:
-        """A link was lost, or could not be made."""
+        """Record that the link was lost or could not be established."""
         self._show(problem)
         self._say(problem, problem, level)
 
     def note_link(self, text: str, kind: str) -> None:
-        """There is a link, which may fail as well; each ``kind`` is logged once."""
+        """Record a new connection, which may fail again. During an outage, each ``kind`` is logged only
+        once.
+        """
         if not self.is_on:
             log.info("%s", text)
             return
         self._say(text, kind, logging.INFO)
         self._links += 1
         if self._links == 1:
-            # Most lost links do not get lost again.
+            # Clear the error on the first reconnect, because most links then stay up.
             self._show("")
 
     def end(self) -> None:
-        """The link makes progress, or another primary is followed."""
+        """End the outage, because the link has made progress or the primary has changed."""
         if self.is_on:
             self._said.clear()
             self.has_lost_sync, self._links = False, 0

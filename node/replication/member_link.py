@@ -1,4 +1,4 @@
-"""Questions to a node of the cluster whose answers are single lines, and the login before them."""
+"""Authenticates to another cluster node and sends it commands that have single-line replies."""
 
 from pycluster.node.replication.handshake import LOGIN, HandshakeError, pack
 from pycluster.node.replication.link_stream import LinkStream
@@ -9,13 +9,13 @@ LINE_BYTES_MAX = 4_096
 
 
 async def ask_as_member(stream: LinkStream, secret: str, command: Words) -> tuple[str, bytes]:
-    """Prove that this process belongs to the cluster, and send a command.
+    """Authenticate as a cluster member and send a command.
 
-    Returns the line of its answer, and the bytes that came after it.
+    Returns the reply line and any bytes received after it.
 
     Raises:
-        HandshakeError: the node refuses the login, or is none of the cluster.
-        trio.BrokenResourceError: the connection broke.
+        HandshakeError: the node rejects the login, or does not belong to the cluster.
+        trio.BrokenResourceError: the connection was lost.
     """
     login, received = new_login(secret), b""
     words: Words | None = login.question
@@ -31,7 +31,7 @@ async def ask_as_member(stream: LinkStream, secret: str, command: Words) -> tupl
 
 
 async def _line(stream: LinkStream, received: bytes) -> tuple[str, bytes]:
-    """The next line, and the bytes after it."""
+    """Read one line, and return it with the bytes that follow it."""
     while b"\r\n" not in received:
         data = await stream.receive_some(RECEIVE_BYTES)
         if not data:

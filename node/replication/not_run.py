@@ -1,19 +1,20 @@
-"""Counts what a primary has sent that this node can't run, and decides when to stop asking for a full sync.
-No I/O."""
+"""Tracks replicated commands that this node cannot execute, and decides when to stop requesting full syncs.
+No I/O.
+"""
 
 import attrs
 
 FULL_SYNCS_MAX = 3
-"""If a primary sends more different things than this, this node does not know them at all."""
+"""Give up if a primary sends more than this many distinct unsupported items."""
 
 
 @attrs.define
 class NotRun:
-    """What can't be run of one primary's stream.
+    """The items in one primary's stream that this node could not apply.
 
     Attributes:
-        needs_all: This node lacks something, which only a full sync can bring.
-        is_final: A full sync has not helped, and another one would not either.
+        needs_all: The node has missed data that only a full sync can restore.
+        is_final: A full sync did not help, and another one would not either.
     """
 
     _seen: set[str] = attrs.field(factory=set, init=False)
@@ -21,11 +22,11 @@ class NotRun:
     is_final: bool = attrs.field(default=False, init=False)
 
     def note(self, what: str) -> None:
-        """This command, or this part of an image, could not be run."""
+        """Record that a command or a part of a snapshot could not be applied."""
         self.is_final = what in self._seen or len(self._seen) == FULL_SYNCS_MAX
         self._seen.add(what)
         self.needs_all = True
 
     def note_synced(self) -> None:
-        """A full sync has succeeded."""
+        """Record a successful full sync."""
         self.needs_all = False

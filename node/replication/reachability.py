@@ -21,10 +21,10 @@ Addresses = Mapping[NodeId, tuple[str, int]]
 
 
 class Reachability:
-    """Runs one probe round at a time while :meth:`run` runs.
+    """Runs one probe round at a time while :meth:`run` is running.
 
     Attributes:
-        report: The result of the latest round; None before the first.
+        report: The result of the latest round, or None before the first.
     """
 
     def __init__(self) -> None:

@@ -1,4 +1,6 @@
-"""Finds out whether a node would refuse writes as a leader: then another one is the better successor."""
+"""Determines whether a node would reject writes as a primary, which makes it a poor candidate for
+promotion.
+"""
 
 from typing import Protocol
 
@@ -6,18 +8,19 @@ INSISTS = "stop-writes-on-bgsave-error"
 
 
 class Engine(Protocol):
-    """The part of the engine that knows; all as in ``Engine``."""
+    """The subset of the engine API used here. See ``Engine``."""
 
     def config_get(self, pattern: str) -> dict[str, str]:
-        """Settings."""
+        """Return the settings that match a glob pattern."""
 
     def info(self, *sections: str) -> dict[str, str]:
-        """Fields of INFO."""
+        """Return the fields of INFO."""
 
 
 def reason_to_refuse(engine: Engine) -> str:
-    """Why clients would get MISCONF, as far as the node has tried to write to its disk; empty if they would
-    not."""
+    """Return why writes would fail with MISCONF, based on the last disk writes, or an empty string if they
+    would not.
+    """
     written = engine.info("persistence")
     if written["aof_last_write_status"] == "err":
         return "it cannot write its append-only file"

@@ -1,8 +1,8 @@
-"""A node's link with its primary: connects, does the handshake, hands the socket to the engine, and
+"""A node's link to its primary: connects, performs the handshake, passes the socket to the engine and
 reconnects.
 
-The engine does the work for each byte: it reads the image and the stream, acknowledges, and says when the
-link is down. REPLICAOF, a setting or the cluster's view names the primary.
+The engine handles the data path: it reads the snapshot and the stream, sends acknowledgements and reports
+when the link is down. The primary is set by REPLICAOF, a setting or the cluster view.
 """
 
 import logging
@@ -36,25 +36,26 @@ from pycluster.runtime.member_login import new_login
 log = logging.getLogger(__name__)
 
 RETRY_FIRST_MS = 20
-"""The first delay between attempts: a primary that was restarted serves again well under a second."""
+"""The initial reconnect delay. It is short because a restarted primary is back in well under a second."""
 RETRY_MAX_MS = 1_000
 STABLE_LINK_MS = 5_000
-"""A link that has lasted this long has shown that the primary lets this node follow, so the next one is tried
-at once."""
+"""If a link stayed up for this long, it is considered stable and the reconnect backoff is reset."""
 RECEIVE_BYTES = 64 * 1024
 STANDS_STILL = (
     "the link with %s stands still, as a full sync has not helped: %s. What was replicated before is here; "
     "REPLICAOF with the same address tries again"
 )
 REPLICA_VERSION = "9.0.0"
-"""Sent to primaries, which choose the format of their data by it: the newest Valkey that is understood
-here."""
+"""The newest supported Valkey version. It is sent to primaries, which use it to choose their data format."""
 
 
 @attrs.frozen
 class PrimaryAddress:
-    """The address of a primary. To one of the same cluster, the node proves that it knows the secret; one at
-    the node's own address may be a ``neighbour``."""
+    """The address of a primary.
+
+    If ``is_member`` is set, the node authenticates with the cluster secret. A primary with the node's own IP
+    address may be a ``neighbour`` on the same host.
+    """
 
     host: str
     port: int
@@ -63,7 +64,7 @@ class PrimaryAddress:
 
     @property
     def is_of_another_host(self) -> bool:
-        """Whether it is a node of the cluster that has no process here."""
+        """Whether the primary is a cluster node that does not run on this host."""
         return self.is_member and (self.neighbour is None or self.neighbour.pid is None)
 
     def __str__(self) -> str:
@@ -71,24 +72,24 @@ class PrimaryAddress:
 
 
 class FollowingEngine(SecuringEngine, Protocol):
-    """The part of the engine that replication needs; see ``Engine``."""
+    """The subset of the engine API that replication uses. See ``Engine``."""
 
     @property
     def secret(self) -> str:
-        """The cluster's secret, by which its primaries let this node in."""
+        """The cluster secret, with which this node authenticates to primaries."""
 
     @property
     def has_events(self) -> bool:
-        """Whether there are events to take."""
+        """Whether there are pending replication events."""
 
     def take_events(self) -> list[tuple[str, ...]]:
-        """Take what has happened."""
+        """Return and clear the pending replication events."""
 
     def set_primary(self, host: str, port: int) -> None:
-        """Become a replica of that primary; the link is down so far."""
+        """Become a replica of this primary, with the link initially down."""
 
     def become_primary(self) -> None:
-        """Stop following a primary."""
+        """Stop replicating and become a primary."""
 
     def follow(
         self,
@@ -104,38 +105,39 @@ class FollowingEngine(SecuringEngine, Protocol):
         """Take over a duplicate of the socket after the handshake."""
 
     def replication(self) -> Mapping[str, Any]:
-        """The state of replication."""
+        """Return the replication state."""
 
     def set_link_problem(self, problem: str) -> None:
-        """Set why the link fails, for INFO."""
+        """Set the link error that INFO reports."""
 
     def config_get(self, pattern: str) -> dict[str, str]:
-        """Settings."""
+        """Return the settings that match a glob pattern."""
 
 
 class HandOver:
-    """A request to a replica to lead, and its answer."""
+    """A pending ``PSYNC ... FAILOVER`` request to a replica, and its result."""
 
     def __init__(self) -> None:
         self.decided = trio.Event()
         self.refusal: str | None = None
 
     def refuse(self, reason: str) -> None:
-        """The replica refuses."""
+        """Record that the replica rejected the promotion."""
         self.refusal = reason
         self.decided.set()
 
 
 class PrimaryLink:
-    """Follows the primary that was named last while :meth:`run` runs.
+    """Replicates from the most recently set primary while :meth:`run` is running.
 
     Args:
-        engine: The node's.
-        listening_port: The node's port for clients.
-        rng: For the jitter between attempts.
-        on_change: Called when the link goes up or down, and when replicas or exported slots make progress.
-        run_id: The run of a cluster's node; empty outside a cluster.
-        has_lease: Whether the node's host has a lease, without which no link with another host begins.
+        engine: The node's engine.
+        listening_port: The node's client port.
+        rng: Source of jitter for the reconnect backoff.
+        on_change: Called when the link goes up or down, and when replicas or slot exports make progress.
+        run_id: The node's run id in a cluster; empty for a standalone node.
+        has_lease: Returns whether the node's host holds a lease, which is required to connect to another
+            host.
     """
 
     def __init__(
@@ -166,23 +168,25 @@ class PrimaryLink:
 
     @property
     def linked_run(self) -> str | None:
-        """The run that the link is with, if it has named one; empty if not; None without a link."""
+        """The connected primary's run id. Empty if it did not report one, and None if there is no link."""
         return self._linked_run
 
     @property
     def primary(self) -> PrimaryAddress | None:
-        """The primary that is followed, if any."""
+        """The current primary, if any."""
         return self._primary
 
     @property
     def stands_still(self) -> bool:
-        """Whether the node has stopped following the primary, which sends commands that can't be run here."""
+        """Whether replication has stopped because the primary sends commands that this node cannot
+        execute.
+        """
         return self._not_run.is_final
 
     def follow(self, primary: PrimaryAddress, *, anew: bool = False) -> None:
-        """Follow this primary from now on; if it is the same as before, the link stays. Raises EngineError.
+        """Replicate from `primary`. If it is unchanged, the existing link is kept. Raises `EngineError`.
 
-        ``anew``: try again if the link was stopped.
+        With ``anew``, a link that has stopped is retried with a full sync.
         """
         if primary != self._primary:
             self._set_primary(primary)
@@ -191,7 +195,9 @@ class PrimaryLink:
             self._not_run.needs_all = True
 
     async def hand_over(self, replica: PrimaryAddress) -> str | None:
-        """Follow one of the node's replicas and have it lead; returns why it refuses, None if it accepts."""
+        """Promote one of this node's replicas and replicate from it. Return its rejection reason, or None on
+        success.
+        """
         self._hand_over = hand_over = HandOver()
         try:
             self._set_primary(replica)
@@ -201,21 +207,23 @@ class PrimaryLink:
             self._hand_over = None
 
     def stand_by(self) -> None:
-        """Follow no primary yet, and accept no replicas: PSYNC gets NOMASTERLINK. Raises EngineError."""
+        """Stop replicating and reject PSYNC with NOMASTERLINK until a primary is known. Raises
+        `EngineError`.
+        """
         if self._leads or self._primary is not None:
             self._engine.set_primary("", 0)
             self._leads = False
             self._change(None)
 
     def lead(self) -> None:
-        """Become a primary: the data may be changed here. Raises EngineError."""
+        """Stop replicating and become a primary. Raises `EngineError`."""
         if not self._leads:
             self._engine.become_primary()
             self._leads = True
             self._change(None)
 
     def fetch_events(self) -> None:
-        """Take the engine's events; called after a turn that left some."""
+        """Handle the engine's replication events. Called after an event-loop iteration that produced any."""
         for event, *details in self._engine.take_events():
             if event == "link-down" and self._down is not None:
                 self._down_reason = " ".join(details)
@@ -234,7 +242,7 @@ class PrimaryLink:
                 self._change(None)
 
     async def run(self) -> None:
-        """Keep the link up, until cancelled."""
+        """Maintain the link until cancelled."""
         while True:
             changed, primary = self._changed, self._primary
             async with trio.open_nursery() as tasks:
@@ -274,7 +282,7 @@ class PrimaryLink:
                     engine=self._engine,
                 )
                 if not may_follow():
-                    # The host was cut off while this link began.
+                    # The host lost its lease during the handshake.
                     await stream.aclose()
                     raise NotYetError(NO_LEASE)
                 if self._hand_over is not None:
@@ -293,19 +301,19 @@ class PrimaryLink:
                     await trio.sleep_forever()
                 if clock.monotonic_ms() - started_ms >= STABLE_LINK_MS:
                     delay_ms = RETRY_FIRST_MS
-            # The jitter keeps a primary's replicas from reconnecting all at the same moment.
+            # Jitter prevents all of a primary's replicas from reconnecting at the same moment.
             await trio.sleep(delay_ms * (0.5 + self._rng.random() / 2) / 1_000)
             delay_ms = min(2 * delay_ms, RETRY_MAX_MS)
 
     async def _follow(self, stream: LinkStream, start: SyncStart, primary: PrimaryAddress) -> str:
-        """Hand the socket to the engine and wait for the end of the link; returns the reason."""
-        # The engine has a duplicate. This one has to be closed, or the primary would not see the end of the
-        # link.
+        """Pass the socket to the engine, wait until the link goes down and return the reason."""
+        # The engine duplicates the socket. Close the original, or the primary would not notice when the link
+        # closes.
         with closing(stream.socket) as connection:
             if self._primary is not primary:
-                # Another primary was chosen at this very moment, and this task is about to be cancelled.
+                # The primary has just changed, and this task is about to be cancelled.
                 return "another primary was chosen"
-            # Events that the engine still has are about an earlier link.
+            # Flush any pending events, which belong to an earlier link.
             self.fetch_events()
             self._down = trio.Event()
             self._is_synced = not start.full
@@ -341,7 +349,7 @@ class PrimaryLink:
         await down.wait()
 
     def _introduction(self, primary: PrimaryAddress) -> Introduction:
-        # Read for every attempt, as CONFIG SET may have changed them.
+        # Read the credentials on every attempt, because CONFIG SET may have changed them.
         user, password = self._setting("primaryuser"), self._setting("primaryauth")
         state, needs_all = self._engine.replication(), self._not_run.needs_all
         return Introduction(
@@ -371,16 +379,17 @@ async def connect(
     secret: str = "",
     engine: SecuringEngine | None = None,
 ) -> tuple[LinkStream, SyncStart]:
-    """Connect to a primary and have it start the stream.
+    """Connect to a primary and perform the replication handshake.
 
-    The primary may take its time, as while it saves, if it gives signs of life. ``secret`` is that of the
-    cluster of both; ``engine`` has the certificates for TLS, without which the connection is not encrypted.
+    The primary may take arbitrarily long, for example while it saves, as long as it sends keepalives.
+    ``secret`` is the cluster secret, if both nodes are in the same cluster. ``engine`` provides TLS; without
+    it, the connection is plaintext.
 
     Raises:
-        EngineError: the settings want TLS and name no certificates.
-        HandshakeError: the primary does not let this node follow it.
-        OSError, trio.BrokenResourceError: it cannot be reached, or the connection broke.
-        trio.TooSlowError: it was silent for ``silence_max_s``.
+        EngineError: TLS is enabled but no certificates are configured.
+        HandshakeError: the primary rejects this replica.
+        OSError, trio.BrokenResourceError: the primary is unreachable, or the connection was lost.
+        trio.TooSlowError: the primary sent nothing for ``silence_max_s``.
     """
     with trio.fail_after(silence_max_s):
         stream = (
@@ -412,13 +421,14 @@ async def connect(
 
 
 def reason_of(error: BaseException) -> str:
-    """Why a link failed, in a few words."""
+    """Return a short description of a link error."""
     if isinstance(error, trio.TooSlowError):
         return "no answer in time"
     if isinstance(error, OSError) and isinstance(error.__cause__, ExceptionGroup):
-        # Trio's error says that no address could be reached, and has the reason as its cause.
+        # Trio's error only reports that all addresses failed. The actual reason is in its cause.
         return reason_of(error.__cause__.exceptions[0])
     if isinstance(error, OSError) and error.strerror:
-        # Some errors have the address in their text; for unknown names the number has another meaning.
+        # Prefer `os.strerror`, because some messages repeat the address. Name resolution errors do not use
+        # errno values.
         return os.strerror(error.errno) if error.errno and error.errno > 0 else error.strerror
     return str(error) or type(error).__name__

@@ -1,8 +1,9 @@
-"""This node's copy of its shard: reports its worth, and carries out the coordinator's errands.
+"""This node's copy of its shard's data: reports its replication state and executes the coordinator's
+directives.
 
-Before another run leads, every copy that counts shows how far it is, and takes nothing more from the old
-owner. In a planned change the owner stops accepting writes first. Both last until the charter has a later
-version of the shard's entry, never until some time has passed.
+Before a new primary is promoted, every in-sync replica reports its offset and is fenced: it accepts nothing
+more from the old primary. In a switchover, the primary first pauses writes. The fence and the pause end only
+when the cluster map has a later version of the shard's entry, never by a timeout.
 """
 
 import logging
@@ -27,77 +28,77 @@ log = logging.getLogger(__name__)
 
 NO_FAILOVER = "cluster-replica-no-failover"
 REFUSALS_S = 1.0
-"""How often a node looks whether it could write to its disk: then another one leads before long."""
+"""How often a node checks for disk write errors. If it has any, another node is soon promoted."""
 STREAM_QUIET_S = 0.02
-"""After this much silence, a stream has nothing more to give, even if its end has not been seen."""
+"""A replication stream that is idle for this long is considered drained, even without EOF."""
 
 
 class CopyingEngine(Protocol):
-    """The part of the engine that a copy needs; see ``Engine``."""
+    """The subset of the engine API used here. See ``Engine``."""
 
     def replication(self) -> Mapping[str, Any]:
-        """How replication stands."""
+        """Return the replication state."""
 
     def set_shard(self, shard_id: ShardId) -> None:
-        """Name the shard within which settings are replicated."""
+        """Set the shard within which setting changes are replicated."""
 
     def set_data_version(self, version: int, shard_id: ShardId) -> None:
-        """Record that the data was the owner's in this version of that shard's entry."""
+        """Record that the data is the primary's as of this version of the shard's entry."""
 
     def dbsize(self) -> int:
-        """The number of keys."""
+        """Return the number of keys."""
 
     def config_get(self, pattern: str) -> dict[str, str]:
-        """Settings."""
+        """Return the settings that match a glob pattern."""
 
     def info(self, *sections: str) -> dict[str, str]:
-        """Fields of INFO."""
+        """Return the fields of INFO."""
 
     def set_copies(self, sync_set: Sequence[str], next: Sequence[str] | None = None) -> None:
-        """Have these runs confirm writes."""
+        """Set the replicas whose acknowledgements confirm a write."""
 
     def is_confirmed_by(self, runs: Sequence[str]) -> bool:
-        """Whether enough of these runs have all that was confirmed."""
+        """Return whether enough of these incarnations have every confirmed write."""
 
     def pause_writes(self, reason: "PauseReason") -> int:
-        """Pause writes."""
+        """Pause writes and return the replication offset."""
 
     def resume_writes(self, reason: "PauseReason") -> None:
-        """End that pause."""
+        """End the pause for `reason`."""
 
 
 class Exporting(Protocol):
-    """Sends slots to another shard; see ``SlotExport``."""
+    """Exports slots to another shard. See ``SlotExport``."""
 
     def handle_errand(self, errand: ExportErrand) -> None:
-        """Take an errand of the coordinator."""
+        """Handle a directive from the coordinator."""
 
     def report(self) -> ExportReport | None:
-        """How far the export is."""
+        """Return the export's progress."""
 
 
 class StandingBy(Protocol):
-    """The node's link with its primary."""
+    """The node's replication link to its primary."""
 
     @property
     def linked_run(self) -> RunId | None:
-        """The run that the link is with, if it has named one; empty if not; None without a link."""
+        """The connected primary's run id. Empty if it did not report one, and None if there is no link."""
 
     def stand_by(self) -> None:
-        """Follow no primary."""
+        """Stop replicating."""
 
 
 class ShardCopy:
-    """Reports on the copy, and carries out errands while :meth:`run` runs.
+    """Reports the node's replication state, and executes directives while :meth:`run` is running.
 
     Args:
-        engine: The node's.
-        link: Is cut when the copy has to stay as it is.
-        turns: Tell when the engine may have made progress.
-        origin: Knows which shard the data is from.
-        written_ms: When the files that the node loads were written last; None if there are none.
-        part: Called before writes are paused, to disconnect clients that could not be redirected.
-        export: Sends slots to other shards; None in a node without slots.
+        engine: The node's engine.
+        link: The replication link, which is disconnected when the node is fenced.
+        turns: Used to recheck the engine after each event-loop iteration.
+        origin: Tracks which shard the data came from.
+        written_ms: When the files that the node loads were last modified, or None if there are none.
+        part: Called before writes are paused, to disconnect clients that cannot be redirected.
+        export: Exports slots to other shards. None on a node without slots.
     """
 
     def __init__(
@@ -130,26 +131,26 @@ class ShardCopy:
         self._wanted = trio.Event()
         self.reachability = Reachability()
         self.changed = trio.Event()
-        """Set, and replaced, when :meth:`data` may have changed."""
+        """Set, and then replaced, when the result of :meth:`data` may have changed."""
 
     @property
     def is_sealed(self) -> bool:
-        """Whether the copy takes nothing from anybody."""
+        """Whether the node is fenced, so that it must not replicate from any primary."""
         return bool(self._sealed)
 
     @property
     def is_settled(self) -> bool:
-        """Whether it is decided who leads the shard, and no change of that is under way."""
+        """Whether the shard has a primary and no failover or switchover is in progress."""
         return self._owner is not None and not (self._sealed or self._paused)
 
     def data(self) -> RunData | None:
-        """What the copy is worth now; None while files are being loaded."""
+        """Return the replication state to report to the bus, or None while files are loading."""
         if not self._is_loaded:
             return None
         state = self._engine.replication()
         is_syncing, probe = state.get("link") == "loading", self.reachability.report
         if self._origin.is_foreign:
-            # This data is not a copy of the shard's.
+            # The data is from another shard, so report no replication position.
             return RunData(
                 seal=self._sealed,
                 pause=self._paused,
@@ -179,21 +180,23 @@ class ShardCopy:
         )
 
     def handle_change(self) -> None:
-        """The link with the owner went up or down, the data was loaded, or settings have changed."""
+        """Report the new state after the replication link went up or down, loading finished or settings
+        changed.
+        """
         self._follow_link()
         self._report()
 
     def _follow_link(self) -> None:
         is_linked = self._engine.replication().get("link") == "up"
-        # If the link is with another run than the charter's owner, that run has told its data's version
-        # itself.
+        # If the link is to an incarnation other than the cluster map's primary, that incarnation has reported
+        # its own data version.
         is_owners = is_linked and self._link.linked_run in ("", self._owner)
         if self._is_loaded and (self._leads or is_owners):
             self._engine.set_data_version(self._entry_version, self._shard_id)
         if is_linked and not self._is_linked:
             self._origin.handle_whole()
         if self._is_linked and not is_linked:
-            # The data is newer than the files that it was loaded from.
+            # The data in memory is now newer than the files that it was loaded from.
             self._written_ms = clock.unix_ms()
         self._is_linked = is_linked
 
@@ -202,7 +205,7 @@ class ShardCopy:
         self.changed = trio.Event()
 
     def handle_errand(self, errand: Errand | ExportErrand) -> None:
-        """Take an errand of the coordinator; the newest of each kind counts."""
+        """Handle a directive from the coordinator. It replaces any pending directive of the same kind."""
         if isinstance(errand, ExportErrand):
             if self._export is not None:
                 self._export.handle_errand(errand)
@@ -214,7 +217,7 @@ class ShardCopy:
         self._wanted.set()
 
     def handle_entry(self, entry_version: int, owner: RunId | None, sync_set: Sequence[RunId]) -> None:
-        """Take over the owner, its version of the shard's entry, and the sync set from the charter."""
+        """Apply the primary, the shard entry's version and the in-sync set from the cluster map."""
         if (owner, entry_version, tuple(sync_set)) == (self._owner, self._entry_version, self._sync_set):
             return
         if entry_version > self._entry_version:
@@ -223,11 +226,14 @@ class ShardCopy:
         self._owner, self._entry_version, self._sync_set = owner, entry_version, tuple(sync_set)
         if entry_version > self._sealed:
             self._sealed = 0
-        # The link may still be with the previous owner: handle_role is called when that has changed.
+        # Only report: the link may still be to the previous primary. `handle_role` is called after it is
+        # switched.
         self._report()
 
     def handle_role(self, shard_id: ShardId, *, leads: bool) -> None:
-        """The node leads or follows this shard; data of another shard is useless from now on."""
+        """Record the node's shard and whether it is the primary. Data from any other shard becomes
+        obsolete.
+        """
         was_foreign, self._leads, self._shard_id = self._origin.is_foreign, leads, shard_id
         self._engine.set_shard(shard_id)
         self._origin.handle_shard(shard_id)
@@ -238,13 +244,13 @@ class ShardCopy:
             self.handle_change()
 
     def end_pause(self, entry_version: int) -> None:
-        """Let clients change data again, or be redirected: the charter has decided."""
+        """Resume or redirect paused clients if the cluster map has a later version of the shard's entry."""
         if self._paused and entry_version > self._paused:
             self._paused = 0
             self._engine.resume_writes("handover")
 
     async def run(self) -> None:
-        """Carry out errands, until cancelled; to be started when the node's files are loaded."""
+        """Execute directives until cancelled. Start this after the node has loaded its files."""
         self._is_loaded = True
         self.handle_change()
         while True:
@@ -257,23 +263,23 @@ class ShardCopy:
                 await self._widen(errand.copies)
             if errand.pause and errand.pause != self._paused and errand.pause >= self._entry_version:
                 await self._part()
-                # The charter may have decided meanwhile.
+                # The cluster map may have changed in the meantime.
                 if errand.pause >= self._entry_version:
                     self._paused = errand.pause
                     self._engine.pause_writes("handover")
             if errand.seal and errand.seal != self._sealed:
                 await self._run_stream(errand.reach)
                 if errand.reach and int(self._engine.replication()["offset"]) < errand.reach:
-                    # The link has broken. The next one brings the rest, and the errand comes again.
+                    # The link broke. The next link delivers the rest, and the directive is resent.
                     continue
-                # The charter may have decided meanwhile.
+                # The cluster map may have changed in the meantime.
                 if errand.seal >= self._entry_version:
                     self._sealed = errand.seal
                     self._link.stand_by()
             self.handle_change()
 
     async def report_refusals(self) -> None:
-        """Report when the node begins to refuse writes, or accepts them again, until cancelled."""
+        """Report whenever disk errors start or stop blocking writes, until cancelled."""
         known = ""
         while True:
             reason = reason_to_refuse(self._engine)
@@ -283,8 +289,9 @@ class ShardCopy:
             await trio.sleep(REFUSALS_S)
 
     async def _widen(self, copies: tuple[RunId, ...]) -> None:
-        """Have these copies confirm writes as well, and wait until they have all that was confirmed
-        before."""
+        """Also require acknowledgements from these replicas, and wait until they have every previously
+        confirmed write.
+        """
         entry_version = self._entry_version
         self._engine.set_copies(self._sync_set, copies)
         await self._turns.until(
@@ -298,7 +305,7 @@ class ShardCopy:
             self._copies = copies
 
     async def _run_stream(self, reach: int) -> None:
-        """Run what the owner has sent: up to an offset, or until nothing more comes."""
+        """Apply the primary's stream up to the offset `reach`, or until it is idle if `reach` is 0."""
         offset = -1
 
         def is_there() -> bool:

@@ -1,7 +1,7 @@
-"""Sends slots of this node's shard to another one, as the coordinator asks.
+"""Exports slots from this node's shard to another shard, as directed by the coordinator.
 
-An export that has begun lasts until the charter has no such import any more, whatever happens to the
-connection or the bus: paused writes must not resume before that.
+Once started, an export lasts until its import is removed from the cluster map, whatever happens to the
+connection or the bus. Paused writes must not resume before then.
 """
 
 import logging
@@ -27,52 +27,54 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 REPORT_S = 0.05
-"""How often progress is reported to the coordinator; the end is reported at once."""
+"""How often progress is reported to the coordinator. Completion is reported immediately."""
 
 TAKEN_S = 0.5
-"""How long clients wait at most until the next owner of their slots knows of it, which takes milliseconds."""
+"""How long paused clients wait at most for the target to learn that it owns the slots. This normally takes
+milliseconds.
+"""
 
 AGAIN_S = 0.01
 PATIENCE_S = 10.0
-"""How long the other node may take to hear of the import; it is asked again and again."""
+"""How long to keep retrying while the target does not know about the import yet."""
 
 
 class ExportingEngine(SecuringEngine, Protocol):
-    """The part of the engine that sends slots; see ``Engine``."""
+    """The subset of the engine API that exports slots. See ``Engine``."""
 
     @property
     def secret(self) -> str:
-        """The cluster's secret, by which the other node lets this one in."""
+        """The cluster secret, with which this node authenticates to the target."""
 
     def export_slots(self, fd: int, *, slots: bytes, received: bytes) -> None:
-        """Send the keys of slots to another node, and then every change to them."""
+        """Send the keys of the given slots to another node, then stream every change to them."""
 
     def export_state(self) -> "ExportState | None":
-        """How far the export is."""
+        """Return the export's progress."""
 
     def pause_slots(self) -> None:
         """Pause writes to the exported slots."""
 
     def resume_slots(self) -> None:
-        """Resume them."""
+        """Resume writes to the exported slots."""
 
     def end_export(self) -> None:
         """Close the connection and resume paused writes."""
 
 
 class SlotExport:
-    """Sends slots while :meth:`run` runs; one import at a time.
+    """Exports slots, one migration at a time, while :meth:`run` is running.
 
     Args:
-        engine: The node's.
-        turns: Tell when the engine may have made progress.
+        engine: The node's engine.
+        turns: Used to recheck the engine after each event-loop iteration.
     """
 
     def __init__(self, engine: ExportingEngine, turns: Turns) -> None:
         self._engine = engine
         self._turns = turns
         self.on_change: Callable[[], None] = lambda: None
-        """Called when there is something new to report."""
+        """Called when there is new progress to report."""
         self._errand: ExportErrand | None = None
         self._destinations: Mapping[int, Destination] = {}
         self._number: int | None = None
@@ -83,12 +85,12 @@ class SlotExport:
         self._changed = trio.Event()
 
     def report(self) -> ExportReport | None:
-        """How far the export is; None if there is none."""
+        """Return the export's progress, or None if there is no export."""
         if self._number is None or not (self._is_begun or self._problem):
             return None
         state = self._engine.export_state() if self._is_begun else None
         if state is None:
-            # The import ends as soon as the charter's change is carried out here.
+            # The export ends as soon as the cluster map change is applied on this node.
             return ExportReport(number=self._number, problem=self._problem or "it has ended")
         return ExportReport(
             number=self._number,
@@ -101,24 +103,26 @@ class SlotExport:
         )
 
     def handle_errand(self, errand: ExportErrand) -> None:
-        """Take an errand of the coordinator; the newest counts."""
+        """Handle a directive from the coordinator. It replaces the previous one."""
         self._errand = errand
         self._handle_change()
 
     def handle_imports(self, destinations: Mapping[int, Destination]) -> None:
-        """Take over the imports of slots that this run owns; the engine has its topology already."""
+        """Apply the pending imports of slots that this incarnation owns. The engine must already have the new
+        topology.
+        """
         if destinations != self._destinations:
             self._destinations = destinations
             if self._number not in destinations:
-                # Done at once, as clients wait for it: the task would need its turn first.
+                # End it now instead of waiting for the task to be scheduled, because clients are paused.
                 self._end()
             self._handle_change()
 
     async def wait_taken(self, update: TopologyUpdate) -> None:
-        """Return when this change of the view may be applied.
+        """Wait until this view delta may be applied.
 
-        If it gives the paused slots to the other node, that node has to know it first, or it would send back
-        the clients that come to it. It closes the connection when it serves them.
+        If the delta assigns the paused slots to the target, the target must apply it first, or it would
+        redirect clients back here. The target closes the connection once it serves the slots.
         """
         errand = self._sent
         if self._paused and errand is not None and any(_has(node, errand) for node in update.nodes):
@@ -126,7 +130,7 @@ class SlotExport:
                 await self._turns.until(self._is_closed)
 
     async def run(self) -> None:
-        """Send the slots that are wanted, until cancelled."""
+        """Export the requested slots until cancelled."""
         while True:
             errand = self._errand
             if errand is None or errand.number not in self._destinations:
@@ -138,7 +142,8 @@ class SlotExport:
                 while errand.number in self._destinations:
                     await self._changed.wait()
                 tasks.cancel_scope.cancel()
-            # Not when the node ends: paused writes would be executed here although the slots may have moved.
+            # Deliberately skipped on shutdown: paused writes would execute here although the slots may have
+            # moved.
             self._end()
             self._number = self._sent = None
             self._paused, self._problem = 0, ""
@@ -147,7 +152,7 @@ class SlotExport:
             self.on_change()
 
     def _end(self) -> None:
-        """Stop sending, if anything is sent, and resume writes."""
+        """Stop the export, if any, and resume writes."""
         if self._is_begun:
             self._engine.end_export()
             self._is_begun = False
@@ -157,7 +162,7 @@ class SlotExport:
         return state is None or state["problem"] is not None
 
     def _handle_change(self) -> None:
-        """Pause or resume writes, before anything else happens."""
+        """Synchronously pause or resume writes as directed, then wake the export task."""
         known = None if self._number is None else self._destinations.get(self._number)
         if known is not None and self._is_begun:
             if self._paused and known.since > self._paused:
@@ -178,7 +183,7 @@ class SlotExport:
                 stream.hand_over(self._engine)
                 self._engine.export_slots(stream.socket.fileno(), slots=slots, received=received)
             finally:
-                # The engine has a duplicate.
+                # The engine has duplicated the socket.
                 stream.socket.close()
         except (EngineError, HandshakeError, OSError, trio.BrokenResourceError, trio.TooSlowError) as exc:
             self._problem = f"{node} does not take the slots: {reason_of(exc)}"
@@ -193,7 +198,9 @@ class SlotExport:
             await trio.sleep(REPORT_S)
 
     async def _connect(self, errand: ExportErrand, node: PrimaryAddress) -> tuple[LinkStream, bytes]:
-        """Connect; the other node may hear of the import a moment later than this one."""
+        """Connect to the target, retrying because it may learn of the import slightly later than this
+        node.
+        """
         end = trio.current_time() + PATIENCE_S
         while True:
             try:
@@ -207,7 +214,7 @@ class SlotExport:
 
 
 def _has(node: NodeRecord, errand: ExportErrand) -> bool:
-    """Whether another node has the slots."""
+    """Return whether `node` is another node that owns the exported slots."""
     return node.node_id != errand.run.node_id and are_within(errand.slots, node.slots)
 
 

@@ -1,4 +1,4 @@
-"""Links between nodes of one host go over Unix sockets, which spares both the work for TCP."""
+"""Links between nodes on the same host use Unix sockets, which avoids the TCP overhead."""
 
 import json
 import os
@@ -12,13 +12,14 @@ from pycluster.cluster.view import NodeId
 from pycluster.runtime.client_sockets import listening_pid
 
 SEND_BUFFER_BYTES = 4 << 20
-"""As much as TCP takes for a peer that reads late. A primary that is killed loses what its socket has not
-taken, so where the system allows less (``net.core.wmem_max``), links keep to TCP."""
+"""Matches what TCP buffers for a slow reader. A killed primary loses whatever its socket has not accepted, so
+links fall back to TCP if ``net.core.wmem_max`` is lower.
+"""
 
 
 @attrs.frozen(kw_only=True)
 class Neighbour:
-    """A node as it is found if it is on this host: by the record of its process, and by its socket."""
+    """A node that may be on this host, located through its process record and its Unix socket."""
 
     node_id: NodeId
     record: Path
@@ -26,7 +27,9 @@ class Neighbour:
 
     @property
     def pid(self) -> int | None:
-        """Its process; None if this host has no record of one. Hosts may have the same address and ports."""
+        """The node's pid, or None if this host has no record of it. Different hosts may have the same address
+        and ports.
+        """
         try:
             record = json.loads(self.record.read_bytes())
             return int(record["pid"]) if record["node_id"] == self.node_id else None
@@ -34,12 +37,13 @@ class Neighbour:
             return None
 
     def connect(self) -> trio.SocketStream | None:
-        """Connect to its socket, without waiting; None: its port is the better or only way there."""
+        """Connect to the node's Unix socket without blocking. Return None if TCP should be used instead."""
         link = socket.socket(socket.AF_UNIX)
         link.setblocking(False)
         link.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
         is_roomy = link.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) >= SEND_BUFFER_BYTES
-        # Anybody may have taken the name, such as a cluster whose directory was here before.
+        # Verify the listener's pid: the socket may belong to another process, such as an earlier cluster in
+        # this directory.
         if is_roomy and link.connect_ex(os.fspath(self.socket_path)) == 0 and listening_pid(link) == self.pid:
             return trio.SocketStream(trio.socket.from_stdlib_socket(link))
         link.close()
