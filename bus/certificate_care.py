@@ -25,7 +25,7 @@ async def keep_new(directory: Path, secret: str, names: tuple[str, ...]) -> None
     while True:
         try:
             if await trio.to_thread.run_sync(certificate.refresh, clock.unix_ms()):
-                log.info("this host has a new certificate")
+                log.info("renewed this host's TLS certificate")
         except OSError as exc:
             # Not fatal: the current certificate is valid for another year.
             complaints.warning("cannot renew the certificate: %s", exc)

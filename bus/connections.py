@@ -100,7 +100,7 @@ class Bus:
     async def serve_connection(self, stream: trio.SocketStream) -> None:
         """Serve a node, the supervisor or the CLI until it disconnects or violates the protocol."""
         if self._connections_count >= CONNECTIONS_MAX:
-            log.warning("refused a connection: there are %d already", CONNECTIONS_MAX)
+            log.warning("refused a connection: the limit of %d connections is reached", CONNECTIONS_MAX)
             await stream.aclose()
             return
         self._connections_count += 1
@@ -135,7 +135,7 @@ class Bus:
                     while (frame := await stream.receive()) is not None:
                         await self._handle_host_request(stream, run, decode(frame), requests, tasks)
             except (PeerError, FrameError, MessageError, trio.BrokenResourceError) as exc:
-                log.warning("closed a conversation with host %.8s: %s", stream.peer.host_id, exc)
+                log.warning("closed a request connection from host %.8s: %s", stream.peer.host_id, exc)
             tasks.cancel_scope.cancel()
 
     async def _handle_host_request(
@@ -158,7 +158,7 @@ class Bus:
             case message if isinstance(message, HostQuestion):
                 await stream.send(encode(await self._questions.answer(message, None)))
             case _:
-                raise MessageError(f"{type(message).__name__} is for the host's own bus")
+                raise MessageError(f"{type(message).__name__} is only accepted from the local host")
 
     async def _change_members(self, frames: Frames, request: MemberRequest, host_id: HostId) -> None:
         if isinstance(request, AdmitNodes):
@@ -194,7 +194,7 @@ class Bus:
                 await self._change_members(frames, message, self.runner.host.host_id)
             case GiveWay() if not self._has_supervisor:
                 await frames.send(encode(RequestEnded(number=0)))
-                log.info("giving way to %s", message.words[0])
+                log.info("exiting to be replaced by %s", message.words[0])
                 self.successor = message
                 self.gives_way.set()
             case message if isinstance(message, HostQuestion):
@@ -207,7 +207,7 @@ class Bus:
             case BusStatusRequest(with_nodes=with_nodes):
                 await frames.send(encode(self._status(with_nodes=with_nodes)))
             case _:
-                raise MessageError(f"{type(message).__name__} is not for the bus")
+                raise MessageError(f"the bus does not accept {type(message).__name__} messages")
 
     def _versions(self) -> Versions:
         host = self.runner.host

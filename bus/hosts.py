@@ -101,7 +101,7 @@ class Peers:
             tasks.start_soon(partial(trio.serve_listeners, self._reception.serve_connection, listeners))
             tasks.start_soon(self._keep_addresses)
             tasks.start_soon(self._pubsub.run)
-            log.info("other hosts reach this one at %s:%d", self._spec.bus_host, self._spec.bus_port)
+            log.info("reachable by other hosts at %s:%d", self._spec.bus_host, self._spec.bus_port)
             task_status.started()
 
     @property
@@ -113,7 +113,7 @@ class Peers:
         """Connect to another host's bus. Raises `PeerError` or `OSError` on failure."""
         address = self._address_of(host_id)
         if address is None:
-            raise PeerError(f"nobody knows where host {host_id:.8} is")
+            raise PeerError(f"the address of host {host_id:.8} is unknown")
         return await call(*address, self._me, self._secret, self._tls)
 
     def _address_of(self, host_id: HostId) -> Address | None:
@@ -136,12 +136,12 @@ class Peers:
                 message = decode(frame)
             except MessageError as exc:
                 # A host running a newer version may send unknown message types.
-                self._complaints.warning("passed over a message of host %.8s: %s", peer.host_id, exc)
+                self._complaints.warning("ignored a message from host %.8s: %s", peer.host_id, exc)
                 continue
             if isinstance(message, HostRequest):
                 await stream.send(encode(await self._handler.answer(stream, message)))
             elif peer.cluster_id is None:
-                raise PeerError("it says more than a host may that is yet to join")
+                raise PeerError("the peer sent a message that is not allowed before joining the cluster")
             elif isinstance(message, AskedFor):
                 await self._answer(stream, message.run)
                 return

@@ -128,7 +128,7 @@ async def serve(
                 bus.peers = Peers(spec, bus.runner, bus.pubsub, bus.serve_host)
                 await tasks.start(bus.peers.run)
             await tasks.start(partial(trio.serve_listeners, bus.serve_connection, [listener]))
-            log.info("the bus serves %d nodes", len(host.charter.members))
+            log.info("the bus is serving %d nodes", len(host.charter.members))
             task_status.started()
             tasks.start_soon(_end_when, bus.gives_way, tasks.cancel_scope)
             async for signum in signals:
@@ -149,7 +149,9 @@ async def _say_last_change(runner: HostRunner) -> None:
     with trio.move_on_after(LAST_CHANGE_S):
         await runner.until(lambda: not runner.host.uninformed)
     if late := runner.host.uninformed:
-        log.warning("stopping before the last change is known to %s", ", ".join(map(name_of, late)))
+        log.warning(
+            "stopping before %s acknowledged the last cluster map change", ", ".join(map(name_of, late))
+        )
 
 
 async def _end_when(event: trio.Event, scope: trio.CancelScope) -> None:
@@ -187,6 +189,6 @@ def _listen(path: Path) -> trio.SocketListener:
         except ConnectionRefusedError:
             path.unlink()
         else:
-            raise BusError(f"another bus listens on {path}")
+            raise BusError(f"another bus is already listening on {path}")
     server = trio.socket.from_stdlib_socket(listen_privately(path))
     return trio.SocketListener(server)

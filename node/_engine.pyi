@@ -797,6 +797,7 @@ def command_names() -> list[str]:
     """Return the lower-case names of all commands, without subcommands."""
 
 REDIS_VERSION: str
+"""The Redis version that INFO reports."""
 COUNTS_WITHIN_MS: int
 """A replica is in sync if it has everything that its primary had this many milliseconds ago."""
 

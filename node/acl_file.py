@@ -43,7 +43,7 @@ def load_acl_file(engine: AclEngine) -> None:
 def log_passed_over(engine: AclEngine) -> None:
     """Log a warning if the last loaded users had rules that were ignored."""
     if rules := engine.passed_over_rules:
-        log.warning("rules about commands that only other servers have are passed over: %s", ", ".join(rules))
+        log.warning("ignoring ACL rules for commands that only other servers implement: %s", ", ".join(rules))
 
 
 def path_of(engine: AclEngine) -> str:

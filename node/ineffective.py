@@ -21,4 +21,4 @@ class Ineffective:
         for name in changed:
             self._seen[name] = present[name]
         if changed:
-            log.warning("without effect here: %s", ", ".join(changed))
+            log.warning("these settings are accepted but have no effect: %s", ", ".join(changed))

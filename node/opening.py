@@ -40,7 +40,7 @@ def open_member(spec: NodeSpec) -> tuple[Engine, Baseline]:
     engine = new_engine(config=settings)
     given = present_settings(engine)
     if kept := read_kept(spec.directory):
-        log.info("%s changes %s", KEPT_NAME, ", ".join(kept))
+        log.info("%s overrides %s", KEPT_NAME, ", ".join(kept))
         engine.close()
         engine = new_engine(config={**settings, **kept})
     engine.claim_directory()

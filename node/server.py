@@ -202,7 +202,7 @@ class Server:
                 async for signum in signals:
                     log.info("stopping on %s", signal.Signals(signum).name)
                     if is_interrupted and signum == signal.SIGINT and self._obeys_insistence:
-                        log.warning("stopping at once, as this was asked for twice")
+                        log.warning("received a second SIGINT: exiting immediately")
                         self._ending.hurry()
                     is_interrupted = signum == signal.SIGINT
                     endings.start_soon(self._end_on, signum, one_by_one)
@@ -218,8 +218,8 @@ class Server:
             has_ended = await self._ending.begin(request)
         if not has_ended:
             self._has_said_why |= self._ending.has_refused
-            outlook = "; the next signal ends this node in any case" if self._has_said_why else ""
-            log.error("not stopping: the keys could not be saved, or the shutdown was aborted%s", outlook)
+            outlook = "; the next signal will force this node to exit" if self._has_said_why else ""
+            log.error("not stopping: the save failed or the shutdown was aborted%s", outlook)
 
 
 def prepare_process() -> None:
@@ -230,7 +230,7 @@ def prepare_process() -> None:
     try:
         ask_for_short_slices()
     except OSError as exc:
-        log.debug("the system does not give short time slices: %s", exc)
+        log.debug("short scheduler time slices are not available: %s", exc)
 
 
 def _engine_error(group: ExceptionGroup) -> EngineError | None:

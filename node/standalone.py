@@ -138,8 +138,8 @@ def _claim_directory(engine: Engine, *, saves_by_default: bool) -> None:
     """
     if engine.config_get("save")["save"] and not os.access(".", os.W_OK | os.X_OK, effective_ids=True):
         # A node that is configured to save but cannot would refuse to shut down.
-        outlook = "nothing is saved" if saves_by_default else "saves will fail"
-        log.warning("%s can't be written to, so %s; `dir` names another folder", Path.cwd(), outlook)
+        outlook = "saving is disabled" if saves_by_default else "saves will fail"
+        log.warning("%s is not writable, so %s; set `dir` to use another directory", Path.cwd(), outlook)
         if saves_by_default:
             engine.config_set({"save": ""})
     try:
@@ -147,5 +147,5 @@ def _claim_directory(engine: Engine, *, saves_by_default: bool) -> None:
     except DirectoryTakenError as exc:
         if not saves_by_default or engine.config_get("appendonly")["appendonly"] == "yes":
             raise
-        log.warning("%s; this one saves nothing", exc)
+        log.warning("%s; saving is disabled on this node", exc)
         engine.config_set({"save": ""})

@@ -178,7 +178,7 @@ class _Side:
 
     def seal(self, frame: bytes) -> bytes:
         """Add the MAC to a frame produced by :func:`encode_frame`."""
-        assert self._out is not None, "nothing is sent before both have proved themselves"
+        assert self._out is not None, "cannot send frames before the handshake completes"
         body = frame[HEADER_BYTES:]
         return (MAC_BYTES + len(body)).to_bytes(HEADER_BYTES, "big") + self._out.next_mac(body) + body
 
@@ -193,13 +193,13 @@ class _Side:
             PeerError: the MAC is invalid, so the frame is forged or out of sequence.
             FrameError: the frame is malformed.
         """
-        assert self._in is not None, "nothing is read before both have proved themselves"
+        assert self._in is not None, "cannot read frames before the handshake completes"
         sealed = self._decoder.next_body()
         if sealed is None:
             return None
         mac, body = sealed[:MAC_BYTES], sealed[MAC_BYTES:]
         if not hmac.compare_digest(mac, self._in.next_mac(body)):
-            raise PeerError("a frame is not from who has proved itself, or not the next one")
+            raise PeerError("invalid frame MAC: the frame is forged or out of sequence")
         return decode_body(body)
 
     def hide(self, text: str) -> bytes:
@@ -219,7 +219,7 @@ class _Side:
         try:
             return ChaCha20Poly1305(self._hiding_key).decrypt(nonce, data, None).decode()
         except (InvalidTag, ValueError) as exc:
-            raise PeerError("it hides something that is not for this host") from exc
+            raise PeerError("cannot decrypt the data sent by the peer") from exc
 
     def _next(self, kind: type[M]) -> M | None:
         """Return the next message, which must be of type `kind`, or None if it is incomplete."""
@@ -233,11 +233,11 @@ class _Side:
                 return None
             message = decode(decode_body(body))
         except (FrameError, MessageError) as exc:
-            raise PeerError(f"it does not speak as a bus does ({exc})") from exc
+            raise PeerError(f"the peer does not speak the bus protocol ({exc})") from exc
         if isinstance(message, PeerRefused):
             raise PeerError(message.reason)
         if not isinstance(message, kinds):
-            raise PeerError(f"it sent {type(message).__name__} in place of {kinds[0].__name__}")
+            raise PeerError(f"the peer sent {type(message).__name__} instead of {kinds[0].__name__}")
         self._said.update(body)
         return message
 
@@ -358,7 +358,7 @@ class Callee(_Side):
                 self._call = message
                 return self._say(PeerChallenge(nonce=self._nonce))
             elif message is not None:
-                raise PeerError("it calls twice")
+                raise PeerError("the peer started the password exchange twice")
             return b""
         if self._hear_proof():
             self.caller = self._call.me
@@ -372,7 +372,7 @@ class Callee(_Side):
 
     def welcome(self) -> bytes:
         """Complete the handshake and return the bytes that accept the client."""
-        assert self.caller is not None, "only who has proved itself is let in"
+        assert self.caller is not None, "only an authenticated client can be accepted"
         answer = self._say(PeerWelcome(me=self._me)) + self._prove()
         self._begin(self.caller, sends="from callee", receives="from caller")
         return answer

@@ -97,20 +97,20 @@ class PeerLinks:
             try:
                 async with await call(*address, self._me, self._secret, self._tls) as stream:
                     if stream.peer.host_id != host_id:
-                        raise PeerError(f"host {stream.peer.host_id:.8} answers there")
+                        raise PeerError(f"that address belongs to host {stream.peer.host_id:.8}")
                     log.info("connected to host %.8s at %s", host_id, name)
                     link.knows = stream.peer.knows
                     self.problems.pop(host_id, None)
                     delay_ms, logged = RECONNECT_FIRST_MS, ""
                     await _send_all(stream, link, self._frames)
-                reason = "it closed the connection"
+                reason = "the peer closed the connection"
             except (PeerError, FrameError, OSError, trio.BrokenResourceError) as exc:
                 reason = reason_of(exc)
-                self.problems[host_id] = f"cannot talk to it at {name}: {reason}"
+                self.problems[host_id] = f"unreachable at {name}: {reason}"
             # Warn only once about a repeated error.
             log.log(
                 logging.DEBUG if reason == logged else logging.WARNING,
-                "cannot talk to host %.8s at %s: %s",
+                "cannot reach host %.8s at %s: %s",
                 host_id,
                 name,
                 reason,

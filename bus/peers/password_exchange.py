@@ -28,5 +28,5 @@ class PasswordExchange:
         try:
             secret: bytes = self._exchange.finish(share)
         except (SPAKEError, ValueError) as exc:
-            raise PeerError("it does not speak as a node does that is met") from exc
+            raise PeerError("the peer sent an invalid password exchange message") from exc
         return secret.hex()

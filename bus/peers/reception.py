@@ -79,10 +79,10 @@ class PeerReception:
                 if peer.peer.bus_host in WILDCARD_HOSTS:
                     # The peer listens on a wildcard address, so use the connection's source address.
                     peer.peer = attrs.evolve(peer.peer, bus_host=host)
-                log.debug("host %.8s has connected from %s", peer.peer.host_id, address)
+                log.debug("host %.8s connected from %s", peer.peer.host_id, address)
                 await self._serve(peer)
             except (PeerError, FrameError, MessageError, OSError, trio.BrokenResourceError) as exc:
-                self._complaints.warning("closed a connection from %s: %s", address, exc or "it broke")
+                self._complaints.warning("closed a connection from %s: %s", address, exc or "connection lost")
 
     def note_heard(self, peer: PeerIdentity) -> None:
         """Record that `peer` sent a message. Raises `PeerError` if a newer bus with the same host id is
@@ -104,16 +104,18 @@ class PeerReception:
                     stream, self._me, self._secret, self._tls, self._refusal, self._guests.exchange
                 )
                 if peer.is_guest and peer.peer.cluster_id is not None:
-                    raise PeerError("a guest belongs to no cluster")
+                    raise PeerError(
+                        "a host that authenticates by password must not already belong to a cluster"
+                    )
                 return peer
             finally:
                 self._strangers.pop(number, None)
-        raise PeerError("there were too many that had not proved themselves")
+        raise PeerError("too many unauthenticated connections")
 
     def _refusal(self, caller: PeerIdentity) -> str:
         """Return the reason to reject an authenticated peer, or an empty string to accept it."""
         if caller.host_id == self._me.host_id:
-            return "a host cannot be its own peer: this one has the same identity"
+            return "a host cannot be its own peer: both ends have the same host id"
         if caller.cluster_id not in (None, self._me.cluster_id):
             return f"this is cluster {self._me.cluster_id:.8}, not {caller.cluster_id:.8}"
         return self._double(caller)
@@ -124,7 +126,10 @@ class PeerReception:
         is_older = heard is not None and _start_of(caller) < heard.start
         if heard is None or not is_older or clock.monotonic_ms() - heard.at_ms >= ALIVE_MS:
             return ""
-        return f"a newer bus speaks for host {caller.host_id:.8}: one of their directories is a copy"
+        return (
+            f"a newer bus is running as host {caller.host_id:.8}: one of their directories is a copy of "
+            "the other"
+        )
 
 
 def _start_of(peer: PeerIdentity) -> tuple[int, str]:

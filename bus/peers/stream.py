@@ -89,7 +89,7 @@ class PeerStream:
                     return None
                 self._side.receive(data)
             return frame
-        raise PeerError(f"a frame has not come whole within {FRAME_S:.0f} s")
+        raise PeerError(f"a frame was still incomplete after {FRAME_S:.0f} s")
 
     async def wait_closed(self) -> None:
         """Discard incoming frames until the connection is closed or lost."""
@@ -133,7 +133,7 @@ async def call_as_guest(host: str, port: int, me: PeerIdentity, password: str, t
         return await _call(host, port, me, "", tls, PasswordExchange(password))
     except PeerError as exc:
         if str(exc) == WRONG_SECRET:
-            raise PeerError("nodes there have another password") from exc
+            raise PeerError("the remote nodes use a different password") from exc
         raise
 
 
@@ -143,7 +143,7 @@ async def _call(
     with trio.move_on_after(CONNECT_S) as connecting:
         connected = await trio.open_tcp_stream(host, port)
     if connecting.cancelled_caught:
-        raise TimeoutError(errno.ETIMEDOUT, f"no answer within {CONNECT_S:.0f} s")
+        raise TimeoutError(errno.ETIMEDOUT, f"connection timed out after {CONNECT_S:.0f} s")
     try:
         _keep_lively(connected)
         side = Caller(me, secret, os.urandom(NONCE_BYTES), exchange)
@@ -154,10 +154,10 @@ async def _call(
                 if reply := side.feed(await _some(stream)):
                     await stream.send_all(reply)
             return PeerStream(stream, side, side.peer)
-        raise PeerError("it does not answer as a bus does: is that its bus port?")
+        raise PeerError("the bus handshake timed out: check that this is the host's bus port")
     except trio.BrokenResourceError as exc:
         await trio.aclose_forcefully(connected)
-        raise PeerError("the connection broke") from exc
+        raise PeerError("the connection was lost") from exc
     except BaseException:
         await trio.aclose_forcefully(connected)
         raise
@@ -170,11 +170,11 @@ def reason_of(error: BaseException) -> str:
         return reason_of(error.__cause__.exceptions[0])
     if isinstance(error, OSError) and error.errno is not None and error.errno > 0:
         return os.strerror(error.errno)
-    return str(error) or "the connection broke"
+    return str(error) or "the connection was lost"
 
 
 async def _no_guest(_address: str) -> Exchange:
-    raise PeerError("it lets nobody in by password")
+    raise PeerError("password authentication is not enabled")
 
 
 async def answer(
@@ -220,18 +220,18 @@ async def answer(
                     await stream.send_all(side.refuse(str(exc)))
             raise
         except trio.BrokenResourceError as exc:
-            raise PeerError("it went away before it had proved itself") from exc
+            raise PeerError("the peer disconnected before authenticating") from exc
         return PeerStream(stream, side, side.caller)
-    raise PeerError(f"it has not proved itself within {HANDSHAKE_S:.0f} s")
+    raise PeerError(f"the peer did not authenticate within {HANDSHAKE_S:.0f} s")
 
 
 async def _some(stream: Connection) -> bytes:
     try:
         data = bytes(await stream.receive_some(RECEIVE_BYTES))
     except trio.BrokenResourceError as exc:
-        raise PeerError("the connection broke") from exc
+        raise PeerError("the connection was lost") from exc
     if not data:
-        raise PeerError("it closed the connection")
+        raise PeerError("the peer closed the connection")
     return data
 
 

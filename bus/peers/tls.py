@@ -23,9 +23,9 @@ smaller.
 """
 PIECE_BYTES = 256 * 1024
 """The number of bytes encrypted at a time."""
-NO_TLS = "it does not answer in TLS; until all hosts have certificates, --tls-cluster has to be no"
+NO_TLS = "the peer does not use TLS; set --tls-cluster no until all hosts have certificates"
 ONLY_TLS = "the caller has to use TLS, and does not: it needs --tls-cert-file, and --tls-cluster yes"
-UNEXPECTED_TLS = "it speaks TLS, and this host has no --tls-cert-file and --tls-ca-cert-file"
+UNEXPECTED_TLS = "the peer uses TLS, but this host has no --tls-cert-file and --tls-ca-cert-file"
 
 
 class HostTls:
@@ -72,7 +72,7 @@ class HostTls:
         return secured
 
     def _context(self, *, server_side: bool) -> ssl.SSLContext:
-        assert self._files is not None, "without a certificate there is no TLS"
+        assert self._files is not None, "TLS requires a certificate"
         stamps = self._files.stamps
         if stamps != self._stamps:
             try:
@@ -171,11 +171,11 @@ def _problem(error: ssl.SSLError) -> str:
     """Return an operator-friendly description of a TLS error."""
     reason = words_of(error)
     if isinstance(error, ssl.SSLCertVerificationError):
-        return f"its certificate is not accepted: {error.verify_message}"
+        return f"the peer's certificate was rejected: {error.verify_message}"
     if reason == "wrong version number":
         return NO_TLS
     if reason == "peer did not return a certificate":
-        return "it has no certificate"
+        return "the peer presented no certificate"
     if " alert " in reason:
-        return f"it does not accept this host's certificate: {reason.partition(' alert ')[2]}"
-    return f"TLS fails: {reason}"
+        return f"the peer rejected this host's certificate: {reason.partition(' alert ')[2]}"
+    return f"TLS error: {reason}"

@@ -75,7 +75,7 @@ class RelayGuide:
                     await connection.sendto(message.encode(), str(self._path))
                 except OSError as exc:
                     # The relay is still starting, or this host has none.
-                    log.debug("the relay hears nothing: %s", exc)
+                    log.debug("cannot send routes to the relay: %s", exc)
                 with trio.move_on_after(REPEAT_S):
                     await changed.wait()
 
@@ -98,7 +98,7 @@ class RelayGuide:
         try:
             found = await trio.socket.getaddrinfo(host, owner.port, type=socket.SOCK_STREAM)
         except OSError as exc:
-            log.warning("clients of port %d wait: cannot find %s: %s", owner.plain_port, host, exc)
+            log.warning("clients of port %d must wait: cannot resolve %s: %s", owner.plain_port, host, exc)
             return "none"
         side = "here" if is_here else "away"
         token = relay_token(secrets_of(self._secret)[0], owner.run_id)

@@ -134,14 +134,18 @@ class PubSubHosts:
             try:
                 await self._receive(stream)
             except (PeerError, FrameError, MessageError, trio.BrokenResourceError) as exc:
-                log.info("host %.8s sends no messages any more: %s", stream.peer.host_id, reason_of(exc))
+                log.info(
+                    "stopped receiving published messages from host %.8s: %s",
+                    stream.peer.host_id,
+                    reason_of(exc),
+                )
             tasks.cancel_scope.cancel()
 
     async def _tell(self, stream: PeerStream, welcomed: trio.Event, scope: trio.CancelScope) -> None:
         try:
             await self._hub.serve(stream, stream.peer.host_id, "", welcomed, PeerKind.HOST)
         except (FrameError, trio.BrokenResourceError) as exc:
-            log.info("host %.8s hears of no subscriptions any more: %s", stream.peer.host_id, reason_of(exc))
+            log.info("stopped sending subscriptions to host %.8s: %s", stream.peer.host_id, reason_of(exc))
             scope.cancel()
 
     async def _receive(self, stream: PeerStream) -> None:
@@ -149,13 +153,13 @@ class PubSubHosts:
         while (frame := await stream.receive()) is not None:
             message = decode(frame)
             if not isinstance(message, PublishedMessages):
-                raise MessageError(f"{type(message).__name__} comes among published messages")
+                raise MessageError(f"expected PublishedMessages, got {type(message).__name__}")
             parts.append(message.data)
             if message.whole:
                 self._relay.deliver(message.node_ids, b"".join(parts))
                 parts.clear()
             elif sum(map(len, parts)) > PARTS_BYTES_MAX:
-                raise MessageError("a message has no end")
+                raise MessageError("a multi-part message exceeds the size limit")
 
     async def _keep_connection(self, host_id: HostId, scope: trio.CancelScope) -> None:
         delay_s = AGAIN_FIRST_S
@@ -166,12 +170,12 @@ class PubSubHosts:
                     async with await self._call(host_id) as stream:
                         delay_s = AGAIN_FIRST_S
                         await self._talk(host_id, stream)
-                    reason = "it closed the connection"
+                    reason = "the peer closed the connection"
                 except (PeerError, FrameError, MessageError, OSError, trio.BrokenResourceError) as exc:
                     reason = reason_of(exc)
                 finally:
                     self._hub.lose_host(host_id)
-                log.debug("no messages go to host %.8s: %s", host_id, reason)
+                log.debug("no pub/sub connection to host %.8s: %s", host_id, reason)
                 jitter = 0.5 + self._rng.random() / 2
                 await trio.sleep(AGAIN_FIRST_S * jitter)
                 # Cut the backoff short if the host comes back: its clients' subscriptions are only confirmed
@@ -206,7 +210,7 @@ class PubSubHosts:
         while (frame := await stream.receive()) is not None:
             message = decode(frame)
             if not isinstance(message, FromBus):
-                raise MessageError(f"{type(message).__name__} says nothing of subscriptions")
+                raise MessageError(f"expected a subscription update, got {type(message).__name__}")
             # Check only the first message about a node: later ones may arrive after it has left the cluster
             # map.
             shard = await self._shard_of(message.node_id, host_id) if isinstance(message, PeerBegins) else ""
@@ -222,7 +226,7 @@ class PubSubHosts:
             await self._runner.until(lambda: node_id in self._runner.host.charter.members_by_id)
         member = self._runner.host.charter.members_by_id.get(node_id)
         if member is None or member.host_id != host_id:
-            raise MessageError(f"node {node_id} is not known to be there")
+            raise MessageError(f"the cluster map does not list node {node_id} on that host")
         return member.shard_id
 
 

@@ -74,7 +74,7 @@ class PubSubHub:
     def handle(self, node_id: NodeId, message: FromNode) -> None:
         """Handle a message from a node. Raises `MessageError` if the message is not allowed yet."""
         if node_id not in self._lines:
-            raise MessageError(f"{type(message).__name__} comes behind the welcome")
+            raise MessageError(f"{type(message).__name__} is not allowed before the welcome message")
         match message:
             case SubscriptionsBegin():
                 self._interest.handle_begin(node_id, message)
@@ -115,7 +115,9 @@ class PubSubHub:
                     self._interest.handle_connected(node_id, shard, PeerKind.ELSEWHERE)
                 self._interest.handle_begin(node_id, SubscriptionsBegin(link=link))
             case message if message.node_id not in nodes:
-                raise MessageError(f"{type(message).__name__} comes before the node has begun")
+                raise MessageError(
+                    f"{type(message).__name__} arrived before the node's first subscription message"
+                )
             case PeerSubscriptions(node_id=node_id, topic=topic, added=added, removed=removed):
                 with suppress(TooManyNamesError):
                     said = NodeSubscriptions(topic=topic, added=added, removed=removed)
@@ -168,7 +170,7 @@ class PubSubHub:
                     line.something = trio.Event()
                     if not await self._send_some(frames, node_id):
                         await line.something.wait()
-            raise FrameError(f"{node_id} does not read what others have subscribers for")
+            raise FrameError(f"{node_id} is too slow to read subscription updates")
         finally:
             # A newer connection from the same node may have replaced this one.
             if self._lines.get(node_id) is line:

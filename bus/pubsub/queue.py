@@ -32,7 +32,9 @@ class MessageQueue:
     def put(self, node_ids: tuple[str, ...], messages: bytes) -> None:
         """Enqueue a batch of complete messages, or drop it if the queue is full."""
         if self._bytes > QUEUE_BYTES_MAX:
-            self._complaints.warning("%s leaves %d bytes of messages unread", self._name, self._bytes)
+            self._complaints.warning(
+                "dropping pub/sub messages for %s: %d bytes are already queued", self._name, self._bytes
+            )
             return
         self._batches.append((node_ids, messages))
         self._bytes += len(messages)

@@ -78,7 +78,7 @@ class PubSubRelay:
                     for node_ids, messages in reader.feed(data):
                         self._send_away(node_ids.decode(errors="replace").split(), messages)
             except (LinkError, trio.BrokenResourceError) as exc:
-                log.warning("a link from node %s has ended: %s", reader.sender or "(unknown)", exc)
+                log.warning("pub/sub link from node %s closed: %s", reader.sender or "(unknown)", exc)
 
     async def _send_to_node(self, node_id: NodeId, path: Path, queue: MessageQueue) -> None:
         """Send queued messages to a node until it disconnects. The next message opens a new link."""
@@ -90,7 +90,7 @@ class PubSubRelay:
                 await stream.receive_some(1)
                 tasks.cancel_scope.cancel()
         except* (OSError, trio.BrokenResourceError) as group:
-            log.info("the link to node %s has ended: %s", node_id, group.exceptions[0])
+            log.info("pub/sub link to node %s closed: %s", node_id, group.exceptions[0])
         finally:
             del self._queues[node_id]
 

@@ -16,7 +16,7 @@ from pycluster.runtime.limited_log import LimitedLog
 
 log = logging.getLogger(__name__)
 
-OLDER_BUS = "the bus is of an earlier version, which cannot do that"
+OLDER_BUS = "the bus runs an older version that does not support this request"
 
 Answer = Callable[[object], Awaitable[None]]
 """Sends a reply to the requester."""
@@ -46,7 +46,7 @@ class Conversations:
             try:
                 return decode(frame)
             except UnknownMessageError as exc:
-                self._complaints.warning("passed over an %s: it is of a later version", exc)
+                self._complaints.warning("ignored a message from a newer version: %s", exc)
                 if type(number := exc.fields.get("number")) is int and number >= 0:
                     await frames.send(encode(RequestEnded(number=number, problem=OLDER_BUS)))
         return None

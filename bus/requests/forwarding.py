@@ -97,7 +97,7 @@ class Forwarding:
         number: int,
         scope: trio.CancelScope,
     ) -> None:
-        problem = "it was cancelled"
+        problem = "the request was cancelled"
         try:
             with scope:
                 with trio.move_on_after(DECISION_S):
@@ -114,9 +114,9 @@ class Forwarding:
                             await self._send(answer)
                             if isinstance(answer, Ended):
                                 return
-                    problem = "the host that makes the changes has gone"
+                    problem = "the coordinator closed the connection"
                 except (PeerError, FrameError, MessageError, OSError, trio.BrokenResourceError) as exc:
-                    problem = f"the host that makes the changes does not answer: {exc}"
+                    problem = f"cannot reach the coordinator: {exc}"
             await self._send(_refusal(message, number, problem))
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             # The requester has disconnected. Its session detects that separately.

@@ -28,7 +28,7 @@ from pycluster.runtime.member_login import secrets_of
 CONFIG_NAME = "cluster.json"
 """The supervisor's configuration file, which includes the node settings."""
 HostRequest = ClusterQuestion | JoinRequest
-CHANGES_SECRET = "it changes its secret, which takes until all of its nodes run this version"
+CHANGES_SECRET = "the cluster secret is being rotated; retry once all of the cluster's nodes run this version"
 
 
 class HostHandler:
@@ -93,7 +93,9 @@ class HostHandler:
                 for brought in request.slots
             ]
         except KeyError as exc:
-            return JoinAnswer(problem=f"node {exc} has slots and does not join")
+            return JoinAnswer(
+                problem=f"slots were given for node {exc}, which is not among the joining nodes"
+            )
         change = Together((*self._found(charter, request), AddHost(host=record), *admissions, *slots))
         if not await self._runner.can_decide():
             return JoinAnswer(problem=self._runner.undecided)

@@ -55,8 +55,8 @@ def state_of_restart(directory: Path) -> HostRestart | None:
     problem = fields["problem"]
     if not fields["is_over"] and not is_alive:
         output = (directory / OUTPUT_NAME).read_bytes()[-OUTPUT_BYTES_MAX:].decode(errors="replace")
-        last = next((line for line in reversed(lines_of(output)) if line.strip()), "it was killed")
-        problem = f"the restart has ended early: {last}"
+        last = next((line for line in reversed(lines_of(output)) if line.strip()), "the process was killed")
+        problem = f"the restart process exited early: {last}"
     return HostRestart(
         lines=tuple(fields["lines"]), is_over=fields["is_over"] or not is_alive, problem=problem
     )
@@ -104,5 +104,5 @@ class HostRestarts:
         if self._process is not None:
             # Reap the process if it has exited.
             self._process.poll()
-        unasked = HostRestart(problem="nobody has asked for a restart", is_over=True)
+        unasked = HostRestart(problem="no restart has been requested", is_over=True)
         return state_of_restart(self._directory) or unasked

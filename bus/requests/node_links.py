@@ -78,7 +78,7 @@ class NodeLinks:
         """Serve a node that has sent its hello, until the connection closes."""
         if self._runner.lease is not None and not self._runner.lease.is_shown:
             # Without the lease file, the node would assume that its host needs no lease.
-            log.error("the file %s was deleted: ending, as the next bus makes another", PAGE_NAME)
+            log.error("the lease file %s was deleted; exiting so that a new bus recreates it", PAGE_NAME)
             self._page_lost.set()
             return
         run = Run(node_id=hello.node_id, run_id=hello.run_id)
@@ -86,10 +86,10 @@ class NodeLinks:
             # The process may have exited while its hello was waiting in the socket buffer.
             process = ProcessIdentity.of(hello.pid)
             if process is None:
-                raise HelloRefusedError(f"process {hello.pid} has ended")
+                raise HelloRefusedError(f"process {hello.pid} has exited")
             self._hear_hello(run, hello)
         except HelloRefusedError as exc:
-            log.warning("refused a hello: %s", exc)
+            log.warning("rejected a node's hello: %s", exc)
             await frames.send(encode(HelloRefused(reason=str(exc))))
             return
         self._runner.watch(run, process, _open_life_page(hello))
@@ -183,7 +183,7 @@ class NodeLinks:
             case message if isinstance(message, FromNode):
                 self._pubsub.handle(run.node_id, message)
             case message:
-                raise MessageError(f"{type(message).__name__} is not what a node says after its hello")
+                raise MessageError(f"unexpected {type(message).__name__} from a node after its hello")
 
     async def _send_views(
         self, frames: FrameStream, link: NodeLink, since_version: int, welcomed: trio.Event
@@ -229,5 +229,5 @@ def _open_life_page(hello: NodeHello) -> LifePage | None:
     try:
         return LifePage(hello.pid, hello.life_page)
     except OSError as exc:
-        log.warning("the signs of life of process %d cannot be read: %s", hello.pid, exc)
+        log.warning("cannot read the heartbeat page of process %d: %s", hello.pid, exc)
         return None

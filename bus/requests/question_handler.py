@@ -68,7 +68,7 @@ class QuestionHandler:
                 return await ask_about_settings(self._directory, question) if is_asked else SettingsAnswer()
             return await trio.to_thread.run_sync(self._answer_here, question)
         if call is None:
-            return _refusal(question, "it is another host")
+            return _refusal(question, "the query was addressed to a different host")
         try:
             with trio.fail_after(ANSWER_S):
                 async with await call(question.host_id) as stream:
@@ -79,7 +79,7 @@ class QuestionHandler:
         except (PeerError, FrameError, MessageError, OSError, trio.BrokenResourceError) as exc:
             return _refusal(question, reason_of(exc), is_silent=True)
         except trio.TooSlowError:
-            return _refusal(question, "it does not answer", is_silent=True)
+            return _refusal(question, "the request timed out", is_silent=True)
 
     def _answer_here(
         self, question: HistoryQuestion | RestartHost | RestartQuestion
@@ -93,7 +93,7 @@ class QuestionHandler:
                     lines += last_lines(self._directory / RESTARTS_NAME, bytes_max)
                 return HistoryAnswer(lines=tuple(lines))
             case RestartHost():
-                log.info("restarting this host, as another one has asked for")
+                log.info("restarting this host at the request of another host")
                 return self._restarts.begin()
             case RestartQuestion():
                 return self._restarts.state()

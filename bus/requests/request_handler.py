@@ -51,7 +51,7 @@ class RequestHandler:
     @property
     def tasks(self) -> trio.Nursery:
         """The nursery for tasks that outlive a session."""
-        assert self._tasks is not None, "conversations begin when this runs"
+        assert self._tasks is not None, "run() must be started before a session is opened"
         return self._tasks
 
     def open(self, send: Callable[[object], Awaitable[None]]) -> "Conversation":
@@ -83,7 +83,9 @@ class Conversation:
                 each.cancel()
             return
         if request.number in self._scopes or len(self._scopes) >= REQUESTS_MAX:
-            raise MessageError(f"request {request.number} is one too many")
+            raise MessageError(
+                f"request {request.number} is a duplicate or exceeds the limit of pending requests"
+            )
         self._scopes[request.number] = scope = trio.CancelScope()
         self._tasks.start_soon(self._serve, request, scope)
 
@@ -143,7 +145,7 @@ class Conversation:
                 each.cancel()
         for each in transfers:
             slots = " ".join(map(str, each.slots))
-            log.info("slots %s %s", slots, f"stay: {each.problem}" if each.problem else "have moved")
+            log.info("slots %s %s", slots, f"not migrated: {each.problem}" if each.problem else "migrated")
         return next((each.problem for each in transfers if each.problem), "")
 
 

@@ -33,13 +33,13 @@ async def hand_over(runner: HostRunner, frames: Frames, run: Run, request: Hando
         shard = runner.host.charter.shard_of(run.node_id)
         if not problem and request.to_me and shard is not None and shard.owner != run.node_id:
             # This request joined a switchover that was already in progress.
-            problem = "another replica has taken over"
+            problem = "another replica was promoted"
     await _answer(frames, request.number, problem)
 
 
 async def move(runner: HostRunner, frames: Frames, run: Run, request: MoveRequest) -> None:
     """Move a replica to another shard and send the result."""
-    problem, charter = "there is no such shard", runner.host.charter
+    problem, charter = "no such shard", runner.host.charter
     is_there = request.shard_id in charter.shards_by_id
     if is_there is not request.begins and run.node_id in charter.members_by_id:
         problem = "the bus has just started"

@@ -15,9 +15,7 @@ from pycluster.cluster.messages.settings import SettingsAnswer, SettingsNews, Se
 from pycluster.runtime.frames import FrameStream
 from pycluster.runtime.supervisor_request import RefusedError, ask
 
-OLDER_SUPERVISOR = (
-    "its supervisor is of an earlier version: `pycluster restart --rolling` brings it to this one"
-)
+OLDER_SUPERVISOR = "its supervisor runs an older version; run `pycluster restart --rolling` to upgrade it"
 
 
 async def tell_settings(runner: HostRunner, frames: FrameStream) -> None:

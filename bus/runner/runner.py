@@ -44,7 +44,7 @@ SAVE_RETRY_MS = 1_000
 DECISION_S = 5.0
 """How long to wait for a change to be committed. It takes milliseconds unless voters are unavailable."""
 COULD_NOT_DECIDE = "the cluster could not decide"
-UNDECIDED = f"{COULD_NOT_DECIDE}: too few of its hosts are there, or the bus has just started"
+UNDECIDED = f"{COULD_NOT_DECIDE}: a quorum of hosts is not reachable, or the bus has just started"
 
 
 class HostRunner:
@@ -200,7 +200,7 @@ class HostRunner:
             signs = watched.last_signs()
             self._ends[run.node_id] = ProcessEnd(run, signs, watched.is_hung)
             if signs is not None and signs.command:
-                log.warning("%s ended in the command %s", self._name(run), signs.command.upper())
+                log.warning("%s exited while executing %s", self._name(run), signs.command.upper())
             with self.events() as host:
                 host.nodes.handle_ended(run, watched.end_of(run), unix_ms=clock.unix_ms())
         finally:
@@ -263,9 +263,9 @@ class HostRunner:
     def _end(self, run: Run) -> None:
         watched, name = self._processes.get(run), self._name(run)
         if watched is None:
-            log.warning("%s shows no sign of life, and its process is not known here", name)
+            log.warning("%s is unresponsive, but its process is unknown to this bus", name)
             return
-        log.warning("%s shows no sign of life: ending its process %d", name, watched.process.pid)
+        log.warning("%s is unresponsive: killing process %d", name, watched.process.pid)
         # Read the time before the kill, so that the hang sorts before the supervisor's restart event.
         unix_ms = clock.unix_ms()
         was_killed, watched.is_hung = watched.is_hung, True
@@ -301,7 +301,7 @@ class HostRunner:
             try:
                 await trio.to_thread.run_sync(self._state_file.save, memory)
             except OSError as exc:
-                log.error("cannot write %s, trying again: %s", self._state_file.path, exc)
+                log.error("cannot write %s, retrying: %s", self._state_file.path, exc)
                 self._disk_problem = f"cannot write {self._state_file.path}: {exc.strerror or exc}"
                 await trio.sleep(SAVE_RETRY_MS / 1_000)
                 self._to_save.set()
@@ -382,11 +382,11 @@ def _log_changes(
     for old, node in changed:
         name = names.get(node.node_id, node.name)
         if old is None:
-            log.info("%s has joined", name)
+            log.info("%s joined the cluster", name)
         elif old.role is not node.role:
-            log.warning("%s is the %s of its shard now", name, node.role.value)
+            log.warning("%s is now the %s of its shard", name, node.role.value)
         elif old.health is not node.health:
             level = logging.WARNING if node.health in (Health.FAIL, Health.PFAIL) else logging.INFO
-            log.log(level, "%s is %s, was %s", name, node.health.value, old.health.value)
+            log.log(level, "%s is now %s (was %s)", name, node.health.value, old.health.value)
         elif old.link is not node.link:
             log.info("%s is %s", name, node.link.value)

@@ -65,21 +65,22 @@ def isolation_text(charter: Charter, host_id: HostId, since_unix_ms: int | None)
         since_unix_ms: When the expiry was detected, or None if it has not been detected yet.
     """
     if host_id not in charter.hosts_by_id:
-        return "This host belongs to the cluster no more. To join again, delete its directory first"
+        return "This host is no longer part of the cluster. To rejoin, delete its directory first"
     since = ""
     if since_unix_ms is not None:
         since = f" since {datetime.fromtimestamp(since_unix_ms // 1_000, UTC):%H:%M:%S} UTC"
     others = [charter.hosts_by_id[voter] for voter in charter.voters if voter != host_id]
     names = ", ".join(map(name_of, others))
     if len(charter.voters) == 1:
-        lack = f"this host does not hear host {names}, which decides who may write"
+        lack = f"this host cannot reach host {names}, the only voter"
     else:
         count = len(charter.voters)
-        lack = f"this host hears fewer than {count // 2 + 1} of the {count} hosts that decide who may write"
+        lack = f"this host reaches fewer than {count // 2 + 1} of the {count} voting hosts"
         lack += f" (the others are {names})" if host_id in charter.voters else f" ({names})"
     return (
-        f"The cluster is down{since}: {lack}. Writes go on when it does. If it is lost for good, "
-        f"run `pycluster recover --lost {others[0].host_id[:SHOWN_DIGITS] if others else 'HOST'}`"
+        f"The cluster is down{since}: {lack}. Writes resume once the quorum is reachable. If a host "
+        "is permanently lost, run `pycluster recover --lost "
+        f"{others[0].host_id[:SHOWN_DIGITS] if others else 'HOST'}`"
     )
 
 

@@ -36,7 +36,7 @@ class AclFileCommands:
                 log.warning("ACL LOAD: %s", exc)
                 raise CommandError(f"ERR {exc}") from exc
         log_passed_over(self._engine)
-        log.info("ACL LOAD has read the users from %s", path)
+        log.info("ACL LOAD read the users from %s", path)
         return OK
 
     async def save(self, _call: Call) -> Answer:
@@ -52,5 +52,5 @@ class AclFileCommands:
                     "ERR There was an error trying to save the ACLs. Please check the server logs for more "
                     "information"
                 ) from exc
-        log.info("ACL SAVE has written the users to %s", path)
+        log.info("ACL SAVE wrote the users to %s", path)
         return OK

@@ -70,7 +70,7 @@ class ConfigCommands:
                 log.error("CONFIG REWRITE failed: %s", exc)
                 reason = exc.strerror if isinstance(exc, OSError) else exc.reason
                 raise CommandError(f"ERR Rewriting config file: {reason}") from exc
-        log.info("CONFIG REWRITE has kept %s", ", ".join(kept) or "nothing: all is as it was given")
+        log.info("CONFIG REWRITE saved %s", ", ".join(kept) or "nothing: no setting has changed")
         return OK
 
     def _primary(self) -> str:

@@ -74,8 +74,12 @@ class Control:
             # A script or transaction blocks all clients, and the command might wait for those clients in
             # turn.
             name = b" ".join(request.argv[:2]).decode("utf-8", "replace")
-            return f"ERR {name} takes time, which a script can't wait for"
-        return "ERR too many commands are waiting in this node" if self._waiting_count >= WAITING_MAX else ""
+            return f"ERR {name} is a blocking command and cannot be called from a script"
+        return (
+            "ERR too many administrative commands are pending on this node"
+            if self._waiting_count >= WAITING_MAX
+            else ""
+        )
 
     async def _answer_later(
         self,
@@ -111,7 +115,9 @@ class Control:
         raise LookupError("no handler for this command")
 
     def _reply_internal_error(self, request: ControlRequest) -> None:
-        log.exception("could not answer %s", b" ".join(request.argv[:2]).decode("utf-8", "replace"))
+        log.exception(
+            "internal error while handling %s", b" ".join(request.argv[:2]).decode("utf-8", "replace")
+        )
         self._reply(request.id, Reply.error("ERR internal error, see the node's log"))
 
     def _reply(self, request_id: int, reply: "ReplyValue | Silence") -> None:
@@ -120,7 +126,7 @@ class Control:
         try:
             self._engine.reply(request_id, reply)
         except EngineError as exc:
-            log.error("cannot send an answer: %s", exc)
+            log.error("cannot send a reply: %s", exc)
 
 
 def to_reply(answer: Answer) -> "ReplyValue | Silence":

@@ -62,7 +62,7 @@ class MemberCommands:
         """Wait for ``CLUSTER RESET``, then shut the node down."""
         await self._has_been_reset.wait()
         if problem := await self._end():
-            log.warning("this node has left its cluster, and goes on: %s", problem)
+            log.warning("this node has left the cluster but is still running: %s", problem)
 
     def table(self) -> Table:
         """Return the handlers by command name."""

@@ -111,7 +111,7 @@ class MigrationCommands:
                     raise CommandError(f"ERR I am already migrating slot {slot}.")
         self._forget_old(len(wanted))
         if self._tasks is None or len(self._jobs) + len(wanted) > JOBS_MAX:
-            raise CommandError("ERR there are too many migrations already")
+            raise CommandError("ERR too many slot migrations are in progress")
         now_s = clock.unix_ms() // 1_000
         for migration in wanted:
             job = Job(

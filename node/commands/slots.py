@@ -148,7 +148,7 @@ class SlotCommands:
     async def _add(self, slots: Iterable[int]) -> Answer:
         wanted = slots_to_change(self._view, slots, are_owned=False)
         if self._me.role is Role.REPLICA:
-            raise CommandError("ERR Slots belong to primaries, and this node is a replica")
+            raise CommandError("ERR Slots can only be assigned to a primary, and this node is a replica")
         return _done(await self._change(assign=[AssignSlots(shard_id=self._me.shard_id, slots=wanted)]))
 
     async def _delete(self, slots: Iterable[int]) -> Answer:
@@ -217,7 +217,9 @@ def _timeout_ms(options: Sequence[bytes]) -> int:
 async def _within(timeout_ms: int, change: Callable[[], Awaitable[str]]) -> Answer:
     with trio.move_on_after(timeout_ms / 1_000 if timeout_ms else math.inf):
         return _done(await change())
-    raise CommandError(f"ERR the cluster has not agreed on it within {timeout_ms} ms; it still may")
+    raise CommandError(
+        f"ERR the change was not committed within {timeout_ms} ms; it may still be committed later"
+    )
 
 
 def _done(problem: str) -> Answer:

@@ -62,7 +62,7 @@ STATUS_INTERVAL_MS = 5_000
 CANCEL_S = 1.0
 """Timeout for sending a cancellation or final message to a bus that is not reading."""
 
-BUS_AWAY = "there is no connection with the bus"
+BUS_AWAY = "not connected to the bus"
 
 
 class LinkedMember(Protocol):
@@ -312,12 +312,14 @@ class BusLink:
                 try:
                     return attrs.evolve(view, nodes=(*nodes, *view.nodes)) if parts else view
                 except ValueError as exc:
-                    raise MessageError(f"the parts of a view do not fit: {exc}") from exc
+                    raise MessageError(f"the parts of a view are inconsistent: {exc}") from exc
             case HelloRefused(reason=reason):
-                log.warning("the bus refuses this node: %s", reason)
+                log.warning("the bus rejected this node: %s", reason)
                 raise _LinkLostError("refused")
             case message:
-                raise MessageError(f"the bus answered {type(message).__name__} to a hello")
+                raise MessageError(
+                    f"the bus replied to the hello with an unexpected {type(message).__name__}"
+                )
 
     async def _receive_views(self, frames: FrameStream) -> None:
         async with trio.open_nursery() as tasks:
@@ -395,13 +397,13 @@ class BusLink:
         while True:
             frame = await frames.receive()
             if frame is None:
-                raise _LinkLostError("it closed the connection")
+                raise _LinkLostError("the bus closed the connection")
             self._received_count += 1
             try:
                 message = decode(frame)
             except UnknownMessageError as exc:
                 # A bus running a newer version may send unknown message types.
-                log.debug("passed over an %s from the bus", exc)
+                log.debug("ignored a message from the bus: %s", exc)
                 continue
             if not isinstance(message, UserNews):
                 return message

@@ -58,7 +58,7 @@ class CommonUsers:
         # If there is an ACL file, it alone defines the users.
         if not rules or not news.is_late or path_of(self._engine):
             return
-        log.info("users have changed meanwhile, and their connections are closed: %s", ", ".join(rules))
+        log.info("closing the connections of users whose changes this host missed: %s", ", ".join(rules))
         # Delete the users and their connections first, so that none keeps its old permissions if the new
         # rules are rejected.
         is_default_changed = bool(rules.get(DEFAULT_USER))
@@ -73,8 +73,8 @@ class CommonUsers:
         lines = [line for line in present if line and line.split(" ")[1] not in rules]
         lines += [" ".join(["user", name, *split_words(each)]) for name, each in rules.items() if each]
         try:
-            self._engine.load_users("\n".join(lines).encode("utf-8", "surrogateescape"), "the charter")
+            self._engine.load_users("\n".join(lines).encode("utf-8", "surrogateescape"), "the cluster map")
         except EngineError as exc:
             # For example, rules from a newer version. The affected users stay locked out, and the others
             # still work.
-            log.error("cannot follow the cluster's users: %s", exc)
+            log.error("cannot apply the cluster-wide users: %s", exc)

@@ -218,8 +218,9 @@ class Member:
         is_barred = settings["cluster-replica-no-failover"] == "yes"
         if is_barred and not self._is_barred:
             log.warning(
-                "cluster-replica-no-failover: as a replica, this node takes over only by CLUSTER FAILOVER. "
-                "After a crash, its primary goes on with what its own files have, and this node follows it"
+                "cluster-replica-no-failover is set: this replica is only promoted by CLUSTER "
+                "FAILOVER. After a crash, its primary restarts from its own files, and this node "
+                "replicates that data"
             )
         self._is_barred = is_barred
         self._endpoint_type = EndpointType(settings["cluster-preferred-endpoint-type"])
@@ -259,7 +260,7 @@ class Member:
         self._follow_lease()
         self._has_left = view.get(self._spec.node_id) is None
         if self._has_left:
-            log.warning("this node is no member of cluster %s any more", view.cluster_id)
+            log.warning("this node is no longer a member of cluster %s", view.cluster_id)
             view = attrs.evolve(view, nodes=(*view.nodes, _without_slots(self._spec, view.current_epoch)))
         self._known, self._rendered = KnownView(view), None
         if not self._has_left:

@@ -124,7 +124,7 @@ class Parting:
                     return problem
                 if not is_waiting:
                     is_waiting = True
-                    log.info("serving on while a replica gets its data, for %.0f s at most", COPY_S)
+                    log.info("still serving while a replica syncs, for at most %.0f s", COPY_S)
                     # Show in INFO what the shutdown is waiting for.
                     self._engine.set_failover_state("waiting-for-sync")
                 await trio.sleep(RETRY_S)
@@ -141,7 +141,7 @@ class Parting:
         """Try one switchover to a replica that has nearly caught up. The result is as for
         :meth:`hand_over`.
         """
-        problem = "nobody has decided in time"
+        problem = "the switchover request timed out"
         with trio.move_on_after(HAND_OVER_S):
             problem = await self._link.hand_over(to_me=False)
         if problem == BUS_AWAY:

@@ -154,12 +154,12 @@ class PeerLinks:
         for name, is_outgoing, reason in self._engine.take_ended_links():
             if not is_outgoing:
                 if reason:
-                    log.warning("a link from %s has ended: %s", name or "(unknown)", reason)
+                    log.warning("pub/sub link from %s closed: %s", name or "(unknown)", reason)
                 continue
             link = self._links.get(name)
             if link is None:
                 continue
-            log.info("the link to %s has ended: %s", name, reason)
+            log.info("pub/sub link to %s closed: %s", name, reason)
             link.is_made = False
             if trio.current_time() - link.made_at_s > LASTING_MS / 1_000:
                 link.delay_ms = RECONNECT_FIRST_MS
@@ -170,7 +170,7 @@ class PeerLinks:
         try:
             self._engine.receive_on(stream.socket.fileno())
         except (OSError, EngineError) as exc:
-            log.warning("cannot take a link: %s", exc)
+            log.warning("cannot accept a pub/sub link: %s", exc)
 
     def _connect_due(self) -> float:
         """Connect the links that are due, and return the time of the next attempt."""

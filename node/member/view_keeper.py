@@ -55,5 +55,5 @@ class ViewKeeper:
         try:
             save_view(self._directory, view)
         except OSError as exc:
-            log.warning("cannot keep the view of the cluster: %s", exc)
+            log.warning("cannot save the cluster view: %s", exc)
         self._kept_epoch = view.current_epoch

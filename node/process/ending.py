@@ -169,10 +169,10 @@ class Ending:
             if self._cluster is not None and not request.now:
                 await self._cluster.settle()
                 if fate is _Fate.ELSEWHERE and self._leads:
-                    log.info("not ending yet: this node leads again")
+                    log.info("delaying shutdown: this node is the primary again")
                     continue
             if not is_kept and not self.decided.is_set():
-                log.error("ending without a save: what was written since the last one is lost")
+                log.error("exiting without saving: writes since the last save are lost")
                 self.has_saved = False
             await self._leave()
             self.decided.set()
@@ -210,11 +210,11 @@ class Ending:
                 finally:
                     self._waits.remove(wait)
             if wait.cancelled_caught:
-                log.info("shutdown aborted, serving on")
+                log.info("shutdown aborted, continuing to serve")
                 return _Fate.ABORTED
             if not problem:
                 return _Fate.ELSEWHERE
-            log.info("no replica takes over: %s", problem)
+            log.info("cannot switch over to a replica: %s", problem)
             if self._has_to_be_kept(request):
                 # The next incarnation loads everything from disk, so there is no need to wait for replicas.
                 self._engine.pause_writes("shutdown")
@@ -234,7 +234,7 @@ class Ending:
         is_replicated = partial(self._engine.is_replicated, offset)
         if is_replicated() or not timeout_s:
             return True
-        log.info("waiting for replicas to catch up, for %d s at most", timeout_s)
+        log.info("waiting up to %d s for replicas to catch up", timeout_s)
         with trio.CancelScope() as wait:
             self._waits.add(wait)
             try:
@@ -243,7 +243,7 @@ class Ending:
             finally:
                 self._waits.remove(wait)
         if wait.cancelled_caught:
-            log.info("shutdown aborted, serving on")
+            log.info("shutdown aborted, continuing to serve")
             self._engine.resume_writes("shutdown")
         elif not is_replicated():
             log.warning("not all replicas have caught up")
@@ -279,7 +279,7 @@ class Ending:
         with trio.move_on_after(LINK_S):
             while not (self._leads or self._cluster.all_end or self.decided.is_set()):
                 if self._cluster.is_led and self._engine.replication().get("link") == "up":
-                    log.warning("ending without a file: the node that leads has all data")
+                    log.warning("exiting without saving: the current primary has all of the data")
                     return True
                 await trio.sleep(LOOK_S)
         return False
@@ -306,7 +306,7 @@ class Ending:
         ``name`` is the file name. None uses the regular RDB file.
         """
         if not self._is_saving:
-            log.info("saving all keys before shutdown%s", f", in {name}" if name else "")
+            log.info("saving all keys before shutdown%s", f" to {name}" if name else "")
             try:
                 self._engine.begin_final_save(name=name)
             except EngineError as exc:
@@ -317,7 +317,7 @@ class Ending:
             with trio.move_on_after(LOOK_S):
                 await self._turns.until(lambda: not self._engine.is_saving)
         if self._engine.is_saving:
-            log.info("all nodes end: this one needs no file")
+            log.info("the entire cluster is stopping, so the save is no longer needed")
             return True
         self._is_saving = False
         self._has_dump = self._engine.end_final_save()

@@ -61,7 +61,9 @@ def listen(engine: Engine, bind: str, port: int, *, tls: bool = False) -> int:
     log.info("listening on %s%s", there, " for TLS" if tls else "")
     if (clients := _maxclients(engine)) < clients_wanted:
         files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-        text = "maxclients is %d, not %d: only %d files may be open; a higher limit (ulimit -n) allows more"
+        text = (
+            "maxclients was reduced to %d from %d because the open-file limit is %d; raise it with ulimit -n"
+        )
         log.warning(text, clients, clients_wanted, files)
     return port
 
@@ -77,7 +79,7 @@ def listen_memcached(engine: Engine, bind: str, port: int) -> None:
         with each:
             engine.hold_memcached_port(each.fileno())
     engine.open_plain_port()
-    log.info("listening for memcached's clients on %s", _with_port(bind, port))
+    log.info("listening for memcached clients on %s", _with_port(bind, port))
 
 
 def listen_unix(engine: Engine) -> None:
@@ -102,7 +104,7 @@ def listen_on_this_host(engine: Engine, directory: Path, port: int) -> None:
         make_folder(path.parent)
         _listen_at(engine, str(path), mode_default=SOCKET_MODE)
     except OSError as exc:
-        text = "clients on this host come by the port alone: cannot listen on %s: %s"
+        text = "local clients will use TCP: cannot listen on %s: %s"
         log.warning(text, path, exc.strerror or exc)
     else:
         log.info("listening on %s", path)

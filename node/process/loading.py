@@ -17,8 +17,9 @@ log = logging.getLogger(__name__)
 APPEND_ONLY = "the append-only file"
 
 LOAD_INSTEAD = (
-    "%s is not loaded: the append-only file is, and nothing says that the dump has more. To load the dump, "
-    "copy it away, end the node with SHUTDOWN NOSAVE, remove %s, put the dump back and start the node"
+    "not loading %s: the append-only file takes precedence, and the dump is not known to be newer. "
+    "To load the dump, copy it elsewhere, stop the node with SHUTDOWN NOSAVE, remove %s, put the "
+    "dump back and start the node"
 )
 
 
@@ -85,7 +86,7 @@ def find(
     appended, appends = _appended(engine), settings["appendonly"] == "yes"
     last = _image(directory / RESTART_NAME) if is_member else None
     if not appends and appended is not None and appended.place is None:
-        log.info("%s is not loaded, as appendonly is no", APPEND_ONLY)
+        log.info("not loading %s: appendonly is no", APPEND_ONLY)
         appended = None
     in_order = [last, appended, dump] if appends else [last, dump, appended]
     found = [each for each in in_order if each is not None]
@@ -94,7 +95,7 @@ def find(
         if dump.place is None:
             log.warning(LOAD_INSTEAD, dump.path, settings["appenddirname"])
         else:
-            log.info("%s is not loaded: it has no more than %s", dump.path, APPEND_ONLY)
+            log.info("not loading %s: it is not newer than %s", dump.path, APPEND_ONLY)
     return best
 
 
@@ -104,7 +105,7 @@ def newest(found: Iterable[Stored]) -> Stored | None:
     for each in found:
         if best is None or each.has_more_than(best):
             if best is not None:
-                log.info("%s has more than %s", each.name, best.name)
+                log.info("%s is newer than %s", each.name, best.name)
             best = each
     return best
 

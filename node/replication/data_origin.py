@@ -121,5 +121,5 @@ def _read(path: Path) -> _Moved | None:
     except FileNotFoundError:
         return None
     except (OSError, ValueError, KeyError, TypeError, AttributeError) as exc:
-        log.warning("%s makes no sense: %s", path, exc)
+        log.warning("ignoring invalid file %s: %s", path, exc)
         return None

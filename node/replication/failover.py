@@ -100,7 +100,7 @@ class Failover:
         if not self.is_running:
             raise CommandError("ERR No failover in progress.")
         self._scope.cancel()
-        self._end("aborted by hand")
+        self._end("cancelled by FAILOVER ABORT")
 
     async def run(self) -> None:
         """Execute failovers until cancelled."""
@@ -114,9 +114,9 @@ class Failover:
     async def _carry_out(self, request: FailoverRequest) -> None:
         target = await self._find_equal(request)
         if target is None:
-            self._end("no replica has caught up in time")
+            self._end("no replica caught up before the timeout")
             return
-        log.info("handing over to %s", target)
+        log.info("failing over to %s", target)
         self._engine.set_failover_state("failover-in-progress")
         refusal = await self._link.hand_over(target)
         self._end(refusal)
@@ -146,7 +146,7 @@ class Failover:
 
     def _end(self, failure: str | None) -> None:
         if failure is not None:
-            log.warning("this node stays the primary: %s", failure)
+            log.warning("failover aborted, this node remains the primary: %s", failure)
             self._link.lead()
         self._request = None
         self._engine.set_failover_state("no-failover")

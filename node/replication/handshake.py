@@ -23,7 +23,7 @@ _CANNOT_SAVE = "-MISCONF"
 """The reply of a server that rejects writes because its disk is full. That makes replicating its data more
 urgent, so the handshake continues.
 """
-LOGIN = "the login of a node"
+LOGIN = "cluster authentication"
 RUN = ("REPLCONF", "pycluster-run")
 SINCE = ("REPLCONF", "pycluster-since")
 LATER = ("-NOMASTERLINK", "-LOADING", "-BUSY", "-MASTERDOWN", "-TRYAGAIN")
@@ -140,7 +140,7 @@ class Handshake:
     def _next_line(self) -> str | None:
         end = self._buffer.find(b"\n")
         if (end if end >= 0 else len(self._buffer)) > LINE_BYTES_MAX:
-            raise HandshakeError(f"it answered {self._waiting_for} with an endless line")
+            raise HandshakeError(f"the server's reply to {self._waiting_for} is too long")
         if end < 0:
             return None
         line = bytes(self._buffer[:end]).rstrip(b"\r").decode("utf-8", "replace")
@@ -154,7 +154,7 @@ class Handshake:
     def _take(self, line: str) -> None:
         asked = self._asked.pop(0)
         if line[0] not in "+-":
-            raise HandshakeError(f"it answered {asked} with {line!r:.80}, which no Redis does")
+            raise HandshakeError(f"the server's reply to {asked} is not a valid Redis reply: {line!r:.80}")
         if asked == LOGIN:
             self._go_on_with_login(line)
         elif asked == "PSYNC":
@@ -167,14 +167,16 @@ class Handshake:
             self._take_since(line)
 
     def _go_on_with_login(self, line: str) -> None:
-        assert self._login is not None, "it is asked only for a login"
+        assert self._login is not None, "a login reply requires a login"
         if line.startswith(LATER):
             raise NotYetError(line[1:])
         words = self._login.feed(line[1:] if line[0] == "+" else "")
         if words is not None:
             self._steps.insert(0, [words])
         elif not self._login.is_let_in:
-            raise AccessRefusedError(IMPOSTOR if line[0] == "+" else f"it refuses {LOGIN}: {line[1:]}")
+            raise AccessRefusedError(
+                IMPOSTOR if line[0] == "+" else f"the server rejected {LOGIN}: {line[1:]}"
+            )
 
     def _take_run(self, line: str) -> None:
         """Parse the primary's run id and data version. Older versions reply with just OK."""
@@ -195,14 +197,14 @@ class Handshake:
         if line.startswith(LATER):
             raise NotYetError(line[1:])
         if asked == "AUTH":
-            raise AccessRefusedError(f"it refuses AUTH: {line[1:]}")
+            raise AccessRefusedError(f"the server rejected AUTH: {line[1:]}")
         if asked == "PING":
             if line.startswith(_CANNOT_SAVE):
                 return
             if line.startswith(_LOGIN_WANTED) and (self._introduction.password or self._login):
                 return
             kind = AccessRefusedError if line.startswith(_LOGIN_WANTED) else HandshakeError
-            raise kind(f"it answers PING with an error: {line[1:]}")
+            raise kind(f"the server replied to PING with an error: {line[1:]}")
         if line.startswith(_LOGIN_WANTED):
             raise AccessRefusedError(line[1:])
 
@@ -218,13 +220,13 @@ class Handshake:
         elif line.startswith(_LOGIN_WANTED):
             raise AccessRefusedError(line[1:])
         elif line.startswith("-"):
-            raise HandshakeError(f"it refuses PSYNC: {line[1:]}")
+            raise HandshakeError(f"the server rejected PSYNC: {line[1:]}")
         else:
-            raise HandshakeError(f"it answered PSYNC with {line!r:.80}")
+            raise HandshakeError(f"unexpected reply to PSYNC: {line!r:.80}")
 
     def _start(self, *, full: bool, replication_id: str, offset: int) -> None:
         if not _is_replication_id(replication_id):
-            raise HandshakeError(f"{replication_id!r:.60} is no replication id")
+            raise HandshakeError(f"invalid replication id {replication_id!r:.60}")
         received = bytes(self._buffer)
         self._buffer.clear()
         self.start = SyncStart(

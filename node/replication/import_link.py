@@ -40,7 +40,7 @@ async def open_import_link(
             if line.startswith(LATER):
                 raise NotYetError(line[1:])
             if line != "+OK":
-                raise HandshakeError(f"it answers CLUSTER with {line!r:.80}")
+                raise HandshakeError(f"unexpected reply to CLUSTER IMPORTLINK: {line!r:.80}")
         except BaseException:
             with suppress(OSError):
                 stream.socket.close()

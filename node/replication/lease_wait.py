@@ -14,7 +14,7 @@ import trio
 from pycluster.files.lease_page import read_page
 from pycluster.runtime import clock
 
-NO_LEASE = "this host has yet to hear from the hosts that decide"
+NO_LEASE = "this host is still waiting for a lease from the voters"
 LOOK_FIRST_S = 0.01
 LOOK_LATER_S = 0.2
 USUAL_S = 2.0
@@ -45,5 +45,5 @@ async def wait_for_lease(is_there: Callable[[], bool], on_late: Callable[[], Non
 
 
 async def _look(is_there: Callable[[], bool], interval_s: float) -> None:
-    while not is_there():  # noqa: ASYNC110 - a page in shared memory wakes nobody
+    while not is_there():  # noqa: ASYNC110 - shared memory has no change notification
         await trio.sleep(interval_s)

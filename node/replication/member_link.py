@@ -24,7 +24,7 @@ async def ask_as_member(stream: LinkStream, secret: str, command: Words) -> tupl
         line, received = await _line(stream, received)
         words = login.feed(line[1:] if line.startswith("+") else "")
     if not login.is_let_in:
-        refusal = f"it answers {LOGIN} with {line!r:.80}"
+        refusal = f"the server rejected {LOGIN}: {line!r:.80}"
         raise HandshakeError(refusal if line.startswith("-") else IMPOSTOR)
     await stream.send_all(pack(command))
     return await _line(stream, received)
@@ -35,9 +35,9 @@ async def _line(stream: LinkStream, received: bytes) -> tuple[str, bytes]:
     while b"\r\n" not in received:
         data = await stream.receive_some(RECEIVE_BYTES)
         if not data:
-            raise HandshakeError("it closed the connection")
+            raise HandshakeError("the server closed the connection")
         if len(received) > LINE_BYTES_MAX:
-            raise HandshakeError("it answers with an endless line")
+            raise HandshakeError("the server's reply is too long")
         received += data
     line, _, rest = received.partition(b"\r\n")
     return line.decode("utf-8", "replace"), rest

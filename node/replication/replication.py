@@ -42,8 +42,8 @@ STABLE_LINK_MS = 5_000
 """If a link stayed up for this long, it is considered stable and the reconnect backoff is reset."""
 RECEIVE_BYTES = 64 * 1024
 STANDS_STILL = (
-    "the link with %s stands still, as a full sync has not helped: %s. What was replicated before is here; "
-    "REPLICAOF with the same address tries again"
+    "replication from %s has stopped, because a full sync did not help: %s. The data replicated so "
+    "far is kept; run REPLICAOF with the same address to retry"
 )
 REPLICA_VERSION = "9.0.0"
 """The newest supported Valkey version. It is sent to primaries, which use it to choose their data format."""
@@ -237,7 +237,7 @@ class PrimaryLink:
                     self._not_run.note_synced()
                 self.on_change()
             elif event == "promoted":
-                log.info("serving as primary: the former one has handed over")
+                log.info("promoted to primary by the former primary's FAILOVER")
                 self._leads = True
                 self._change(None)
 
@@ -267,7 +267,7 @@ class PrimaryLink:
     async def _keep_following(self, primary: PrimaryAddress) -> None:
         delay_ms = RETRY_FIRST_MS
         may_follow = self._has_lease if primary.is_of_another_host else lambda: True
-        say_why = partial(self._trouble.note, f"cannot follow {primary}: {NO_LEASE}", logging.INFO)
+        say_why = partial(self._trouble.note, f"cannot replicate from {primary}: {NO_LEASE}", logging.INFO)
         while True:
             started_ms = clock.monotonic_ms()
             try:
@@ -293,9 +293,9 @@ class PrimaryLink:
                 if self._hand_over is not None and isinstance(exc, HandshakeError):
                     self._hand_over.refuse(reason)
                 level = logging.INFO if isinstance(exc, NotYetError | OSError) else logging.WARNING
-                self._trouble.note(f"cannot follow {primary}: {reason}", level)
+                self._trouble.note(f"cannot replicate from {primary}: {reason}", level)
             else:
-                self._trouble.note(f"lost the primary {primary}: {reason}")
+                self._trouble.note(f"lost the connection to primary {primary}: {reason}")
                 if self.stands_still:
                     self._trouble.note(STANDS_STILL % (primary, reason), logging.ERROR)
                     await trio.sleep_forever()
@@ -312,7 +312,7 @@ class PrimaryLink:
         with closing(stream.socket) as connection:
             if self._primary is not primary:
                 # The primary has just changed, and this task is about to be cancelled.
-                return "another primary was chosen"
+                return "the primary has changed"
             # Flush any pending events, which belong to an earlier link.
             self.fetch_events()
             self._down = trio.Event()
@@ -328,8 +328,8 @@ class PrimaryLink:
                 version_since=start.version_since,
             )
             self._linked_run = start.run_id
-        kind = "a full image" if start.full else "what is missing"
-        self._trouble.note_link(f"following {primary} from offset {start.offset}: it sends {kind}", kind)
+        kind = "full sync" if start.full else "partial resync"
+        self._trouble.note_link(f"replicating from {primary} at offset {start.offset}: {kind}", kind)
         self.on_change()
         try:
             await self._wait_until(self._down)
@@ -409,7 +409,7 @@ async def connect(
             with trio.fail_after(silence_max_s):
                 data = await stream.receive_some(RECEIVE_BYTES)
             if not data:
-                raise HandshakeError("it closed the connection")
+                raise HandshakeError("the server closed the connection")
             answer = handshake.feed(data)
             if answer:
                 await stream.send_all(answer)
@@ -423,7 +423,7 @@ async def connect(
 def reason_of(error: BaseException) -> str:
     """Return a short description of a link error."""
     if isinstance(error, trio.TooSlowError):
-        return "no answer in time"
+        return "timed out"
     if isinstance(error, OSError) and isinstance(error.__cause__, ExceptionGroup):
         # Trio's error only reports that all addresses failed. The actual reason is in its cause.
         return reason_of(error.__cause__.exceptions[0])

@@ -91,7 +91,7 @@ class SlotExport:
         state = self._engine.export_state() if self._is_begun else None
         if state is None:
             # The export ends as soon as the cluster map change is applied on this node.
-            return ExportReport(number=self._number, problem=self._problem or "it has ended")
+            return ExportReport(number=self._number, problem=self._problem or "the export has ended")
         return ExportReport(
             number=self._number,
             keys_total=state["keys_total"],
@@ -147,7 +147,7 @@ class SlotExport:
             self._end()
             self._number = self._sent = None
             self._paused, self._problem = 0, ""
-            log.info("slots %s are on their way no more", _text(errand))
+            log.info("migration of slots %s has ended", _text(errand))
             self._errand = None if self._errand is errand else self._errand
             self.on_change()
 
@@ -186,12 +186,12 @@ class SlotExport:
                 # The engine has duplicated the socket.
                 stream.socket.close()
         except (EngineError, HandshakeError, OSError, trio.BrokenResourceError, trio.TooSlowError) as exc:
-            self._problem = f"{node} does not take the slots: {reason_of(exc)}"
+            self._problem = f"cannot migrate the slots to {node}: {reason_of(exc)}"
             log.warning("%s", self._problem)
             self.on_change()
             return
         self._is_begun = True
-        log.info("sending slots %s to %s", _text(errand), node)
+        log.info("migrating slots %s to %s", _text(errand), node)
         self._handle_change()
         while True:
             self.on_change()
