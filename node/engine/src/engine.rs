@@ -1,4 +1,4 @@
-//! A whole node's data path, as tests and the Python binding drive it.
+//! The top-level API of a node's data path, used by the Python binding and by tests.
 
 mod error;
 mod export;
@@ -33,20 +33,21 @@ use crate::tls::TlsStream;
 
 pub use error::EngineError;
 
-/// One node's data path; belongs to one thread at a time.
+/// The data path of one node. Only one thread may use it at a time.
 pub struct Engine {
     core: Core,
     reactor: Reactor,
-    /// A connection that Python is about to hand over, by its descriptor.
+    /// The descriptor and TLS state of a connection that Python is about to pass to the engine.
     secured: Option<(RawFd, TlsStream)>,
     closed: bool,
 }
 
 impl Engine {
-    /// An engine with an empty keyspace and no sockets. The setting `user` has the users, a line each.
+    /// Creates an engine with an empty keyspace and no sockets. The `user` setting lists the ACL users, one
+    /// per line.
     ///
     /// # Errors
-    /// A setting is unknown or out of range, or the system is out of descriptors.
+    /// A setting is unknown or out of range, or the system is out of file descriptors.
     pub fn new<T: AsRef<[u8]>>(
         identity: Identity,
         settings: impl IntoIterator<Item = (T, T)>,
@@ -90,10 +91,10 @@ impl Engine {
         Ok(Self { core, reactor, secured: None, closed: false })
     }
 
-    /// Listen on every address of `host`; port 0 lets the system choose. Returns the port.
+    /// Listens on every address of `host` and returns the port. Port 0 selects an ephemeral port.
     ///
     /// # Errors
-    /// The name is unknown or an address can't be bound, or a certificate is missing or wrong.
+    /// The host can't be resolved, an address can't be bound, or a certificate is missing or invalid.
     pub fn listen(&mut self, host: &str, port: u16) -> Result<u16, EngineError> {
         self.prepare_to_listen()?;
         let port = self.reactor.listen(&mut self.core, host, port, false)?;
@@ -107,10 +108,11 @@ impl Engine {
         Ok(port)
     }
 
-    /// Listen on every address of `host` for clients that speak TLS; port 0 lets the system choose. Returns the port.
+    /// Listens for TLS clients on every address of `host` and returns the port. Port 0 selects an ephemeral
+    /// port.
     ///
     /// # Errors
-    /// As [`Engine::listen`].
+    /// Same as [`Engine::listen`].
     pub fn listen_tls(&mut self, host: &str, port: u16) -> Result<u16, EngineError> {
         self.prepare_to_listen()?;
         let port = self.reactor.listen(&mut self.core, host, port, true)?;
@@ -121,10 +123,10 @@ impl Engine {
         Ok(port)
     }
 
-    /// Begin a TLS connection with another server, which is known by its name or address.
+    /// Starts a TLS client session with the server whose name or address is `host`.
     ///
     /// # Errors
-    /// The settings name no certificates for that, or the host can't be one.
+    /// No certificates are configured for outgoing connections, or `host` is not a valid server name.
     pub fn connect_tls(&mut self, host: &str) -> Result<TlsStream, EngineError> {
         self.open()?;
         let connector = self.core.server.tls.connector.clone();
@@ -133,18 +135,20 @@ impl Engine {
         TlsStream::connect(connector, host).map_err(EngineError::Invalid)
     }
 
-    /// Take over what encrypts a connection that [`Engine::follow`] or [`Engine::export_slots`] is given next.
+    /// Stores the TLS state of the connection that is passed to [`Engine::follow`] or
+    /// [`Engine::export_slots`] next.
     pub fn secure(&mut self, fd: BorrowedFd<'_>, stream: TlsStream) {
         self.secured = Some((fd.as_raw_fd(), stream));
     }
 
-    /// What encrypts this connection, if something does.
+    /// Takes the stored TLS state, if it belongs to this connection.
     fn take_secured(&mut self, fd: BorrowedFd<'_>) -> Option<TlsStream> {
         let (secured, stream) = self.secured.take()?;
         (secured == fd.as_raw_fd()).then_some(stream)
     }
 
-    /// Read the certificates that the settings name, before the first client comes; [`Engine::config_set`] does so later.
+    /// Loads the configured certificates before the first listener opens. [`Engine::config_set`] handles
+    /// later changes.
     fn prepare_to_listen(&mut self) -> Result<(), EngineError> {
         self.open()?;
         if !self.core.server.ports.is_empty() {
@@ -154,24 +158,24 @@ impl Engine {
         done.map_err(|reason| EngineError::Invalid(format!("Failed to configure TLS. {reason}")))
     }
 
-    /// Listen on a Unix socket at `path` as well, which is removed when the engine listens no more.
+    /// Also listens on a Unix socket at `path`. The socket file is removed when the engine stops listening.
     ///
     /// # Errors
-    /// Another server listens there, something else has the name, or the system refused.
+    /// Another server is listening there, the path exists and is not a socket, or a system call failed.
     pub fn listen_unix(&mut self, path: &Path, access: Access) -> Result<(), EngineError> {
         self.prepare_to_listen()?;
         Ok(self.reactor.listen_unix(&mut self.core, path, access)?)
     }
 
-    /// The epoll descriptor: readable when [`Engine::turn`] has something to do.
+    /// Returns the epoll descriptor, which is readable when [`Engine::turn`] has work to do.
     pub fn fd(&self) -> BorrowedFd<'_> {
         self.reactor.fd()
     }
 
-    /// Serve ready sockets for about `budget_us` microseconds; the commands that Python has to answer.
+    /// Serves ready sockets for about `budget_us` microseconds. Returns the commands that Python must answer.
     ///
     /// # Errors
-    /// The system refused to wait for events, the engine is closed, or a file that it loads is damaged.
+    /// Polling failed, the engine is closed, or a file being loaded is corrupt.
     pub fn turn(&mut self, budget_us: u64) -> Result<Vec<ControlRequest>, EngineError> {
         self.open()?;
         self.reactor.turn(&mut self.core, budget_us)?;
@@ -181,20 +185,21 @@ impl Engine {
         Ok(self.core.server.control.take_outgoing())
     }
 
-    /// The file in which others can read that this node gets on, and with what.
+    /// Returns the shared-memory heartbeat page, from which other processes can read this node's liveness and
+    /// current activity.
     ///
     /// # Errors
-    /// The system has no memory to share, or the engine is closed.
+    /// Shared memory can't be allocated, or the engine is closed.
     pub fn life_page(&mut self) -> Result<BorrowedFd<'_>, EngineError> {
         self.open()?;
         let server = &mut self.core.server;
         Ok(server.life.share(server.commands)?)
     }
 
-    /// Accept writes by the lease in this file from now on; without one, by the topology alone.
+    /// Accepts writes only under the lease in `file` from now on. With `None`, the topology alone decides.
     ///
     /// # Errors
-    /// The file has no page, or the engine is closed.
+    /// The file does not contain a lease page, or the engine is closed.
     pub fn follow_lease(&mut self, file: Option<BorrowedFd<'_>>) -> Result<(), EngineError> {
         self.open()?;
         let lease = &mut self.core.server.lease;
@@ -207,7 +212,7 @@ impl Engine {
         }
     }
 
-    /// End turns early when this descriptor is readable.
+    /// Makes [`Engine::turn`] return early whenever this descriptor is readable.
     ///
     /// # Errors
     /// The descriptor can't be polled, or the engine is closed.
@@ -216,7 +221,7 @@ impl Engine {
         Ok(self.reactor.watch(fd)?)
     }
 
-    /// No longer look at a descriptor given to [`Engine::watch`].
+    /// Stops polling a descriptor passed to [`Engine::watch`].
     ///
     /// # Errors
     /// The descriptor is not watched.
@@ -224,10 +229,10 @@ impl Engine {
         Ok(self.reactor.unwatch(fd)?)
     }
 
-    /// Answer a control request; a client that is gone meanwhile is no error.
+    /// Replies to a control request. It is not an error if the client has disconnected in the meantime.
     ///
     /// # Errors
-    /// There is no such request, or it was answered before; or the system refused to set a timer.
+    /// The request is unknown or already answered, or setting a timer failed.
     pub fn reply(&mut self, request_id: u64, value: &ReplyValue) -> Result<(), EngineError> {
         self.open()?;
         let asker = self.core.server.control.answer(request_id).ok_or_else(|| {
@@ -261,10 +266,10 @@ impl Engine {
         Ok(self.reactor.resume(&mut self.core, key)?)
     }
 
-    /// Have the directory for this node alone, if its settings say that it keeps files there.
+    /// Locks the data directory, if the settings enable the AOF or save points.
     ///
     /// # Errors
-    /// Another node has it.
+    /// Another node holds the lock.
     pub fn claim_directory(&mut self) -> Result<(), DirectoryTaken> {
         let Server { config, owner, .. } = &mut self.core.server;
         if config.aof.on {
@@ -273,25 +278,25 @@ impl Engine {
         if config.save.is_empty() { Ok(()) } else { owner.claim_dump(config) }
     }
 
-    /// Tell who serves which slot.
+    /// Sets the assignment of slots to nodes.
     ///
     /// # Errors
-    /// The engine is closed, or the system refused to set a timer.
+    /// The engine is closed, or setting a timer failed.
     pub fn set_topology(&mut self, topology: Topology) -> Result<(), EngineError> {
         self.open()?;
         self.core.take_topology(topology);
         Ok(self.reactor.topology_changed(&mut self.core)?)
     }
 
-    /// Settings whose names match a glob pattern, by name.
+    /// Returns the names and values of the settings that match a glob pattern.
     pub fn config_get(&self, pattern: &str) -> Vec<(&'static str, Vec<u8>)> {
         self.core.server.config.matching(pattern.as_bytes())
     }
 
-    /// Change settings, all or none.
+    /// Changes settings atomically.
     ///
     /// # Errors
-    /// A setting is unknown, immutable, or its value is wrong.
+    /// A setting is unknown or immutable, or its value is invalid.
     pub fn config_set<T: AsRef<[u8]>>(
         &mut self,
         settings: impl IntoIterator<Item = (T, T)>,
@@ -302,33 +307,33 @@ impl Engine {
         Ok(server.apply_aof_settings(keyspace)?)
     }
 
-    /// The fields of INFO: of the named sections, or the default ones.
+    /// Returns the INFO fields of the given sections, or of the default sections if none are given.
     pub fn info(&self, sections: &[&str]) -> Vec<(String, String)> {
         let subject = Subject { keyspace: &self.core.keyspace, server: &self.core.server, session: None };
         info::fields(&subject, sections)
     }
 
-    /// Number of keys in all databases.
+    /// Returns the number of keys in all databases.
     pub fn dbsize(&self) -> u64 {
         self.core.keyspace.total_len()
     }
 
-    /// All that a command can reach.
+    /// Returns the state that commands operate on.
     pub fn core(&self) -> &Core {
         &self.core
     }
 
-    /// The same, to be changed by tests.
+    /// Mutable version of [`Engine::core`], for tests.
     pub fn core_mut(&mut self) -> &mut Core {
         &mut self.core
     }
 
-    /// Close the listening sockets; connected clients are served on.
+    /// Closes the listening sockets. Connected clients are still served.
     pub fn stop_listening(&mut self) {
         self.reactor.stop_listening();
     }
 
-    /// Send what can be sent without waiting and close every connection.
+    /// Flushes as much output as possible without blocking, and closes every connection.
     pub fn close(&mut self) {
         if !self.closed {
             self.closed = true;
@@ -338,7 +343,7 @@ impl Engine {
             server.release_deferred();
             self.reactor.close_all(&mut self.core);
             self.core.stop_aof();
-            // Half a file is of no use to anybody: the disk's thread removes it before it ends.
+            // Cancel a running save. The disk thread removes the partial file before it exits.
             let Core { keyspace, server, .. } = &mut self.core;
             cancel(keyspace, server, Purpose::Save);
             server.images = Images::default();
@@ -346,8 +351,8 @@ impl Engine {
         }
     }
 
-    /// End a script that has run for so long that others are served meanwhile: the data is another's from now on, or is
-    /// written for the last time. What it has changed stays, as if it had failed.
+    /// Aborts a busy script before a role change or the final save. Its writes so far remain, as if it had
+    /// raised an error.
     fn end_script(&mut self) {
         self.reactor
             .end_script(&mut self.core, "ERR The script was ended: this node stops, or another takes over");
@@ -380,7 +385,7 @@ mod tests {
         while requests.len() < 2 {
             requests.extend(engine.turn(1_000).unwrap());
         }
-        // In any order, and the other commands have been run meanwhile.
+        // Answer out of order. The other queued commands have already run.
         engine.reply(requests[1].id, &ReplyValue::Integer(2)).unwrap();
         engine.reply(requests[0].id, &ReplyValue::Integer(1)).unwrap();
         engine.close();
@@ -455,7 +460,7 @@ mod tests {
         while requests.is_empty() {
             requests = engine.turn(1_000).unwrap();
         }
-        // By now it is known that nothing more will come.
+        // After this iteration the engine has seen the EOF.
         engine.turn(1_000).unwrap();
         assert_eq!(engine.core().server.clients.len(), 1);
         engine.reply(requests[0].id, &ReplyValue::Integer(1)).unwrap();

@@ -1,4 +1,4 @@
-//! The Python face of the engine: `pycluster.node._engine`, typed by `node/_engine.pyi`.
+//! The Python bindings of the engine: `pycluster.node._engine`, with type stubs in `node/_engine.pyi`.
 
 mod aof;
 mod control_request;
@@ -32,7 +32,8 @@ use reply::{Reply, to_reply};
 use settings::{pairs, read_settings, settings_out};
 use tls::TlsLink;
 
-/// One node's data path. The mutex is never locked (every method has the engine to itself): it makes the type `Sync`.
+/// The data path of one node. The mutex only makes the type `Sync`. It is never locked, because every method
+/// takes `&mut self`.
 #[pyclass(module = "pycluster.node._engine")]
 struct Engine(Mutex<engine::Engine>);
 
@@ -46,7 +47,8 @@ fn borrow_fd(fd: i32) -> PyResult<BorrowedFd<'static>> {
     if fd < 0 {
         return Err(PyValueError::new_err(format!("not a file descriptor: {fd}")));
     }
-    // SAFETY: the descriptor is only handed to system calls during the call, which refuse one that is not open.
+    // SAFETY: `fd` is not negative, and it is only passed to system calls during this call, which reject a
+    // closed descriptor.
     Ok(unsafe { BorrowedFd::borrow_raw(fd) })
 }
 
@@ -489,25 +491,26 @@ impl Engine {
     }
 }
 
-/// Whether [`take_log_lines`] has something to give.
+/// Returns whether [`take_log_lines`] has anything to return.
 #[pyfunction]
 fn has_log_lines() -> bool {
     crate::log_lines::any()
 }
 
-/// What engines of this process have to say in its log.
+/// Takes the pending log lines of all engines in this process.
 #[pyfunction]
 fn take_log_lines() -> Vec<String> {
     crate::log_lines::take()
 }
 
-/// Have this process's memory outlive it for a moment; returns the pid of the process that sees to it.
+/// Starts the memory holder process, which briefly keeps this process's memory alive after it exits. Returns
+/// the holder's pid.
 #[pyfunction]
 fn start_keeper() -> PyResult<i32> {
     Ok(crate::memory::start_keeper()?)
 }
 
-/// Have the calling thread come first when it is woken.
+/// Requests short scheduler time slices, so that the calling thread runs promptly when it is woken.
 #[pyfunction]
 fn ask_for_short_slices() -> PyResult<()> {
     Ok(crate::scheduling::ask_for_short_slices()?)

@@ -1,10 +1,10 @@
-//! Clients that wait for keys, and in which order they are served.
+//! Clients blocked on keys, and the order in which they are served.
 //!
-//! A command that finds nothing to take ends with `Call::wait_for_keys` (`commands/blocking.rs`). Its request stays
-//! where it came in. When one of its keys is changed (the handler that changes it calls `call.changed`, as for every
-//! change), the command is run again from its beginning: right after the command or the transaction that made the
-//! change, and before any other. If it ends with `wait_for_keys` again, it goes on waiting in its old place until its
-//! old deadline. So clients that wait for a key are served in the order in which they came.
+//! A blocking command that finds no data ends with `Call::wait_for_keys` (`commands/blocking.rs`), and its
+//! request stays in the client's input buffer. When one of its keys changes (the handler calls
+//! `call.changed`, as for every change), the command is re-executed from the start, right after the command
+//! or transaction that made the change and before any other. If it blocks again, it keeps its queue position
+//! and its deadline. Clients blocked on a key are therefore served in FIFO order.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -13,33 +13,33 @@ use crate::clients::{Blocked, ClientKey, Session, SessionFlags, WaitedFor, Waiti
 use crate::keyspace::HashedKey;
 use crate::segmented::{KeyName, KeyTable};
 
-/// What a client hears whose wait was ended by CLIENT UNBLOCK ... ERROR.
+/// The error sent to a client unblocked by `CLIENT UNBLOCK ... ERROR`.
 pub const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 
-/// How a wait ends that has brought nothing.
+/// The reason a client is unblocked without a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Release {
-    /// Its timeout has passed, or CLIENT UNBLOCK ended it.
+    /// The timeout expired, or `CLIENT UNBLOCK` was called.
     TimedOut,
-    /// By CLIENT UNBLOCK ... ERROR.
+    /// `CLIENT UNBLOCK ... ERROR` was called.
     Error,
-    /// The node has become a replica, which takes no writes.
+    /// The node became a replica, which accepts no writes.
     RoleChanged,
-    /// The append-only file that it waits for has been switched off.
+    /// The client was waiting for the AOF, which has been disabled.
     AofOff,
 }
 
-/// Who waits for a key.
+/// The clients blocked on one key.
 #[derive(Debug, Default)]
 struct KeyQueue {
-    /// By ticket: in order of arrival. A waiter among ten thousand leaves as easily as one alone.
+    /// Keyed by ticket, so in arrival order. A map keeps removal cheap even with ten thousand waiters.
     waiters: BTreeMap<u64, Waiter>,
     or_gone_count: usize,
     /// The key is in [`Blocking::ready`].
     ready: bool,
 }
 
-/// A client that waits for a key.
+/// A client blocked on a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Waiter {
     pub ticket: u64,
@@ -47,70 +47,70 @@ pub struct Waiter {
     pub waited_for: WaitedFor,
 }
 
-/// All waiting clients.
+/// The registry of blocked clients.
 #[derive(Debug, Default)]
 pub struct Blocking {
     last_ticket: u64,
     keys: KeyTable<KeyQueue>,
-    /// Keys whose removal wakes clients as well.
+    /// Number of keys whose deletion also wakes clients.
     or_gone_keys_count: usize,
-    /// By the clients' ids.
+    /// Blocked clients by client id.
     clients: HashMap<u64, ClientKey>,
-    /// Deadlines, with the clients' ids.
+    /// Timeouts, as `(deadline_us, client id)`.
     deadlines: BTreeSet<(u64, u64)>,
-    /// When commands are run again for what only the time changes, with the clients' ids.
+    /// Scheduled retries of commands that the passage of time alone can unblock, as `(due_us, client id)`.
     looks: BTreeSet<(u64, u64)>,
-    /// Keys that were changed, in order.
+    /// Keys that have changed, in order of change.
     ready: Vec<KeyName>,
-    /// Clients whose wait has been ended.
+    /// Clients that the reactor has yet to unblock.
     released: Vec<(ClientKey, Release)>,
 }
 
 impl Blocking {
-    /// Number of waiting clients.
+    /// Returns the number of blocked clients.
     pub fn clients_len(&self) -> usize {
         self.clients.len()
     }
 
-    /// Number of waiting clients that will not wait for ever.
+    /// Returns the number of blocked clients that have a timeout.
     pub fn deadlines_len(&self) -> usize {
         self.deadlines.len()
     }
 
-    /// Number of keys that are waited for.
+    /// Returns the number of keys with blocked clients.
     pub fn keys_len(&self) -> usize {
         self.keys.len()
     }
 
-    /// Number of keys whose end is waited for as well.
+    /// Returns the number of keys whose deletion also wakes clients.
     pub fn or_gone_keys_len(&self) -> usize {
         self.or_gone_keys_count
     }
 
-    /// The client with this id, if it waits.
+    /// Returns the client with this id, if it is blocked.
     pub fn client(&self, id: u64) -> Option<ClientKey> {
         self.clients.get(&id).copied()
     }
 
-    /// All waiting clients.
+    /// Iterates over all blocked clients.
     pub fn clients(&self) -> impl Iterator<Item = ClientKey> {
         self.clients.values().copied()
     }
 
-    /// Whether a waiting client may have to be served or answered.
+    /// Returns whether a blocked client may need to be served or unblocked.
     #[inline]
     pub fn has_work(&self) -> bool {
         !self.ready.is_empty() || !self.released.is_empty()
     }
 
-    /// When there is something to do next, on the monotonic clock in microseconds: a deadline, or a command to be run again.
+    /// Returns the time of the next timeout or retry, in microseconds on the monotonic clock.
     #[inline]
     pub fn next_deadline_us(&self) -> Option<u64> {
         let firsts = self.deadlines.first().into_iter().chain(self.looks.first());
         firsts.map(|(due_us, _)| *due_us).min()
     }
 
-    /// Take the next client whose command is to be run again by now.
+    /// Pops the next client whose command is due for a retry.
     pub fn pop_look(&mut self, now_us: u64) -> Option<ClientKey> {
         while self.looks.first().is_some_and(|(due_us, _)| *due_us <= now_us) {
             let client = self.looks.pop_first().and_then(|(_, id)| self.client(id));
@@ -121,7 +121,7 @@ impl Blocking {
         None
     }
 
-    /// Take the next client whose deadline has come.
+    /// Pops the next client whose timeout has expired.
     pub fn pop_due(&mut self, now_us: u64) -> Option<ClientKey> {
         let (deadline_us, id) = *self.deadlines.first()?;
         if deadline_us > now_us {
@@ -131,17 +131,17 @@ impl Blocking {
         self.client(id)
     }
 
-    /// Have a client's wait ended, by the reactor, when the running command is over.
+    /// Schedules a client to be unblocked by the reactor after the running command.
     pub fn release(&mut self, client: ClientKey, release: Release) {
         self.released.push((client, release));
     }
 
-    /// The clients whose waits are to be ended.
+    /// Takes the clients that are scheduled to be unblocked.
     pub fn take_released(&mut self) -> Vec<(ClientKey, Release)> {
         std::mem::take(&mut self.released)
     }
 
-    /// A key was changed or removed.
+    /// Marks a key as ready because it was modified or deleted.
     #[inline]
     pub fn touch(&mut self, db: usize, key: &HashedKey<'_>) {
         if let Some((name, queue)) = self.keys.get_mut(db, key)
@@ -152,7 +152,7 @@ impl Blocking {
         }
     }
 
-    /// Any key of a database may have been changed.
+    /// Marks all keys of a database that have blocked clients as ready.
     pub fn touch_all(&mut self, db: usize) {
         for (name, queue) in self.keys.iter_mut().filter(|(name, queue)| name.db == db && !queue.ready) {
             queue.ready = true;
@@ -160,7 +160,7 @@ impl Blocking {
         }
     }
 
-    /// The keys that were changed.
+    /// Takes the ready keys.
     pub fn take_ready(&mut self) -> Vec<KeyName> {
         let ready = std::mem::take(&mut self.ready);
         for name in &ready {
@@ -171,18 +171,18 @@ impl Blocking {
         ready
     }
 
-    /// Who waits for a key next after the waiter with this ticket.
+    /// Returns the waiter that follows `ticket` in the key's queue.
     pub fn waiter_after(&self, name: &KeyName, ticket: u64) -> Option<Waiter> {
         let queue = self.keys.get(name.db, &name.hashed())?;
         queue.waiters.range(ticket + 1..).next().map(|(_, waiter)| *waiter)
     }
 
-    /// Whether a client waits that has to know when a key is removed.
+    /// Returns whether a client blocked on this key must be woken when the key is deleted.
     pub fn is_end_wanted(&self, name: &KeyName) -> bool {
         self.keys.get(name.db, &name.hashed()).is_some_and(|queue| queue.or_gone_count > 0)
     }
 
-    /// Let the client whose command is running wait.
+    /// Blocks the client whose command is running.
     pub fn begin(&mut self, changes: &mut Changes, session: &mut Session, wait: Wait<'_>) {
         session.waiting = Waiting::Keys;
         self.last_ticket += 1;
@@ -192,7 +192,7 @@ impl Blocking {
         for key in keys {
             let (name, queue, made) = self.keys.get_or_insert(db, &key, KeyQueue::default);
             let waiter = Waiter { ticket, client: session.key, waited_for };
-            // A key that is named twice is waited for once.
+            // A key that is listed twice is registered only once.
             if queue.waiters.insert(ticket, waiter).is_none() {
                 queue.or_gone_count += usize::from(waited_for.or_gone);
                 self.or_gone_keys_count += usize::from(waited_for.or_gone && queue.or_gone_count == 1);
@@ -216,7 +216,7 @@ impl Blocking {
         }));
     }
 
-    /// Have the command of a client that waits run again at this time, not at the one that was set before.
+    /// Schedules a retry of a blocked client's command at `due_us`, replacing any earlier schedule.
     pub fn look_again(&mut self, session: &mut Session, due_us: Option<u64>) {
         let Some(blocked) = &mut session.blocked else { return };
         if let Some(before_us) = std::mem::replace(&mut blocked.look_again_us, due_us) {
@@ -225,7 +225,7 @@ impl Blocking {
         self.looks.extend(due_us.map(|due_us| (due_us, session.id)));
     }
 
-    /// End a client's wait.
+    /// Unblocks a client.
     pub fn end(&mut self, changes: &mut Changes, session: &mut Session) {
         session.flags.remove(SessionFlags::WAITED);
         if let Some(blocked) = session.blocked.take() {
@@ -233,7 +233,7 @@ impl Blocking {
         }
     }
 
-    /// Forget that a client waits.
+    /// Removes a client from the key queues and the timers.
     fn forget(&mut self, changes: &mut Changes, id: u64, blocked: &Blocked) {
         for name in &blocked.keys {
             let key = name.hashed();
@@ -256,7 +256,7 @@ impl Blocking {
     }
 }
 
-/// What a command waits for.
+/// The parameters of a blocking command's wait.
 #[derive(Debug)]
 pub struct Wait<'k> {
     pub db: usize,

@@ -1,4 +1,4 @@
-//! What commands have changed, for watching clients, waiting clients, keyspace notifications.
+//! Collects keyspace changes for WATCH, blocked clients and keyspace notifications.
 
 mod blocking;
 mod watches;
@@ -10,40 +10,40 @@ use crate::config::EventClass;
 use crate::keyspace::{Effect, HashedKey};
 use crate::segmented::{KeyName, Segmented};
 
-/// An allocation for more events than this is given up.
+/// An event buffer with a larger capacity than this is freed instead of reused.
 const LIST_KEPT_MAX: usize = 256;
 
-/// One event.
+/// A keyspace event.
 #[derive(Clone, Debug)]
 pub enum Change {
-    /// A key was changed, or is gone; or, not `altered`, something happened to it that clients that watch it or wait
-    /// for it need not notice.
+    /// A key was modified or deleted. If `altered` is false, the event does not affect watching or blocked
+    /// clients.
     Key { name: KeyName, class: EventClass, event: &'static str, altered: bool },
-    /// An expiry, an eviction, or another effect that is no command's own.
+    /// An expiry, an eviction or another side effect that the command did not request.
     Effect(Effect),
-    /// A database was emptied.
+    /// A database was flushed.
     Flushed { db: usize },
-    /// Two databases were exchanged.
+    /// Two databases were swapped.
     Swapped { first: usize, second: usize },
 }
 
-/// The events of the running command, in order; collected only while they are needed.
+/// The events of the running command, in order. They are collected only while there is a consumer.
 #[derive(Debug, Default)]
 pub struct Changes {
-    /// Whether anybody does: false keeps the cost of a change at one test.
+    /// Whether there is any consumer. While false, a change costs a single branch.
     wanted: bool,
-    /// Whether clients track keys: which ones is for [`crate::tracking::Tracking`] to say.
+    /// Whether any client uses key tracking. [`crate::tracking::Tracking`] knows which keys are tracked.
     tracked: bool,
-    /// Classes whose events are published, of whichever key.
+    /// Event classes that are published for all keys.
     classes: EventClass,
-    /// Hashes of the keys that clients watch or wait for, and how often each is wanted.
+    /// Hashes of the keys that clients watch or block on, each with a reference count.
     keys: Segmented<(u64, usize)>,
     list: Vec<Change>,
 }
 
 impl Changes {
-    /// Note an event of a key; to be called while events [are wanted](Self::are_wanted). Not `altered`, it is only
-    /// published. `tracked`: a client may have cached the key.
+    /// Records a key event. Call only while events [are wanted](Self::are_wanted). If `altered` is false, the
+    /// event is only published. `tracked` means that a client may have cached the key.
     pub fn note(
         &mut self,
         db: usize,
@@ -61,47 +61,48 @@ impl Changes {
         }
     }
 
-    /// Note what happened to whole databases; to be called while events [are wanted](Self::are_wanted).
+    /// Records an event that affects whole databases. Call only while events [are wanted](Self::are_wanted).
     pub fn note_all(&mut self, change: Change) {
         self.list.push(change);
     }
 
-    /// Note what has happened beside, before what is noted next.
+    /// Records side effects, which precede the next recorded event.
     pub fn note_effects(&mut self, effects: Vec<Effect>) {
         self.list.extend(effects.into_iter().map(Change::Effect));
     }
 
-    /// Whether events are needed at all.
+    /// Returns whether events have any consumer.
     #[inline]
     pub fn are_wanted(&self) -> bool {
         self.wanted
     }
 
-    /// Whether the events of a class are published, of whichever key.
+    /// Returns whether events of this class are published for all keys.
     #[inline]
     pub fn are_published(&self, class: EventClass) -> bool {
         self.classes.intersects(class)
     }
 
-    /// Collect the events of these classes, whichever key they are about.
+    /// Sets the classes whose events are collected for all keys.
     pub fn want_classes(&mut self, classes: EventClass) {
         self.classes = classes;
         self.update_wanted();
     }
 
-    /// Have it looked up for each change whether a client has cached the key.
+    /// Sets whether each change is checked against the keys that clients have cached.
     pub fn want_tracked(&mut self, tracked: bool) {
         self.tracked = tracked;
         self.update_wanted();
     }
 
-    /// Collect the events of the keys with this hash, until as many calls of [`Changes::unwant_key`].
+    /// Collects events for keys with this hash. Reference-counted: each call needs a matching
+    /// [`Changes::unwant_key`].
     pub fn want_key(&mut self, hash: u64) {
         self.keys.find_or_insert(hash, |(other, _)| *other == hash, || (hash, 0)).0.1 += 1;
         self.update_wanted();
     }
 
-    /// The inverse of [`Changes::want_key`].
+    /// Undoes one call to [`Changes::want_key`].
     pub fn unwant_key(&mut self, hash: u64) {
         if let Some((_, count)) = self.keys.find_mut(hash, |(other, _)| *other == hash) {
             *count -= 1;
@@ -112,18 +113,17 @@ impl Changes {
         self.update_wanted();
     }
 
-    /// Whether there is no event.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.list.is_empty()
     }
 
-    /// The events since they were last taken.
+    /// Takes the events recorded since the last call.
     pub fn take(&mut self) -> Vec<Change> {
         std::mem::take(&mut self.list)
     }
 
-    /// Give an allocation back that [`Changes::take`] took, for the next events.
+    /// Recycles a buffer returned by [`Changes::take`].
     pub fn give_back(&mut self, mut list: Vec<Change>) {
         if self.list.capacity() == 0 && list.capacity() <= LIST_KEPT_MAX {
             list.clear();

@@ -1,48 +1,48 @@
-//! WATCH: keys whose change makes a transaction fail.
+//! WATCH: tracks the keys whose modification aborts a transaction.
 
 use crate::clients::Watch;
 use crate::keyspace::HashedKey;
 use crate::segmented::{KeyName, KeyTable};
 
-/// What is known of a watched key.
+/// The state of a watched key.
 #[derive(Debug, Default)]
 struct Watched {
     watchers: usize,
-    /// When it was last changed.
+    /// Logical time of the last modification.
     changed: u64,
-    /// When it was last removed with its whole database, if it was there.
+    /// Logical time of the last flush or swap of its database that left the key absent.
     emptied: u64,
 }
 
-/// The watched keys of all clients. Times are counted in changes: a change costs the same however many clients watch.
+/// The watched keys of all clients. A logical clock counts changes, so the cost of a change does not depend
+/// on the number of watchers.
 #[derive(Debug, Default)]
 pub struct Watches {
     keys: KeyTable<Watched>,
     clock: u64,
-    /// Number of clients that watch something.
+    /// Number of clients that watch at least one key.
     pub clients_count: usize,
 }
 
 impl Watches {
-    /// Number of keys that are watched.
+    /// Returns the number of watched keys.
     pub fn len(&self) -> usize {
         self.keys.len()
     }
 
-    /// True when no client watches anything.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }
 
-    /// Begin to watch a key, which is there or not.
+    /// Starts watching a key. `existed` is whether the key currently exists.
     pub fn add(&mut self, db: usize, key: &HashedKey<'_>, existed: bool) -> Watch {
         let (name, watched, _) = self.keys.get_or_insert(db, key, Watched::default);
         watched.watchers += 1;
         Watch { name: name.clone(), existed, since: self.clock }
     }
 
-    /// End what [`Watches::add`] began.
+    /// Removes a watch created by [`Watches::add`].
     pub fn remove(&mut self, watch: &Watch) {
         let key = watch.name.hashed();
         if let Some((_, watched)) = self.keys.get_mut(watch.name.db, &key) {
@@ -53,7 +53,7 @@ impl Watches {
         }
     }
 
-    /// A key was changed or removed.
+    /// Records that a key was modified or deleted.
     #[inline]
     pub fn touch(&mut self, db: usize, key: &HashedKey<'_>) {
         if let Some((_, watched)) = self.keys.get_mut(db, key) {
@@ -62,20 +62,21 @@ impl Watches {
         }
     }
 
-    /// A database was emptied or exchanged; `exists_now` says whether a key is there after it.
+    /// Records that a database was flushed or swapped. `exists_now` returns whether a key exists afterwards.
     pub fn touch_all(&mut self, db: usize, mut exists_now: impl FnMut(&KeyName) -> bool) {
         self.clock += 1;
         for (name, watched) in self.keys.iter_mut().filter(|(name, _)| name.db == db) {
             if exists_now(name) {
                 watched.changed = self.clock;
             } else {
-                // No change for clients that watch a key that was not there.
+                // This is not a change for clients that watched the key while it did not exist.
                 watched.emptied = self.clock;
             }
         }
     }
 
-    /// Whether the key has changed since; that it has expired is for the caller to see.
+    /// Returns whether the key has changed since `watch` was created. The caller must check for expiry
+    /// itself.
     pub fn has_changed(&self, watch: &Watch) -> bool {
         let watched = self.keys.get(watch.name.db, &watch.name.hashed());
         watched.is_none_or(|watched| {

@@ -1,22 +1,22 @@
-//! Why the engine could not do what was asked.
+//! The engine's error type.
 
 use std::{fmt, io};
 
 use crate::config::ConfigError;
 use crate::server::LoadError;
 
-/// Why the engine could not do what was asked.
+/// An error returned by an [`Engine`] method.
 #[derive(Debug)]
 pub enum EngineError {
-    /// The system refused.
+    /// A system call failed.
     Io(io::Error),
-    /// A setting was refused.
+    /// A setting was rejected.
     Config(ConfigError),
     /// A file could not be loaded.
     Load(LoadError),
-    /// An argument does not have the shape it must have.
+    /// An argument is invalid.
     Invalid(String),
-    /// [`Engine::close`] was called before.
+    /// [`Engine::close`] has already been called.
     Closed,
 }
 

@@ -1,4 +1,4 @@
-//! Slots on their way to another node.
+//! Engine methods for migrating slots to another node.
 
 use std::os::fd::BorrowedFd;
 
@@ -7,11 +7,12 @@ use crate::export::{Export, ExportState, Link};
 use crate::slot::SlotSet;
 
 impl Engine {
-    /// Send the keys of slots, and then every change to them, over a connection that has been answered `+OK` to
-    /// `CLUSTER IMPORTLINK`; `received` has come behind that.
+    /// Streams the keys of `slots`, and then every change to them, over a connection on which
+    /// `CLUSTER IMPORTLINK` was answered with `+OK`. `received` holds any bytes read after that reply.
     ///
     /// # Errors
-    /// This node does not serve these slots, or sends others already; the descriptor can't be used, or the engine is closed.
+    /// This node does not serve these slots, an export is already running, the descriptor is unusable, or the
+    /// engine is closed.
     pub fn export_slots(
         &mut self,
         fd: BorrowedFd<'_>,
@@ -38,35 +39,35 @@ impl Engine {
         self.go_on_exporting()
     }
 
-    /// How far the export is; `None` if there is none.
+    /// Returns the progress of the export, or `None` if there is no export.
     pub fn export_state(&self) -> Option<ExportState> {
         self.core.server.export_state()
     }
 
-    /// Pause writes to the exported slots.
+    /// Pauses writes to the exported slots.
     ///
     /// # Errors
-    /// The engine is closed, or the system refused to set a timer.
+    /// The engine is closed, or setting a timer failed.
     pub fn pause_slots(&mut self) -> Result<(), EngineError> {
         self.open()?;
         self.core.server.pause_exported_slots(&mut self.core.keyspace);
         self.go_on_exporting()
     }
 
-    /// End the pause of writes to the exported slots, and send on.
+    /// Resumes writes to the exported slots. The export continues.
     ///
     /// # Errors
-    /// The engine is closed, or the system refused to set a timer.
+    /// The engine is closed, or setting a timer failed.
     pub fn resume_slots(&mut self) -> Result<(), EngineError> {
         self.open()?;
         self.core.server.resume_exported_slots(&mut self.core.keyspace);
         self.go_on_exporting()
     }
 
-    /// End the export, if there is one, and the pause.
+    /// Ends the export, if any, and lifts its write pause.
     ///
     /// # Errors
-    /// The engine is closed, or the system refused to set a timer.
+    /// The engine is closed, or setting a timer failed.
     pub fn end_export(&mut self) -> Result<(), EngineError> {
         self.open()?;
         self.core.server.end_export(&mut self.core.keyspace);

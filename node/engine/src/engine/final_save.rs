@@ -1,4 +1,4 @@
-//! The last things a node does: its replicas get everything, and its data is saved.
+//! Graceful shutdown: lets the replicas catch up, then saves the data.
 
 use super::{Engine, EngineError};
 use crate::clients::{ReplicaState, WritePause};
@@ -10,8 +10,8 @@ use crate::server::Core;
 use crate::server::images::{begin_as as begin_save_as, cancel};
 
 impl Engine {
-    /// Pause writes for this reason, and ask replicas how far they are; returns the offset that the stream is at.
-    /// `ends_in_ms`: how long the node waits for them before it ends, if it does.
+    /// Pauses writes for `reason`, requests acknowledgements from the replicas and returns the current stream
+    /// offset. If the node is shutting down, `ends_in_ms` is how long it waits for the replicas.
     ///
     /// # Errors
     /// The engine is closed.
@@ -24,7 +24,7 @@ impl Engine {
         }
         server.replication.acknowledgement_wanted = true;
         if reason == WritePause::HANDOVER {
-            // That question is the last thing in the stream.
+            // Append the acknowledgement request now, so that it is the last entry in the stream.
             server.stream_turn();
         }
         server.pauses.pause_writes(reason, keyspace);
@@ -32,7 +32,7 @@ impl Engine {
         Ok(server.stream.log.end())
     }
 
-    /// End the pause of writes for this reason; clients go on if there is no other.
+    /// Lifts the write pause for `reason`. Clients resume unless another pause is in effect.
     ///
     /// # Errors
     /// The engine is closed.
@@ -47,7 +47,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Confirm writes by these runs' copies alone, and by as many of `next` too while there are any.
+    /// Sets the in-sync replicas, whose acknowledgements alone confirm writes. While `next` is set, a write
+    /// also needs the same number of acknowledgements from that set.
     ///
     /// # Errors
     /// The engine is closed.
@@ -63,29 +64,30 @@ impl Engine {
         Ok(())
     }
 
-    /// Whether enough of these runs have all that was ever confirmed.
+    /// Returns whether enough of the replicas with these run ids have every confirmed write.
     pub fn is_confirmed_by(&self, runs: &Vec<Vec<u8>>) -> bool {
         let count = self.core.server.config.replication.ack_replicas;
         self.core.server.replication.is_confirmed_by(&self.core.server.clients, runs, count as usize)
     }
 
-    /// Whether every replica has acknowledged the stream up to `offset`. One that gets its first copy has not: it may have
-    /// loaded that and serve it, before this node hears so.
+    /// Returns whether every replica has acknowledged the stream up to `offset`. A replica in a full sync
+    /// counts as lagging, because it may already have loaded the snapshot and be serving it before this node
+    /// finds out.
     pub fn is_replicated(&self, offset: u64) -> bool {
         let server = &self.core.server;
-        // What a replica has is not its own to hold, and its primary's stream goes on.
+        // A replica does not wait: the data belongs to its primary, whose stream keeps advancing.
         server.replication.is_replica()
             || server.replication.replicas(&server.clients).all(|(_, link)| {
-                // Who comes with SYNC has no way to say.
+                // A replica that connected with SYNC never sends acknowledgements.
                 !link.uses_psync || (link.state == ReplicaState::Online && link.acknowledged >= offset)
             })
     }
 
-    /// Save the keyspace, as the last thing before the end: no client changes anything from now on. A save that was
-    /// being made is given up. `name` is that of the file in the node's directory; `None`: the dump's.
+    /// Starts the final save before shutdown, cancelling any running save. No more writes are accepted.
+    /// `name` is the file name in the node's directory, and defaults to `dbfilename`.
     ///
     /// # Errors
-    /// The save could not be begun, and clients are served as before; or the engine is closed.
+    /// The save could not be started, in which case writes resume; or the engine is closed.
     pub fn begin_final_save(&mut self, name: Option<&str>) -> Result<(), EngineError> {
         self.open()?;
         self.end_script();
@@ -99,14 +101,14 @@ impl Engine {
             return Err(EngineError::Invalid(error.to_string()));
         }
         server.pauses.pause_writes(WritePause::FINAL_SAVE, keyspace);
-        // Whoever follows is to find in the file all that it was ever sent.
+        // End the stream, so that the file covers everything that replicas were ever sent.
         server.replication.ended = true;
         self.reactor.waker().wake();
         Ok(())
     }
 
-    /// Have the append-only file get the base that it still lacks, as soon as can be: a start would find older data, or
-    /// none. A save that was being made is given up.
+    /// Schedules the rewrite that creates the missing AOF base, without which a restart would load stale data
+    /// or none. Cancels any running save.
     ///
     /// # Errors
     /// The engine is closed.
@@ -121,27 +123,27 @@ impl Engine {
         Ok(())
     }
 
-    /// Whether the append-only file lacks its first base.
+    /// Returns whether the AOF still lacks its first base file.
     pub fn is_aof_beginning(&self) -> bool {
         self.core.server.aof.is_beginning()
     }
 
-    /// Whether a rewrite of the append-only file is under way, and the disk takes it.
+    /// Returns whether an AOF rewrite is scheduled or running, and the AOF has no disk error.
     pub fn is_rewriting(&self) -> bool {
         let aof = &self.core.server.aof;
         (aof.rewrites.scheduled || aof.rewrites.is_running()) && aof.failure().is_none()
     }
 
-    /// Whether a save is being made.
+    /// Returns whether a save is in progress.
     pub fn is_saving(&self) -> bool {
         self.core.server.saves.is_running()
     }
 
-    /// Whether the save that was made last has succeeded; if not, clients are served again as before
+    /// Returns whether the last save succeeded. If it failed, lifts the write pause of
     /// [`Engine::begin_final_save`].
     ///
     /// # Errors
-    /// The engine is closed, or the system refused to set a timer.
+    /// The engine is closed, or setting a timer failed.
     pub fn end_final_save(&mut self) -> Result<bool, EngineError> {
         self.open()?;
         let succeeded = self.core.server.saves.last_succeeded;

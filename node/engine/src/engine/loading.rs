@@ -1,4 +1,4 @@
-//! Files that an engine begins with: loaded in slices, while clients get LOADING errors.
+//! Loads files at startup, in time slices, while clients get LOADING errors.
 
 use std::path::Path;
 
@@ -9,13 +9,14 @@ use crate::rdb::read::LoadOptions;
 use crate::server::{Job, LoadCause, LoadError, Progress};
 
 impl Engine {
-    /// Begin to load an RDB file: turns go on with it, and clients get LOADING errors until it is loaded.
+    /// Starts loading an RDB file. Loading continues in later calls to [`Engine::turn`], and clients get
+    /// LOADING errors until it finishes.
     ///
     /// # Errors
     /// The file can't be opened, or the engine is closed.
     pub fn load_rdb(&mut self, path: &Path) -> Result<(), EngineError> {
         let server = &self.core.server;
-        // A member does not know yet whether it is a primary, which drops keys whose time is over.
+        // Only a primary drops expired keys, and a cluster member does not know its role yet.
         let now_ms = server.now.unix_ms();
         let is_primary = !server.identity.cluster && !server.replication.is_replica();
         let expired_before_ms = if is_primary { now_ms } else { i64::MIN };
@@ -23,11 +24,11 @@ impl Engine {
         self.load(Box::new(job))
     }
 
-    /// Begin to load the append-only file, which is gone on with when it is loaded, if `appendonly` says so. A `dump` takes
-    /// the place of all of its files first.
+    /// Starts loading the AOF. If `appendonly` is on, appending resumes once it is loaded. If `dump` is
+    /// given, it first replaces all files of the AOF.
     ///
     /// # Errors
-    /// The manifest is damaged, or a file that it names is not there; or the engine is closed.
+    /// The manifest is corrupt, a file listed in it is missing, or the engine is closed.
     pub fn load_aof(&mut self, dump: Option<&Path>) -> Result<(), EngineError> {
         let config = &self.core.server.config;
         let job = AofStart::open(config, true, dump).map_err(|error| LoadError {
@@ -37,10 +38,10 @@ impl Engine {
         self.load(Box::new(job))
     }
 
-    /// The same for a job of any kind.
+    /// Starts an arbitrary loading job.
     ///
     /// # Errors
-    /// The engine is closed, or the system refused to set a timer.
+    /// The engine is closed, or setting a timer failed.
     pub fn load(&mut self, job: Box<dyn Job>) -> Result<(), EngineError> {
         self.open()?;
         let now = Now::read();
@@ -48,12 +49,12 @@ impl Engine {
         Ok(self.reactor.hurry()?)
     }
 
-    /// Whether data is being loaded.
+    /// Returns whether data is being loaded.
     pub fn is_loading(&self) -> bool {
         self.core.server.loading.is_active()
     }
 
-    /// What the job of loading that runs, or the last one, has done.
+    /// Returns the progress of the current or most recent loading job.
     pub fn loading_progress(&self) -> Progress {
         self.core.server.loading.progress
     }

@@ -1,4 +1,4 @@
-//! The plain port, whose sockets this node holds together with others of its shard.
+//! Engine methods for the plain port, whose listening sockets are shared by the nodes of a shard.
 
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
@@ -9,13 +9,14 @@ use super::{Engine, EngineError};
 use crate::reactor::plain_clients_len;
 
 impl Engine {
-    /// Say that a cluster's charter decides what this node owns, though it has no slots.
+    /// Marks this node as a cluster member: the cluster map decides what it owns, even though it does not use
+    /// hash slots.
     pub fn join_charter(&mut self) {
         self.core.server.is_member = true;
         self.core.server.config.tls.is_member = true;
     }
 
-    /// Hold (a duplicate of) a socket that listens at the plain port; nobody is accepted there yet.
+    /// Stores a duplicate of a listening socket of the plain port, without accepting connections yet.
     ///
     /// # Errors
     /// The descriptor can't be duplicated, or the engine is closed.
@@ -29,10 +30,11 @@ impl Engine {
         Ok(())
     }
 
-    /// The same for a socket whose clients speak memcached's protocol, to this database. It opens and closes with the plain port.
+    /// Like [`Engine::hold_plain_port`], for a memcached port that serves `database`. It opens and closes
+    /// together with the plain port.
     ///
     /// # Errors
-    /// There is no such database, the descriptor can't be duplicated, or the engine is closed.
+    /// The database does not exist, the descriptor can't be duplicated, or the engine is closed.
     pub fn hold_memcached_port(
         &mut self,
         socket: BorrowedFd<'_>,
@@ -50,7 +52,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Accept clients at the plain port from now on.
+    /// Starts accepting clients on the plain port.
     ///
     /// # Errors
     /// The sockets can't be polled, or the engine is closed.
@@ -61,7 +63,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Accept nobody more there, and close each connection behind the next reply.
+    /// Stops accepting clients on the plain port, and closes each of its connections after the next reply.
     ///
     /// # Errors
     /// The sockets can't be polled, or the engine is closed.
@@ -71,26 +73,26 @@ impl Engine {
         Ok(self.reactor.take_leave(&mut self.core)?)
     }
 
-    /// Let the clients go who are left, when all is answered that they have sent.
+    /// Closes the remaining plain-port connections once their pending requests are answered.
     ///
     /// # Errors
-    /// The system refused to set a timer, or the engine is closed.
+    /// Setting a timer failed, or the engine is closed.
     pub fn part_with_idle(&mut self) -> Result<(), EngineError> {
         self.open()?;
         Ok(self.reactor.part_with_idle(&mut self.core)?)
     }
 
-    /// Accept nobody more there, and close all connections that came by it.
+    /// Stops accepting clients on the plain port, and closes all of its connections.
     ///
     /// # Errors
-    /// The system refused to set a timer, or the engine is closed.
+    /// Setting a timer failed, or the engine is closed.
     pub fn close_plain_port(&mut self) -> Result<(), EngineError> {
         self.open()?;
         self.core.server.serves_plain_port = false;
         Ok(self.reactor.drop_plain_clients(&mut self.core)?)
     }
 
-    /// How many clients there are that came by the plain port.
+    /// Returns the number of clients connected through the plain port.
     pub fn plain_clients_len(&self) -> usize {
         plain_clients_len(&self.core)
     }

@@ -1,4 +1,4 @@
-//! Whom this node follows, and the link to it.
+//! Engine methods for changing the replication role and attaching the link to the primary.
 
 use std::os::fd::BorrowedFd;
 
@@ -7,10 +7,10 @@ use crate::replication::{Handshake, ReplicationEvent};
 use crate::tls::Transport;
 
 impl Engine {
-    /// Follow the primary at this address; [`Engine::follow`] hands over the link to it.
+    /// Makes this node a replica of the primary at this address. [`Engine::follow`] supplies the connection.
     ///
     /// # Errors
-    /// The engine is closed, or the system refused to set a timer.
+    /// The engine is closed, or setting a timer failed.
     pub fn set_primary(&mut self, host: &str, port: u16) -> Result<(), EngineError> {
         self.open()?;
         self.end_script();
@@ -18,10 +18,11 @@ impl Engine {
         Ok(self.reactor.settle(&mut self.core)?)
     }
 
-    /// Take over the link to the primary, on which PSYNC has been answered; `received` came behind the answer.
+    /// Attaches the link to the primary after PSYNC has been answered. `received` holds any bytes read after
+    /// that reply.
     ///
     /// # Errors
-    /// This node is not a replica, the descriptor can't be used, or the engine is closed.
+    /// This node is not a replica, the descriptor is unusable, or the engine is closed.
     pub fn follow(
         &mut self,
         fd: BorrowedFd<'_>,
@@ -38,7 +39,7 @@ impl Engine {
         Ok(self.reactor.follow(&mut self.core, socket, transport, handshake, received)?)
     }
 
-    /// Note that the data was the owner's in this version of this shard's entry.
+    /// Records that the data is that of the primary in this version of the shard's cluster map entry.
     ///
     /// # Errors
     /// The engine is closed.
@@ -48,10 +49,10 @@ impl Engine {
         Ok(())
     }
 
-    /// Become a primary (REPLICAOF NO ONE).
+    /// Promotes this node to primary (`REPLICAOF NO ONE`).
     ///
     /// # Errors
-    /// The engine is closed, or the system refused to set a timer.
+    /// The engine is closed, or setting a timer failed.
     pub fn become_primary(&mut self) -> Result<(), EngineError> {
         self.open()?;
         self.end_script();
@@ -59,12 +60,12 @@ impl Engine {
         Ok(self.reactor.settle(&mut self.core)?)
     }
 
-    /// Whether there is something that Python has to know of replication.
+    /// Returns whether replication events are pending for Python.
     pub fn has_events(&self) -> bool {
         self.core.server.replication.has_events()
     }
 
-    /// What has happened to replication since the last time.
+    /// Takes the replication events since the last call.
     pub fn take_events(&mut self) -> Vec<ReplicationEvent> {
         self.core.server.replication.take_events()
     }

@@ -1,14 +1,14 @@
-//! The users, as files and settings have them.
+//! Engine methods for ACL users and the cluster secret.
 
 use super::{Engine, EngineError};
 use crate::acl::Users;
 use crate::clients::{Session, SessionFlags};
 
 impl Engine {
-    /// Have the users of an ACL file and no others; `path` is for the error.
+    /// Replaces all users with those in the text of an ACL file. `path` is only used in error messages.
     ///
     /// # Errors
-    /// All that is wrong with the file; then nothing has changed.
+    /// The file is invalid. The error lists every problem, and the users are unchanged.
     pub fn load_users(&mut self, text: &[u8], path: &str) -> Result<(), EngineError> {
         let server = &mut self.core.server;
         let users = Users::parse(text, path, server.acl_basis())
@@ -17,19 +17,19 @@ impl Engine {
         Ok(())
     }
 
-    /// Close the connections of a user, also while a script is busy. Links of replication are nobody's.
+    /// Closes all connections of a user, even while a script is busy. Replication links are exempt.
     ///
     /// # Errors
-    /// The engine is closed, or the system refused to set a timer.
+    /// The engine is closed, or setting a timer failed.
     pub fn close_clients_of(&mut self, user: &[u8]) -> Result<(), EngineError> {
         let links = SessionFlags::PRIMARY | SessionFlags::REPLICA;
         self.close_clients(|session| session.user.name() == user && !session.flags.intersects(links))
     }
 
-    /// Close the links of all replicas, which then connect again and go on where they were.
+    /// Closes the links of all replicas, which then reconnect with a partial resync.
     ///
     /// # Errors
-    /// The engine is closed, or the system refused to set a timer.
+    /// The engine is closed, or setting a timer failed.
     pub fn close_replica_links(&mut self) -> Result<(), EngineError> {
         self.close_clients(|session| session.flags.contains(SessionFlags::REPLICA))
     }
@@ -44,18 +44,19 @@ impl Engine {
         Ok(self.reactor.settle(&mut self.core)?)
     }
 
-    /// Let in who logs in as `internal connection` with this secret, as the cluster's own processes do, and refuse nothing to
-    /// them. A second line is the secret before, which others may still have.
+    /// Sets the secret with which the cluster's own processes authenticate as `internal connection`, an
+    /// unrestricted user. An optional second line holds the previous secret, which other processes may still
+    /// use.
     pub fn admit(&mut self, secret: &[u8]) {
         self.core.server.access.internal_secret = secret.to_vec();
     }
 
-    /// What was given to [`Self::admit`], or has taken its place since.
+    /// Returns the current secret, which may have changed since [`Self::admit`] set it.
     pub fn secret(&self) -> &[u8] {
         &self.core.server.access.internal_secret
     }
 
-    /// The text of an ACL file with all users.
+    /// Returns all users in ACL file format.
     pub fn users_text(&self) -> Vec<u8> {
         self.core.server.access.users.to_text()
     }

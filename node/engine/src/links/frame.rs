@@ -1,37 +1,38 @@
-//! What nodes send each other: a kind, two lengths, and two strings of these lengths.
+//! The wire format of pub/sub links. A frame is a kind byte, two lengths and two strings of those lengths.
 
 use std::fmt;
 
 use crate::clients::Topic;
 
-/// The kind, and two lengths of four bytes, lowest first.
+/// The kind byte and two little-endian 32-bit lengths.
 const HEADER_BYTES: usize = 9;
-/// The most that a frame's two strings have together. A longer message stays on its node.
+/// Maximum combined size of a frame's two strings. Larger messages are only delivered locally.
 pub const FRAME_BYTES_MAX: usize = 32 << 20;
-/// The most that the first frame of a link has.
+/// Maximum size of the first frame on a link.
 pub const HELLO_BYTES_MAX: usize = 256;
-/// The most that the names of a batch's nodes have: more nodes than a cluster can have.
+/// Maximum size of a batch's list of node ids. It exceeds what the largest cluster needs.
 const NODES_BYTES_MAX: usize = 1 << 20;
 
 const HELLO: u8 = 1;
 const CHANNEL: u8 = 2;
 const SHARD: u8 = 3;
 const BATCH: u8 = 4;
-/// What follows the first frame is as this file says.
+/// The protocol name and version, sent in the first frame.
 const PROTOCOL: &[u8] = b"pycluster-link 1";
 
-/// A frame as it lies in what was received.
+/// A parsed frame that borrows from the receive buffer.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Frame<'a> {
-    /// The first frame of a link: who sends on it.
+    /// The first frame on a link, which identifies the sender.
     Hello { node_id: &'a [u8] },
-    /// Something published to a channel or a shard channel.
+    /// A message published to a channel or shard channel.
     Message { topic: Topic, channel: &'a [u8], message: &'a [u8] },
-    /// The next `bytes` are messages, each of which some of these nodes want. Their ids have spaces between them.
+    /// The next `bytes` bytes are message frames, each for at least one of the nodes in the space-separated
+    /// `node_ids`.
     Batch { node_ids: &'a [u8], bytes: usize },
 }
 
-/// Why bytes are no frame.
+/// An error from parsing a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameError {
     UnknownKind(u8),
@@ -58,32 +59,33 @@ fn header(kind: u8, first: &[u8], second: &[u8]) -> [u8; HEADER_BYTES] {
     header
 }
 
-/// The first frame on a link.
+/// Encodes the first frame of a link.
 pub fn hello(node_id: &str) -> Vec<u8> {
     [&header(HELLO, node_id.as_bytes(), PROTOCOL)[..], node_id.as_bytes(), PROTOCOL].concat()
 }
 
-/// What stands in front of a batch of messages; the second length is theirs.
+/// Encodes the header of a batch. Its second length field is the total size of the messages.
 pub(super) fn batch_start(node_ids: &str, bytes: usize) -> Vec<u8> {
     let mut start = header(BATCH, node_ids.as_bytes(), &[]);
     start[5..].copy_from_slice(&(bytes as u32).to_le_bytes());
     [&start[..], node_ids.as_bytes()].concat()
 }
 
-/// The header of a message's frame, which channel and message follow; `None` if they are too long for one.
+/// Encodes the header that precedes a channel and message. Returns `None` if they are too large for a frame.
 pub(super) fn message_header(topic: Topic, channel: &[u8], message: &[u8]) -> Option<[u8; HEADER_BYTES]> {
     let kind = if topic == Topic::Shard { SHARD } else { CHANNEL };
     (channel.len() + message.len() <= FRAME_BYTES_MAX).then(|| header(kind, channel, message))
 }
 
-/// The frame at the front of `bytes` and its length; `None` when it is not whole.
+/// Parses the frame at the start of `bytes`, and returns it with its length. Returns `None` if it is
+/// incomplete.
 ///
 /// # Errors
-/// No frame begins like this, so the link is of no further use.
+/// The bytes are not a valid frame, so the link must be closed.
 #[inline]
 pub fn parse(bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, FrameError> {
     let Some((&[kind, a, b, c, d, e, f, g, h], rest)) = bytes.split_first_chunk::<HEADER_BYTES>() else {
-        // Garbage is recognised by its first byte already.
+        // Reject garbage on its first byte, without waiting for a complete header.
         return match bytes.first() {
             Some(&kind) if !(HELLO..=BATCH).contains(&kind) => Err(FrameError::UnknownKind(kind)),
             _ => Ok(None),
@@ -93,7 +95,7 @@ pub fn parse(bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, FrameError> {
     let (declared_bytes, bytes_max) = match kind {
         HELLO => (u64::from(first) + u64::from(second), HELLO_BYTES_MAX),
         CHANNEL | SHARD => (u64::from(first) + u64::from(second), FRAME_BYTES_MAX),
-        // The messages are frames of their own.
+        // The messages follow as separate frames.
         BATCH => (u64::from(first), NODES_BYTES_MAX),
         _ => return Err(FrameError::UnknownKind(kind)),
     };

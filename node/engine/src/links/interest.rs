@@ -1,4 +1,4 @@
-//! What one other node has subscribers for.
+//! The pub/sub subscriptions of one peer.
 
 use indexmap::IndexMap;
 
@@ -8,25 +8,25 @@ use crate::glob;
 
 pub use crate::clients::Topic;
 
-/// Patterns forgotten in one step.
+/// Number of patterns freed per step.
 const PATTERNS_AT_ONCE: usize = 1_000;
 
-/// When a name was heard of. Each time that the node announces everything is a round of its own.
+/// The generation in which a name was last announced. Each full resync starts a new generation.
 type Round = u32;
 
-/// Channels, shard channels and patterns.
+/// The channels, shard channels and patterns that a peer is subscribed to.
 #[derive(Debug, Default)]
 pub struct Interest {
     channels: NameTable<Round>,
     shards: NameTable<Round>,
     patterns: IndexMap<Box<[u8]>, Round>,
     round: Round,
-    /// The next part to be rid of names of earlier rounds; `None`: there is nothing to do.
+    /// The next table segment to purge of names from earlier generations, or `None` if no purge is pending.
     stale_part: Option<usize>,
 }
 
 impl Interest {
-    /// Whether a message to this channel is wanted.
+    /// Returns whether a message to this channel matches a subscription.
     #[inline]
     pub fn wants(&self, topic: Topic, hash: u64, channel: &[u8]) -> bool {
         match topic {
@@ -38,7 +38,7 @@ impl Interest {
         }
     }
 
-    /// Note that a name is wanted.
+    /// Adds a subscription.
     pub fn add(&mut self, topic: Topic, hash: u64, name: &[u8]) {
         let round = self.round;
         match topic {
@@ -48,7 +48,7 @@ impl Interest {
         }
     }
 
-    /// Note that a name is not wanted any more.
+    /// Removes a subscription.
     pub fn remove(&mut self, topic: Topic, hash: u64, name: &[u8]) {
         match topic {
             Topic::Channel => drop(self.channels.remove(hash, name)),
@@ -57,18 +57,18 @@ impl Interest {
         }
     }
 
-    /// Everything will be announced anew; what was announced before counts until that is complete.
+    /// Starts a full resync. Existing subscriptions stay in effect until it finishes.
     pub fn renew(&mut self) {
         self.round += 1;
         self.stale_part = None;
     }
 
-    /// Everything has been announced: what was announced only before is not wanted any more.
+    /// Finishes a full resync. Subscriptions that were not announced again become stale.
     pub fn complete(&mut self) {
         self.stale_part = Some(0);
     }
 
-    /// Forget a part of what is stale; false when there is nothing left to do.
+    /// Purges stale subscriptions from one segment. Returns false if there was nothing to do.
     pub fn tidy(&mut self) -> bool {
         let Some(part) = self.stale_part else { return false };
         let current = self.round;
@@ -81,7 +81,7 @@ impl Interest {
         true
     }
 
-    /// Forget a part of everything; false when there is nothing left.
+    /// Frees one portion of the subscriptions. Returns false if none were left.
     pub fn dissolve(&mut self) -> bool {
         let patterns = self.patterns.len();
         self.patterns.truncate(patterns.saturating_sub(PATTERNS_AT_ONCE));

@@ -1,4 +1,4 @@
-//! The way to other nodes: what they want, and what waits to be sent there.
+//! An outgoing pub/sub link: the peers behind it and its send queue.
 
 use std::sync::Arc;
 
@@ -7,73 +7,74 @@ use super::frame::batch_start;
 use crate::clients::Topic;
 use crate::resp::{Mark, SendQueue};
 
-/// Messages that wait for one link, unless `cluster-link-sendbuf-limit` says otherwise. Where more is left unread, the link
-/// is lost, and they with it.
+/// Default limit of a link's send queue, overridden by `cluster-link-sendbuf-limit`. A link that exceeds it
+/// is dropped along with its queued messages.
 pub const QUEUE_BYTES_MAX: usize = 64 << 20;
 
-/// A batch that has so many bytes gets no more: who wants one of its messages is sent all of them.
+/// A batch is closed at this size, because a peer that subscribes to any of its messages receives all of
+/// them.
 const BATCH_BYTES_MAX: usize = 32 << 10;
 
-/// The stream of a link.
+/// The connection state of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkState {
-    /// It is being made for the first time: messages wait for it.
+    /// The first connection is being established. Messages are queued.
     Awaited,
-    /// The reactor has it, under this number.
+    /// Connected, and registered in the reactor under this index.
     Up(u32),
-    /// It was lost, and so is what is published until there is another.
+    /// The connection was lost. Messages are dropped until it is re-established.
     Lost,
 }
 
-/// Another node.
+/// Another node of the cluster.
 #[derive(Debug)]
 pub struct Peer {
     pub node_id: String,
     pub interest: Interest,
-    /// Whether it wants a message of the batch that is being gathered.
+    /// Whether the peer is a recipient of the open batch.
     is_addressed: bool,
 }
 
 impl Peer {
-    /// A node that wants nothing yet.
+    /// Creates a peer without subscriptions.
     pub fn new(node_id: &str) -> Self {
         Self { node_id: node_id.to_owned(), interest: Interest::default(), is_addressed: false }
     }
 }
 
-/// Where the batch begins that is being gathered.
+/// The start of the open batch in the send queue.
 #[derive(Debug)]
 struct Batch {
     start: Mark,
-    /// What waited before it.
+    /// Number of bytes queued before the batch.
     bytes_before: usize,
 }
 
-/// A message as all links are sent it.
+/// A published message, as passed to every link.
 pub struct Published<'a> {
     pub topic: Topic,
-    /// The channel's.
+    /// The hash of the channel name.
     pub hash: u64,
     pub channel: &'a [u8],
     pub message: &'a [u8],
 }
 
-/// A link to one node of this host, or to the bus, which leads to all nodes of other hosts.
+/// A link to another node on this host, or to the bus, which forwards to all nodes on other hosts.
 #[derive(Debug)]
 pub struct Link {
-    /// The socket at which it is made.
+    /// The name of the socket that the link connects to.
     pub name: String,
-    /// The nodes that it leads to, as far as they have wanted anything.
+    /// The peers behind this link that have announced subscriptions.
     pub peers: Vec<Peer>,
     pub state: LinkState,
     pub queue: SendQueue,
     batch: Option<Batch>,
-    /// More was published than may wait.
+    /// The send queue has exceeded its limit.
     pub is_full: bool,
 }
 
 impl Link {
-    /// A link that is yet to be made.
+    /// Creates a link that is not connected yet.
     pub fn new(name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -85,7 +86,8 @@ impl Link {
         }
     }
 
-    /// Note who wants a message, which has to be pushed next; false if nobody does.
+    /// Marks the peers that subscribe to a message, which must be pushed next. Returns false if there are
+    /// none.
     #[inline]
     pub fn address(&mut self, published: &Published<'_>) -> bool {
         let wants = |peer: &Peer| peer.interest.wants(published.topic, published.hash, published.channel);
@@ -100,13 +102,14 @@ impl Link {
         }
         self.peers[first].is_addressed = true;
         for peer in &mut self.peers[first + 1..] {
-            // Who gets the batch in any case needs no look at what it wants.
+            // Skip the subscription lookup for peers that already receive this batch.
             peer.is_addressed = peer.is_addressed || wants(peer);
         }
         true
     }
 
-    /// Have a frame sent: its header, the channel and the message, which is shared if it is long. False if it is lost.
+    /// Queues a frame: header, channel and message. A large message is shared instead of copied. Returns
+    /// false if it was dropped.
     #[inline]
     pub fn push(
         &mut self,
@@ -130,7 +133,8 @@ impl Link {
         true
     }
 
-    /// Write in front of what was pushed whom it is for. Nothing of it may be sent before.
+    /// Inserts the batch header, which lists the recipients, before the pushed messages. Must be called
+    /// before any of them is sent.
     pub fn close_batch(&mut self) {
         let Some(batch) = self.batch.take() else { return };
         let mut node_ids = String::new();
@@ -147,7 +151,7 @@ impl Link {
         self.queue.insert(batch.start, batch_start(&node_ids, bytes));
     }
 
-    /// The stream is gone, with what waited for it.
+    /// Marks the connection as lost and discards the queued messages.
     pub fn lose(&mut self) {
         self.state = LinkState::Lost;
         self.is_full = false;

@@ -1,6 +1,6 @@
-//! What other nodes of the cluster want of this one, and the frames that take it there.
+//! Pub/sub links between nodes: the subscriptions of peers, and the frames that carry messages to them.
 //!
-//! The reactor sends and receives (`reactor/links.rs`); who wants what is heard from the bus.
+//! The reactor does the I/O (`reactor/links.rs`). Subscription changes arrive through the bus.
 
 mod frame;
 mod interest;

@@ -1,14 +1,16 @@
-//! Names in many small tables: however many there are, no step of growing, walking or dropping them takes long.
+//! A hash table of names, split into many small segments so that no step of growing, iterating or dropping it
+//! takes long.
 //!
-//! `segmented/` has tables for the same purpose, whose parts hold some thousand entries, however few there are. What
-//! is announced at once is a part, and has to fit in a message also where names are long: hence small ones here.
+//! The tables in `segmented/` serve the same purpose, but their segments hold thousands of entries even when
+//! the table is small. Subscriptions are announced one segment at a time, and a segment must fit in one
+//! message even with long names, so these segments are smaller.
 
 use hashbrown::HashTable;
 
 use crate::clock::random_seeds;
 use crate::keyspace::KeyHasher;
 
-/// Tables that the names are spread over. A million names make a thousand in each.
+/// Number of segments. A million names give about a thousand per segment.
 pub const PARTS: usize = 1_024;
 
 #[derive(Debug)]
@@ -18,7 +20,7 @@ struct Entry<T> {
     value: T,
 }
 
-/// Values by name. An empty one takes no memory beside itself.
+/// A map from names to values. A new table does not allocate.
 #[derive(Debug)]
 pub struct NameTable<T> {
     parts: Vec<HashTable<Entry<T>>>,
@@ -32,30 +34,28 @@ impl<T> Default for NameTable<T> {
 }
 
 fn part_of(hash: u64) -> usize {
-    // The tables themselves go by the lowest bits and the highest.
+    // Use the middle bits, because `HashTable` uses the lowest and highest ones.
     (hash >> 32) as usize % PARTS
 }
 
 impl<T> NameTable<T> {
-    /// Number of names.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// True when there is no name.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// A name's value; `hash` is the name's, by the same hasher each time.
+    /// Returns the value for `name`. `hash` is the hash of `name`, and must always come from the same hasher.
     #[inline]
     pub fn get(&self, hash: u64, name: &[u8]) -> Option<&T> {
         let part = self.parts.get(part_of(hash))?;
         part.find(hash, |entry| *entry.name == *name).map(|entry| &entry.value)
     }
 
-    /// Give a name a value, in place of the one it may have.
+    /// Inserts a name, replacing any previous value.
     pub fn insert(&mut self, hash: u64, name: &[u8], value: T) {
         if self.parts.is_empty() {
             self.parts.resize_with(PARTS, HashTable::new);
@@ -69,7 +69,7 @@ impl<T> NameTable<T> {
         }
     }
 
-    /// Remove a name; false if it is not there.
+    /// Removes a name. Returns false if it was not present.
     pub fn remove(&mut self, hash: u64, name: &[u8]) -> bool {
         let Some(part) = self.parts.get_mut(part_of(hash)) else { return false };
         let Ok(found) = part.find_entry(hash, |entry| *entry.name == *name) else { return false };
@@ -78,12 +78,12 @@ impl<T> NameTable<T> {
         true
     }
 
-    /// The names of one part, of [`PARTS`].
+    /// Iterates over the names in one of the [`PARTS`] segments.
     pub fn part(&self, index: usize) -> impl Iterator<Item = &[u8]> {
         self.parts.get(index).into_iter().flatten().map(|entry| &*entry.name)
     }
 
-    /// Keep only some names of one part.
+    /// Retains the names in one segment whose value satisfies `keep`.
     pub fn retain_in_part(&mut self, index: usize, keep: impl Fn(&T) -> bool) {
         if let Some(part) = self.parts.get_mut(index) {
             let before = part.len();
@@ -92,7 +92,7 @@ impl<T> NameTable<T> {
         }
     }
 
-    /// Drop one part with all its names; false when there is none left.
+    /// Drops one segment with all its names. Returns false if none was left.
     pub fn drop_part(&mut self) -> bool {
         let part = self.parts.pop();
         self.len -= part.as_ref().map_or(0, HashTable::len);
@@ -100,7 +100,7 @@ impl<T> NameTable<T> {
     }
 }
 
-/// A hash function for names, which clients cannot guess.
+/// Returns a randomly seeded hasher, so that clients cannot force collisions.
 pub fn name_hasher() -> KeyHasher {
     KeyHasher::new(random_seeds())
 }

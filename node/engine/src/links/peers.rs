@@ -1,4 +1,4 @@
-//! The other nodes that have subscribers for anything.
+//! The peers that have pub/sub subscriptions, and message routing to them.
 
 use std::sync::Arc;
 
@@ -9,32 +9,33 @@ use super::names::name_hasher;
 use crate::clients::Topic;
 use crate::keyspace::KeyHasher;
 
-/// Longer messages are shared by the queues of all links instead of copied into each.
+/// Messages of at least this size are shared between the link queues instead of being copied into each.
 const SHARED_BYTES_MIN: usize = 16 << 10;
 
-/// A link that has ended, for Python: to log it, and to make another.
+/// A closed link, reported to Python so that it can log the reason and reconnect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndedLink {
-    /// The socket at which it was made. If others made it: who sent on it, or nothing if that was not said.
+    /// The socket name of an outgoing link. For an incoming link, the sender's node id, or empty if it never
+    /// identified itself.
     pub name: String,
-    /// Whether this node sent on it.
+    /// Whether this node was the sender.
     pub is_outgoing: bool,
-    /// Empty if it was closed between two frames.
+    /// Empty if the link was closed cleanly between two frames.
     pub reason: String,
 }
 
-/// The other nodes, by the links that lead to them, and what was published for them.
+/// The peers, grouped by link, and the messages queued for them.
 #[derive(Debug)]
 pub struct Peers {
     links: Vec<Link>,
     hasher: KeyHasher,
-    /// Whether something waits that was not there when the reactor last looked.
+    /// Whether messages have been queued since the reactor last flushed the links.
     pub has_unsent: bool,
     ended: Vec<EndedLink>,
-    /// What nodes wanted that are gone.
+    /// Subscriptions of removed peers, which are freed incrementally.
     garbage: Vec<Interest>,
     queue_bytes_max: usize,
-    /// Messages that were too long, or for nodes that could not be reached or did not read.
+    /// Number of messages dropped because they were too large, or the peer was unreachable or too slow.
     pub dropped: u64,
 }
 
@@ -53,27 +54,27 @@ impl Default for Peers {
 }
 
 impl Peers {
-    /// What the node with this id wants, if it has wanted anything.
+    /// Returns the subscriptions of a peer, if it has ever announced any.
     pub fn interest_of(&mut self, node_id: &str) -> Option<&mut Interest> {
         interest_among(&mut self.links, node_id)
     }
 
-    /// The link that is made at this socket.
+    /// Returns the link with this socket name.
     pub fn find(&mut self, name: &str) -> Option<&mut Link> {
         self.links.iter_mut().find(|link| link.name == name)
     }
 
-    /// The link with this number.
+    /// Returns the connected link with this reactor index.
     pub fn find_by_number(&mut self, number: u32) -> Option<&mut Link> {
         self.links.iter_mut().find(|link| link.state == LinkState::Up(number))
     }
 
-    /// All links.
+    /// Iterates over all links.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Link> {
         self.links.iter_mut()
     }
 
-    /// Note what a node has subscribers for now, and for what it has none any more. Its link is made at the socket `name`.
+    /// Adds and removes subscriptions of a peer. `name` is the socket of its link.
     pub fn change_interest(
         &mut self,
         node_id: &str,
@@ -100,7 +101,7 @@ impl Peers {
         }
     }
 
-    /// Forget a node that is gone; its link, if that leads to nobody now.
+    /// Removes a peer. Also removes and returns its link if no other peer uses it.
     pub fn forget(&mut self, node_id: &str) -> Option<Link> {
         let is_it = |peer: &Peer| peer.node_id == node_id;
         let (index, at) = self
@@ -112,33 +113,33 @@ impl Peers {
         self.links[index].peers.is_empty().then(|| self.links.swap_remove(index))
     }
 
-    /// Let no more than so many bytes wait for one link; 0: [`QUEUE_BYTES_MAX`].
+    /// Sets the size limit of each link's send queue. 0 selects [`QUEUE_BYTES_MAX`].
     pub fn limit_queues(&mut self, bytes: u64) {
         self.queue_bytes_max =
             if bytes == 0 { QUEUE_BYTES_MAX } else { usize::try_from(bytes).unwrap_or(usize::MAX) };
     }
 
-    /// Memory that the messages take which wait.
+    /// Returns the memory used by all send queues.
     pub fn queues_bytes(&self) -> u64 {
         self.links.iter().map(|link| link.queue.memory_bytes() as u64).sum()
     }
 
-    /// Note that a link has ended.
+    /// Records that a link has closed.
     pub fn end(&mut self, link: EndedLink) {
         self.ended.push(link);
     }
 
-    /// Whether there is something in [`Peers::take_ended`].
+    /// Returns whether [`Peers::take_ended`] has anything to return.
     pub fn have_ended(&self) -> bool {
         !self.ended.is_empty()
     }
 
-    /// The links that have ended since the last time.
+    /// Takes the links that have closed since the last call.
     pub fn take_ended(&mut self) -> Vec<EndedLink> {
         std::mem::take(&mut self.ended)
     }
 
-    /// Do a small part of what is left to do of forgetting; false when there is nothing.
+    /// Does one step of freeing removed or stale subscriptions. Returns false if there was nothing to do.
     pub fn tidy(&mut self) -> bool {
         if let Some(interest) = self.garbage.last_mut() {
             if !interest.dissolve() {
@@ -149,7 +150,7 @@ impl Peers {
         self.links.iter_mut().flat_map(|link| &mut link.peers).any(|peer| peer.interest.tidy())
     }
 
-    /// Have a message sent to the nodes that want it.
+    /// Queues a message for the peers that subscribe to it.
     #[inline]
     pub fn publish(&mut self, topic: Topic, channel: &[u8], message: &[u8]) {
         if !self.links.is_empty() {
@@ -188,7 +189,7 @@ mod tests {
     use super::super::{Frame, parse};
     use super::*;
 
-    /// What waits for a link: messages, and in front of each batch whom it is for.
+    /// Drains a link's queue into readable lines: each batch's recipients, followed by its messages.
     fn waiting(peers: &mut Peers, name: &str) -> Vec<String> {
         let link = peers.find(name).unwrap();
         link.close_batch();
@@ -212,7 +213,7 @@ mod tests {
         found
     }
 
-    /// Have a node want channels, or want them no more. It is reached at a socket that is called as it is.
+    /// Updates a peer's subscriptions, using its node id as the link name.
     fn change(peers: &mut Peers, node_id: &str, topic: Topic, added: &[&[u8]], removed: &[&[u8]]) {
         peers.change_interest(node_id, node_id, topic, added, removed);
     }
@@ -247,17 +248,17 @@ mod tests {
         }
         publish(&mut peers, &["both", "none"]);
         assert_eq!(waiting(&mut peers, "far"), ["for b c", "both x"]);
-        // Short messages share a batch, and whoever wants one of them is sent all.
+        // Short messages share a batch, and a subscriber to any of them receives all.
         publish(&mut peers, &["other", "one"]);
         assert_eq!(waiting(&mut peers, "far"), ["for a c d", "other x", "one x"]);
-        // A long one has a batch of its own.
+        // A long message gets its own batch.
         publish(&mut peers, &["other"]);
         peers.publish(Topic::Channel, b"both", &[b'y'; 40_000]);
         publish(&mut peers, &["one"]);
         let found = waiting(&mut peers, "far");
         let long = format!("both {}", "y".repeat(40_000));
         assert_eq!(found, ["for d", "other x", "for b c", &long, "for a c", "one x"]);
-        // The link stays while it leads to anybody.
+        // The link is kept until its last peer is removed.
         let are_last = ["a", "b", "c", "d", "d"].map(|node_id| peers.forget(node_id).is_some());
         assert_eq!(are_last, [false, false, false, true, false]);
     }

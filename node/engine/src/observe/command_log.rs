@@ -1,4 +1,4 @@
-//! The logs of commands that stood out: slow ones, large requests, large replies.
+//! The command logs (COMMANDLOG and SLOWLOG): slow commands, large requests and large replies.
 
 use std::collections::VecDeque;
 
@@ -8,24 +8,24 @@ use crate::command_table::CommandSpec;
 use crate::config::{Config, LogLimits};
 use crate::resp::Args;
 
-/// Arguments of a command that are kept, a note about the others included.
+/// Maximum number of arguments per entry, including the "more arguments" marker.
 const ARGS_MAX: usize = 32;
-/// Bytes of an argument that are kept.
+/// Arguments are truncated to this many bytes.
 const ARG_BYTES_MAX: usize = 128;
 
-/// By what a command stands out.
+/// The metric that a log tracks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogKind {
-    /// Microseconds it took.
+    /// Execution time in microseconds.
     Slow,
-    /// Bytes of the request.
+    /// Request size in bytes.
     LargeRequest,
-    /// Bytes of the reply.
+    /// Reply size in bytes.
     LargeReply,
 }
 
 impl LogKind {
-    /// The kind that COMMANDLOG calls by this name.
+    /// Parses a COMMANDLOG type name.
     pub fn from_name(name: &[u8]) -> Option<Self> {
         [("slow", Self::Slow), ("large-request", Self::LargeRequest), ("large-reply", Self::LargeReply)]
             .into_iter()
@@ -33,7 +33,7 @@ impl LogKind {
             .map(|(_, kind)| kind)
     }
 
-    /// What the settings say about this log.
+    /// Returns the configured threshold and length of this log.
     pub fn limits(self, config: &Config) -> LogLimits {
         match self {
             Self::Slow => config.slow_log,
@@ -43,19 +43,19 @@ impl LogKind {
     }
 }
 
-/// A command that stood out.
+/// A logged command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogEntry {
     pub id: u64,
     pub unix_s: i64,
-    /// Microseconds or bytes.
+    /// Microseconds or bytes, depending on the [`LogKind`].
     pub value: u64,
     pub args: Vec<Vec<u8>>,
     pub address: String,
     pub client_name: Vec<u8>,
 }
 
-/// One log, newest entry first; as long as the settings allow, so that its memory is bounded.
+/// A log of bounded length, newest entry first.
 #[derive(Debug, Default)]
 pub struct CommandLog {
     entries: VecDeque<LogEntry>,
@@ -63,7 +63,7 @@ pub struct CommandLog {
 }
 
 impl CommandLog {
-    /// Note a command, and forget the oldest ones beyond `max_len`.
+    /// Logs a command and drops the oldest entries beyond `max_len`.
     pub fn push(
         &mut self,
         max_len: i64,
@@ -85,28 +85,26 @@ impl CommandLog {
         self.entries.truncate(usize::try_from(max_len).unwrap_or_default());
     }
 
-    /// The entries, newest first.
+    /// Iterates over the entries, newest first.
     pub fn entries(&self) -> impl ExactSizeIterator<Item = &LogEntry> {
         self.entries.iter()
     }
 
-    /// Number of entries.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether there is no entry.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Forget all entries; ids go on.
+    /// Removes all entries without resetting the id counter.
     pub fn clear(&mut self) {
         self.entries.clear();
     }
 }
 
-/// The logs of a node.
+/// The three command logs of a node.
 #[derive(Debug, Default)]
 pub struct CommandLogs {
     slow: CommandLog,
@@ -115,7 +113,7 @@ pub struct CommandLogs {
 }
 
 impl CommandLogs {
-    /// The log of a kind.
+    /// Returns the log of this kind.
     pub fn get(&self, kind: LogKind) -> &CommandLog {
         match kind {
             LogKind::Slow => &self.slow,
@@ -124,7 +122,7 @@ impl CommandLogs {
         }
     }
 
-    /// The log of a kind, to be changed.
+    /// Mutable version of [`CommandLogs::get`].
     pub fn get_mut(&mut self, kind: LogKind) -> &mut CommandLog {
         match kind {
             LogKind::Slow => &mut self.slow,
@@ -134,7 +132,7 @@ impl CommandLogs {
     }
 }
 
-/// The arguments without secrets, cut to what is kept, with Redis's notes about the rest.
+/// Returns the arguments redacted and truncated, with the same truncation markers as Redis.
 fn kept_args(spec: &CommandSpec, args: Args<'_>) -> Vec<Vec<u8>> {
     let count = args.len();
     let whole = if count > ARGS_MAX { ARGS_MAX - 1 } else { count };

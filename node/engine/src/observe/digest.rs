@@ -1,8 +1,9 @@
-//! Digests of data (DEBUG DIGEST): equal on two servers exactly if they hold the same, whatever forms it has in memory.
+//! DEBUG DIGEST: a hash of the data that does not depend on its in-memory encoding, for comparing two
+//! servers.
 //!
-//! They are Valkey's, so that a node can be compared with a real server. What has an order is mixed in one part after
-//! the other: the digest takes the part's SHA-1 in by XOR and becomes the SHA-1 of that. What has none is only taken in
-//! by XOR.
+//! The algorithm is Valkey's, so a node can be compared with a real server. Ordered parts are mixed in one by
+//! one: the part's SHA-1 is XORed into the digest, which is then replaced by its own SHA-1. Unordered parts
+//! are only XORed in.
 
 use sha1::{Digest as _, Sha1};
 
@@ -14,19 +15,19 @@ use crate::collections::{HashView, Object, SetView};
 use crate::keyspace::{Collection, EntryRef, Keyspace, Value, ValueType};
 use crate::resp::push_shortest;
 
-/// Bytes of a SHA-1.
+/// The size of a SHA-1 hash.
 const DIGEST_BYTES: usize = 20;
-/// What takes part if a key expires: the time itself does not.
+/// The marker hashed in for a key with a TTL. The expiry time itself is not hashed.
 const EXPIRES: &[u8] = b"!!expire!!";
-/// Keys that one step of the scan over a database visits.
+/// Number of keys visited per scan step.
 const SCAN_KEYS: usize = 1_024;
 
-/// A digest of some data.
+/// A SHA-1-based digest of keys or values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Digest([u8; DIGEST_BYTES]);
 
 impl Digest {
-    /// The digest of all keys of all databases. Takes as long as hashing all data does.
+    /// Computes the digest of all keys in all databases. Takes time proportional to the data size.
     pub fn of_keyspace(keyspace: &Keyspace) -> Self {
         let mut digest = Self::default();
         for index in keyspace.database_numbers() {
@@ -51,25 +52,25 @@ impl Digest {
         digest
     }
 
-    /// The digest of a key's value and of whether it expires.
+    /// Computes the digest of a key's value and of whether it has a TTL.
     pub fn of_value(entry: EntryRef<'_>) -> Self {
         let mut digest = Self::default();
         digest.add_value(entry);
         digest
     }
 
-    /// Forty hexadecimal digits.
+    /// Formats the digest as 40 hex digits.
     pub fn hex(&self) -> String {
         self.0.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
-    /// Take bytes in that have no place among others.
+    /// XORs in the hash of `bytes`, so the order of calls does not matter.
     fn toggle(&mut self, bytes: &[u8]) {
         let hash = Sha1::digest(bytes);
         self.0.iter_mut().zip(hash).for_each(|(byte, other)| *byte ^= other);
     }
 
-    /// Take bytes in that follow others.
+    /// Mixes in `bytes` so that the order of calls matters.
     fn mix(&mut self, bytes: &[u8]) {
         self.toggle(bytes);
         self.0 = Sha1::digest(self.0).into();
@@ -119,7 +120,7 @@ impl Digest {
 
     fn add_sorted_set(&mut self, set: Collection<'_>) {
         let mut add = |member: ScoredMember<'_>, listpack: bool| {
-            // In a listpack, Valkey has no negative zero; it is lost where a value goes through one.
+            // Valkey's listpack encoding loses the sign of a negative zero. Adding 0.0 does the same.
             let score = if listpack { member.score + 0.0 } else { member.score };
             let mut part = Self::default();
             part.mix(member.member);
@@ -140,7 +141,7 @@ impl Digest {
     }
 
     fn add_hash(&mut self, hash: Collection<'_>) {
-        // Expired fields count until they are removed, as keys do.
+        // Expired fields are included until they are deleted, like expired keys.
         for field in HashView::new(hash, i64::MIN).fields() {
             let mut part = Self::default();
             part.mix(field.name);
@@ -161,7 +162,7 @@ impl Digest {
     }
 }
 
-/// Valkey's number of a type.
+/// Returns Valkey's numeric code for a type.
 fn type_number(value_type: ValueType) -> u32 {
     match value_type {
         ValueType::String => 0,

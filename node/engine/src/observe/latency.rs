@@ -1,11 +1,11 @@
-//! The latency monitor: how long things took that took too long, by what they were.
+//! The latency monitor: records latency spikes by event type.
 
 use std::collections::{BTreeMap, VecDeque};
 
-/// Samples kept of each event.
+/// Number of samples kept per event.
 const SAMPLES_MAX: usize = 160;
 
-/// What can take long.
+/// A source of latency spikes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LatencyEvent {
     ActiveDefragCycle,
@@ -17,7 +17,7 @@ pub enum LatencyEvent {
 }
 
 impl LatencyEvent {
-    /// Redis's name of it.
+    /// Returns the event's name in Redis.
     pub fn name(self) -> &'static str {
         match self {
             Self::ActiveDefragCycle => "active-defrag-cycle",
@@ -28,7 +28,7 @@ impl LatencyEvent {
         }
     }
 
-    /// What can be done when it takes long.
+    /// Returns the advice that LATENCY DOCTOR gives for this event.
     pub fn remedy(self) -> &'static str {
         match self {
             Self::ActiveDefragCycle => "Lower active-defrag-cycle-us, or set activedefrag to no.",
@@ -46,26 +46,26 @@ impl LatencyEvent {
     }
 }
 
-/// The longest time of a second.
+/// The highest latency within one second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LatencySample {
     pub unix_s: i64,
     pub ms: u64,
 }
 
-/// What is known of one event.
+/// The samples and totals of one event.
 #[derive(Clone, Debug, Default)]
 pub struct LatencySeries {
     samples: VecDeque<LatencySample>,
-    /// The longest ever.
+    /// The all-time maximum.
     pub max_ms: u64,
-    /// All times together, and how many there were.
+    /// The sum of all spikes. `count` is their number.
     pub sum_ms: u64,
     pub count: u64,
 }
 
 impl LatencySeries {
-    /// The samples, oldest first; never empty.
+    /// Iterates over the samples, oldest first. There is always at least one.
     pub fn samples(&self) -> impl DoubleEndedIterator<Item = LatencySample> + ExactSizeIterator {
         self.samples.iter().copied()
     }
@@ -86,14 +86,15 @@ impl LatencySeries {
     }
 }
 
-/// Samples of all events.
+/// The latency samples of all events.
 #[derive(Debug, Default)]
 pub struct LatencyMonitor {
     series: BTreeMap<LatencyEvent, LatencySeries>,
 }
 
 impl LatencyMonitor {
-    /// Note an event that took long enough, by `threshold_ms`, which is `latency-monitor-threshold`; 0: none does.
+    /// Records an event that took at least `threshold_ms` (`latency-monitor-threshold`). A threshold of 0
+    /// disables the monitor.
     #[inline]
     pub fn note(&mut self, event: LatencyEvent, threshold_ms: i64, unix_s: i64, elapsed_us: u64) {
         let ms = elapsed_us / 1_000;
@@ -102,18 +103,18 @@ impl LatencyMonitor {
         }
     }
 
-    /// What is known of an event; its name in any case.
+    /// Returns the series of an event, by case-insensitive name.
     pub fn series(&self, name: &[u8]) -> Option<&LatencySeries> {
         let named = |event: &LatencyEvent| event.name().as_bytes().eq_ignore_ascii_case(name);
         self.series.iter().find(|(event, _)| named(event)).map(|(_, series)| series)
     }
 
-    /// All events of which something is known.
+    /// Iterates over the events that have samples.
     pub fn all(&self) -> impl ExactSizeIterator<Item = (LatencyEvent, &LatencySeries)> {
         self.series.iter().map(|(event, series)| (*event, series))
     }
 
-    /// Forget what is known of these events, or of all when none is named; returns of how many there was something.
+    /// Resets the named events, or all events if `names` is empty. Returns the number of series removed.
     pub fn reset(&mut self, names: &[&[u8]]) -> usize {
         let before = self.series.len();
         self.series.retain(|event, _| {

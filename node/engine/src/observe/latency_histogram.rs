@@ -1,15 +1,15 @@
-//! How long a command's calls took: a count for each range of times.
+//! A log-linear histogram of a command's execution times.
 
-/// Ranges between a power of two and the next.
+/// Number of buckets per power of two.
 const STEPS: usize = 1 << STEP_BITS;
 const STEP_BITS: u32 = 4;
-/// Times from here on are counted together: 2^36 ns are 69 s.
+/// Durations of 2^36 ns (69 s) or more fall into the last bucket.
 const BITS_MAX: u32 = 36;
 const RANGES: usize = (BITS_MAX - STEP_BITS + 1) as usize * STEPS;
-/// The first power of two in nanoseconds that LATENCY HISTOGRAM shows.
+/// The exponent of the smallest power of two, in nanoseconds, that LATENCY HISTOGRAM reports.
 const FIRST_SHOWN_BITS: u32 = 10;
 
-/// Counts of calls by their time, which is known to a sixteenth afterwards; 4 KiB.
+/// Call counts by duration, with a relative precision of 1/16. Uses 4 KiB.
 #[derive(Clone, Debug)]
 pub struct LatencyHistogram {
     calls: u64,
@@ -23,19 +23,19 @@ impl Default for LatencyHistogram {
 }
 
 impl LatencyHistogram {
-    /// Count a call.
+    /// Records a call that took `ns` nanoseconds.
     #[inline]
     pub fn record(&mut self, ns: u64) {
         self.calls += 1;
         self.counts[range_of(ns)] += 1;
     }
 
-    /// Number of calls.
+    /// Returns the number of recorded calls.
     pub fn calls(&self) -> u64 {
         self.calls
     }
 
-    /// Nanoseconds within which `percentile` (0 to 100) of all calls ended.
+    /// Returns the duration at `percentile` (0 to 100), in nanoseconds.
     pub fn percentile_ns(&self, percentile: f64) -> u64 {
         let rank = (percentile / 100.0 * self.calls as f64).ceil().max(1.0) as u64;
         let mut seen = 0;
@@ -48,8 +48,8 @@ impl LatencyHistogram {
         0
     }
 
-    /// Microseconds, from about one on each the double of the one before, with the number of calls that took no
-    /// longer; only those with more calls than the one before.
+    /// Returns `(upper bound in microseconds, cumulative calls)` for power-of-two buckets starting at about 1
+    /// µs. Empty buckets are omitted.
     pub fn doublings(&self) -> Vec<(u64, u64)> {
         let mut shown = Vec::new();
         let (mut seen, mut range) = (0, 0);
@@ -60,7 +60,8 @@ impl LatencyHistogram {
                 range += 1;
             }
             if seen > before {
-                // Redis names the end of the range that the power of two lies in, of which it has 128 to the next.
+                // Redis reports the upper end of the bucket that contains the power of two, and has 128
+                // buckets per power.
                 let end_ns = (1u64 << bits) + (1 << (bits - 7)) - 1;
                 shown.push((end_ns / 1_000, seen));
             }
@@ -78,7 +79,7 @@ fn range_of(ns: u64) -> usize {
     (bits as usize + 1) * STEPS + (ns >> bits) as usize % STEPS
 }
 
-/// The longest time that is counted in a range.
+/// Returns the largest duration that falls into a bucket.
 fn last_of(range: usize) -> u64 {
     let (row, step) = (range / STEPS, (range % STEPS) as u64);
     if row == 0 {

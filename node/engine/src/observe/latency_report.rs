@@ -1,17 +1,17 @@
-//! Reports of the latency monitor for people.
+//! Human-readable reports for LATENCY GRAPH and LATENCY DOCTOR.
 
 use std::fmt::Write;
 
 use super::latency::{LatencyMonitor, LatencySample, LatencySeries};
 use crate::config::Config;
 
-/// Columns of a graph: the newest samples that fit a terminal.
+/// Maximum graph width. Only the newest samples that fit a terminal are drawn.
 const COLUMNS_MAX: usize = 80;
-/// From bottom to top, a quarter of a line each.
+/// The characters for the four heights within one line, lowest first.
 const HEIGHTS: [char; 4] = ['_', 'o', 'O', '#'];
 const LINES: u64 = 4;
 
-/// The newest samples of an event as columns, the oldest at the left, each with its age below it.
+/// Draws the newest samples of an event as columns, oldest first, each labelled with its age.
 pub fn graph(name: &str, series: &LatencySeries, now_s: i64) -> String {
     let skipped = series.samples().len().saturating_sub(COLUMNS_MAX);
     let samples: Vec<LatencySample> = series.samples().skip(skipped).collect();
@@ -42,7 +42,7 @@ pub fn graph(name: &str, series: &LatencySeries, now_s: i64) -> String {
     text
 }
 
-/// Seconds in the largest unit that they fill.
+/// Formats a number of seconds in the largest unit that fits.
 fn age(seconds: i64) -> String {
     match seconds.max(0) {
         seconds @ 0..60 => format!("{seconds}s"),
@@ -52,7 +52,7 @@ fn age(seconds: i64) -> String {
     }
 }
 
-/// What took long, and what to do about it.
+/// Builds the LATENCY DOCTOR report: the observed spikes and how to address them.
 pub fn advice(monitor: &LatencyMonitor, config: &Config) -> String {
     let threshold_ms = config.latency_monitor_threshold;
     if monitor.all().len() == 0 {

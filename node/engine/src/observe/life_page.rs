@@ -1,7 +1,8 @@
-//! Signs of life in memory that the host's bus reads: they cost no message, and outlive the process.
+//! The heartbeat page: shared memory that the host's bus reads. It needs no messages and outlives the
+//! process.
 //!
-//! So a node that is busy in one slow command is known to be alive, and of one that has died it is known in which
-//! command, and how far its stream had come.
+//! It shows that a node busy with one slow command is still alive. After a crash, it shows which command was
+//! running and how far the replication stream had advanced.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -14,32 +15,33 @@ use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
 
 use crate::command_table::Registry;
 
-/// What one node writes there; little-endian numbers, as the machine has them.
+/// The fields that a node writes to the page, in native (little-endian) byte order.
 #[repr(C, align(64))]
 #[derive(Debug, Default)]
 struct Signs {
-    /// Grows when a turn begins, and when it ends: odd while the node works.
+    /// Incremented at the start and end of each event-loop iteration, so it is odd while the node is working.
     turns: AtomicU64,
-    /// The number of the command that was begun last, plus one; 0 between turns.
+    /// The id of the most recently started command plus one, or 0 between iterations.
     command: AtomicU64,
-    /// Bytes of the replication stream so far.
+    /// The end offset of the replication stream.
     stream_end: AtomicU64,
-    /// What a copy of the data has to have of that to count.
+    /// The offset that a replica must have reached to be up to date.
     counted_end: AtomicU64,
 }
 
-/// Bytes of the signs; the names of all commands follow them, one a line.
+/// The size of the fields. The names of all commands follow them in the file, one per line.
 const SIGNS_BYTES: usize = size_of::<Signs>();
 
-/// Where a node writes its signs: memory that others can read once they are given the file.
+/// The memory that holds a node's heartbeat. Other processes can read it once they have the file descriptor.
 #[derive(Debug)]
 pub struct LifePage {
     signs: NonNull<Signs>,
-    /// `None`: nobody has asked for it, and the signs are a box.
+    /// `None` until the page is shared. Until then, `signs` points to a heap allocation.
     file: Option<OwnedFd>,
 }
 
-// SAFETY: the signs are atomic numbers, which any thread may write, and the page belongs to this value alone.
+// SAFETY: the page contains only atomics, which any thread may write, and this value owns the mapping or
+// allocation.
 unsafe impl Send for LifePage {}
 
 impl Default for LifePage {
@@ -49,11 +51,11 @@ impl Default for LifePage {
 }
 
 impl LifePage {
-    /// The file with the signs, which is in memory alone: no disk ever holds up who writes there. The names of these
-    /// commands follow the signs.
+    /// Moves the page into a memfd, so that writes never block on disk, and returns its descriptor. The names
+    /// of `commands` follow the heartbeat fields.
     ///
     /// # Errors
-    /// The system has no memory to share.
+    /// Shared memory can't be allocated.
     pub fn share(&mut self, commands: &Registry) -> io::Result<BorrowedFd<'_>> {
         if self.file.is_none() {
             let mut file = File::from(memfd_create("pycluster-life", MemfdFlags::CLOEXEC)?);
@@ -62,7 +64,8 @@ impl LifePage {
                 writeln!(file, "{}", spec.name)?;
             }
             let (access, flags) = (ProtFlags::READ | ProtFlags::WRITE, MapFlags::SHARED);
-            // SAFETY: a fresh mapping at an address of the system's choice touches nothing that exists.
+            // SAFETY: the kernel chooses the address of the new mapping, so it cannot overlap existing
+            // memory.
             let mapped = unsafe { mmap(std::ptr::null_mut(), SIGNS_BYTES, access, flags, &file, 0) }?;
             if let Some(signs) = NonNull::new(mapped.cast()) {
                 *self = Self { signs, file: Some(file.into()) };
@@ -72,17 +75,17 @@ impl LifePage {
     }
 
     fn signs(&self) -> &Signs {
-        // SAFETY: the memory is mapped (or leaked) for as long as this value lives, aligned to a page, long enough, and
-        // every content is valid for atomic numbers. Nobody makes the file shorter.
+        // SAFETY: `signs` points to a mapping or leaked box that lives as long as `self`, and is large enough
+        // and suitably aligned. Every bit pattern is valid for atomics, and the file is never truncated.
         unsafe { self.signs.as_ref() }
     }
 
-    /// A turn begins.
+    /// Marks the start of an event-loop iteration.
     pub fn begin_turn(&self) {
         self.signs().turns.store(self.signs().turns.load(Relaxed) | 1, Relaxed);
     }
 
-    /// A turn has ended.
+    /// Marks the end of an event-loop iteration and publishes the stream offset.
     pub fn end_turn(&self, stream_end: u64) {
         let signs = self.signs();
         signs.command.store(0, Relaxed);
@@ -90,12 +93,12 @@ impl LifePage {
         signs.turns.store((signs.turns.load(Relaxed) | 1).wrapping_add(1), Relaxed);
     }
 
-    /// Up to where a copy has to have the stream to count.
+    /// Publishes the offset that a replica must have reached to be up to date.
     pub fn note_counted_end(&self, counted_end: u64) {
         self.signs().counted_end.store(counted_end, Relaxed);
     }
 
-    /// The command with this number begins.
+    /// Publishes the id of the command that is starting.
     #[inline]
     pub fn begin_command(&self, id: usize) {
         self.signs().command.store(id as u64 + 1, Relaxed);
@@ -105,7 +108,8 @@ impl LifePage {
 impl Drop for LifePage {
     fn drop(&mut self) {
         let signs = self.signs.as_ptr();
-        // SAFETY: the memory came from `mmap` with this size, or from a box; nothing refers to it any more.
+        // SAFETY: `signs` came from `mmap` with this size if there is a file, and from `Box::leak` otherwise.
+        // No references to it outlive `self`.
         unsafe {
             if self.file.is_some() {
                 let _ = munmap(signs.cast(), SIGNS_BYTES);

@@ -1,4 +1,4 @@
-//! Watching the server at work: MONITOR, the slow log, latency, memory.
+//! Observability: statistics, command logs, latency tracking, digests and the heartbeat page.
 
 mod command_log;
 mod digest;

@@ -1,45 +1,45 @@
-//! What the system says about this process and its machine.
+//! Operating system information about this process and its machine.
 
 use std::fs;
 
 use rustix::system::{sysinfo, uname};
 
-/// System, release and machine, as `uname -srm` prints them.
+/// Returns the system name, release and architecture, like `uname -srm`.
 pub fn system_name() -> String {
     let name = uname();
     let words = [name.sysname(), name.release(), name.machine()];
     words.map(|word| word.to_string_lossy().into_owned()).join(" ")
 }
 
-/// The program that this process runs; empty if the system does not say.
+/// Returns the path of the executable, or an empty string if it is unavailable.
 pub fn executable() -> String {
     std::env::current_exe().map_or_else(|_| String::new(), |path| path.display().to_string())
 }
 
-/// Bytes of memory that the machine has.
+/// Returns the machine's total memory in bytes.
 pub fn system_memory_bytes() -> u64 {
     let info = sysinfo();
     info.totalram as u64 * u64::from(info.mem_unit)
 }
 
-/// Bytes of memory that are resident for this process, Python's included; 0 when the system does not say.
+/// Returns the RSS of this process in bytes, including Python's memory, or 0 if it is unavailable.
 pub fn resident_bytes() -> u64 {
     let pages = fs::read_to_string("/proc/self/statm").ok();
     let pages = pages.as_deref().and_then(|text| text.split(' ').nth(1)?.parse::<u64>().ok());
     pages.unwrap_or_default() * rustix::param::page_size() as u64
 }
 
-/// Whose processor time.
+/// The scope of a CPU time measurement.
 #[derive(Clone, Copy, Debug)]
 pub enum CpuOf {
     Process,
-    /// Children that have ended.
+    /// Child processes that have exited.
     Children,
-    /// The thread that asks, which is the one that serves.
+    /// The calling thread, which is the one that serves clients.
     Thread,
 }
 
-/// Processor time in seconds.
+/// CPU time in seconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CpuTimes {
     pub system_s: f64,
@@ -47,7 +47,7 @@ pub struct CpuTimes {
 }
 
 impl CpuTimes {
-    /// Time used so far.
+    /// Reads the CPU time used so far.
     pub fn read(of: CpuOf) -> Self {
         let who = match of {
             CpuOf::Process => libc::RUSAGE_SELF,
@@ -55,7 +55,7 @@ impl CpuTimes {
             CpuOf::Thread => libc::RUSAGE_THREAD,
         };
         let mut usage = std::mem::MaybeUninit::<libc::rusage>::zeroed();
-        // SAFETY: all zeros are a valid `rusage`, and the call writes to nothing else.
+        // SAFETY: an all-zero `rusage` is valid, and `getrusage` writes only to `usage`.
         let usage = unsafe {
             libc::getrusage(who, usage.as_mut_ptr());
             usage.assume_init()

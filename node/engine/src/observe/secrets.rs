@@ -1,36 +1,36 @@
-//! Arguments that must not be shown to anyone: passwords.
+//! Redacts passwords from command arguments before they are logged or monitored.
 
 use crate::command_table::CommandSpec;
 use crate::commands::{registry, with_subcommand};
 use crate::config::is_sensitive;
 use crate::resp::Args;
 
-/// What is shown in the place of a secret.
+/// The placeholder that replaces a secret.
 pub const REDACTED: &[u8] = b"(redacted)";
 
-/// The arguments of a command, its name first, as they may be shown to others.
+/// Iterates over a command's name and arguments, with secrets redacted.
 pub fn shown<'a>(spec: &CommandSpec, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> + use<'a> {
     let (name, begin) = innermost(spec.name, args);
     let mut secrets_left = 0_usize;
     let mut options_are_over = false;
     (0..args.len()).map(move |at| {
         let arg = args.get(at);
-        // The place in the innermost command.
+        // The argument's index within the innermost command.
         let Some(index) = at.checked_sub(begin) else { return arg };
         let is_secret = match name {
             "auth" => index > 0,
             "acl|setuser" | "acl|getuser" | "acl|deluser" => index > 1,
-            // The value of a setting that holds a password.
+            // The value of a sensitive setting.
             "config|set" => index > 2 && index % 2 == 1 && is_sensitive(args.get(at - 1)),
             "hello" | "migrate" if !options_are_over => {
                 if secrets_left == 0 && !is_expected(name, index, arg, args.get(at.saturating_sub(1))) {
-                    // Perhaps a mistyped AUTH, and then the password may be anywhere behind it.
+                    // This may be a mistyped AUTH, so redact everything that follows.
                     secrets_left = usize::MAX;
                 }
                 let is_secret = secrets_left > 0;
                 options_are_over =
                     name == "migrate" && index >= 6 && !is_secret && arg.eq_ignore_ascii_case(b"KEYS");
-                // A password that is such a word hides more than it has to, and never less.
+                // A password that equals a keyword can only cause extra redaction, never a leak.
                 secrets_left = secrets_behind(name, index, arg).max(secrets_left.saturating_sub(1));
                 is_secret
             }
@@ -40,7 +40,7 @@ pub fn shown<'a>(spec: &CommandSpec, args: Args<'a>) -> impl Iterator<Item = &'a
     })
 }
 
-/// Whether a command that can log in has such an argument in this place, behind the one `before` it.
+/// Returns whether `arg` is valid at `index` of HELLO or MIGRATE, given the argument `before` it.
 fn is_expected(name: &str, index: usize, arg: &[u8], before: &[u8]) -> bool {
     let is_among =
         |options: &[&str]| options.iter().any(|option| arg.eq_ignore_ascii_case(option.as_bytes()));
@@ -52,7 +52,7 @@ fn is_expected(name: &str, index: usize, arg: &[u8], before: &[u8]) -> bool {
     }
 }
 
-/// How many secrets follow this argument, if it is an option that has some.
+/// Returns the number of secret arguments that follow `arg`, which is 0 unless it is an AUTH option.
 fn secrets_behind(name: &str, index: usize, arg: &[u8]) -> usize {
     match name {
         "hello" if index >= 1 && arg.eq_ignore_ascii_case(b"AUTH") => 2,
@@ -62,8 +62,8 @@ fn secrets_behind(name: &str, index: usize, arg: &[u8]) -> usize {
     }
 }
 
-/// The command that is asked about, where commands ask about others, and the place of its name; otherwise the command
-/// itself.
+/// Unwraps commands that take another command as arguments, such as ACL DRYRUN. Returns the name of the
+/// innermost command and its index in `args`.
 fn innermost(name: &'static str, args: Args<'_>) -> (&'static str, usize) {
     let (mut name, mut begin) = (name, 0);
     loop {
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
     use crate::resp::Arg;
 
-    /// What stands for the secrets of a command, or for everything that may be one.
+    /// Commands and their redacted forms, where `*` replaces anything that may be a secret.
     const COMMANDS: &[(&str, &str)] = &[
         ("AUTH s", "AUTH *"),
         ("AUTH s s", "AUTH * *"),

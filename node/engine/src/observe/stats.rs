@@ -1,52 +1,52 @@
-//! What INFO counts.
+//! The counters reported by INFO.
 
 use std::collections::BTreeMap;
 
 use super::LatencyHistogram;
 use crate::clock::Now;
 
-/// Counters since the start or the last CONFIG RESETSTAT.
+/// Counters since startup or the last CONFIG RESETSTAT.
 #[derive(Debug, Default)]
 pub struct Stats {
     pub connections_received: u64,
     pub connections_rejected: u64,
     pub commands_processed: u64,
-    /// The same for each database, as many as there are without another setting.
+    /// Commands processed per database, for the 16 default databases.
     pub commands_by_database: [u64; 16],
     pub bytes_in: u64,
     pub bytes_out: u64,
-    /// Those of them that came from the primary, and that went to replicas.
+    /// The share of `bytes_in` received from the primary and, below, of `bytes_out` sent to replicas.
     pub replication_bytes_in: u64,
     pub replication_bytes_out: u64,
     pub errors: u64,
-    /// Commands of the primary that could not be run.
+    /// Replicated commands that could not be executed.
     pub commands_not_run: u64,
-    /// System calls that received and that sent something.
+    /// Number of read and, below, write system calls that transferred data.
     pub reads: u64,
     pub writes: u64,
-    /// Batches of ready sockets that were served.
+    /// Number of batches of ready sockets served.
     pub batches: u64,
     pub batch_times: BatchTimes,
-    /// Highest memory use seen, in bytes.
+    /// Peak memory usage in bytes.
     pub memory_peak_bytes: u64,
-    /// Microseconds in which shadow caches have followed the real one.
+    /// Microseconds spent updating the eviction advisor's shadow caches.
     pub advice_us: u64,
-    /// By the commands' numbers in the registry.
+    /// Per-command statistics, indexed by command id.
     pub commands: Vec<CommandStats>,
-    /// Error replies by code.
+    /// Error reply counts by error code.
     pub errors_by_code: BTreeMap<Vec<u8>, u64>,
     pub rates: Rates,
     pub expiry: ExpiryStats,
     pub eviction: EvictionStats,
     pub clients_paused_for_output: u64,
-    /// Closed because all clients together took too much memory.
+    /// Clients disconnected because the total client memory exceeded its limit.
     pub clients_evicted: u64,
     pub query_buffer_limit_disconnections: u64,
     pub output_buffer_limit_disconnections: u64,
     pub memcached: MemcachedStats,
 }
 
-/// What memcached counts and Redis does not: what became of requests.
+/// Request outcomes that memcached counts and Redis does not.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MemcachedStats {
     pub flushes: u64,
@@ -54,21 +54,21 @@ pub struct MemcachedStats {
     pub incrs: Outcomes,
     pub decrs: Outcomes,
     pub touches: Outcomes,
-    /// Those of them that got the value as well, which Redis counts as a read.
+    /// The touches that also returned the value (`gat`), which Redis counts as reads.
     pub got_touches: Outcomes,
     pub cas: Outcomes,
-    /// The value had another number.
+    /// CAS requests that failed because the token did not match.
     pub cas_changed: u64,
-    /// Requests that are counted as SET, as they may be replicated as one, and store no value of the client's.
+    /// Requests that store no client value, but are counted as SET because they may be replicated as one.
     pub sets_without_value: u64,
-    /// Questions of `me`.
+    /// Meta debug (`me`) requests.
     pub inspections: u64,
-    /// Values that were too long.
+    /// Values rejected as too large.
     pub too_large: u64,
 }
 
 impl MemcachedStats {
-    /// Count a request that gets a value and gives it another lifetime.
+    /// Counts a get-and-touch request.
     #[inline]
     pub fn count_got_touch(&mut self, is_hit: bool) {
         self.touches.count(is_hit);
@@ -76,7 +76,7 @@ impl MemcachedStats {
     }
 }
 
-/// How many requests found their key.
+/// Hit and miss counters.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Outcomes {
     pub hits: u64,
@@ -84,33 +84,33 @@ pub struct Outcomes {
 }
 
 impl Outcomes {
-    /// Count a request.
+    /// Counts a hit or a miss.
     #[inline]
     pub fn count(&mut self, is_hit: bool) {
         *if is_hit { &mut self.hits } else { &mut self.misses } += 1;
     }
 }
 
-/// How long batches took, in microseconds, and how much was in them.
+/// The duration, in microseconds, and size of batches.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BatchTimes {
     pub sum_us: u64,
     pub max_us: u64,
     pub commands_max: u64,
-    /// Commands that had been processed when the current batch began.
+    /// The number of processed commands at the start of the current batch.
     commands_before: u64,
-    /// Time that the timer's work took.
+    /// Time spent in periodic housekeeping.
     pub ticks_us: u64,
 }
 
 impl BatchTimes {
-    /// A batch begins, when so many commands have been processed.
+    /// Starts a batch. `commands` is the number of commands processed so far.
     #[inline]
     pub fn begin(&mut self, commands: u64) {
         self.commands_before = commands;
     }
 
-    /// It has taken so long.
+    /// Ends a batch that took `us` microseconds.
     #[inline]
     pub fn end(&mut self, commands: u64, us: u64) {
         self.sum_us += us;
@@ -119,30 +119,30 @@ impl BatchTimes {
     }
 }
 
-/// What was counted of one command.
+/// The statistics of one command.
 #[derive(Clone, Debug, Default)]
 pub struct CommandStats {
     pub calls: u64,
-    /// Time in the command, in the clock's ticks.
+    /// Total execution time in clock ticks.
     pub ticks: u64,
-    /// Calls refused before the command ran.
+    /// Calls rejected before execution.
     pub rejected: u64,
-    /// Calls that ran and gave an error.
+    /// Calls that were executed and returned an error.
     pub failed: u64,
-    /// How long the calls took, while `latency-tracking` is on.
+    /// The latency histogram, kept while `latency-tracking` is on.
     pub latency: Option<Box<LatencyHistogram>>,
 }
 
-/// What active expiry has cost and found.
+/// Statistics of active expiry.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ExpiryStats {
-    /// How often it stopped because its time was up.
+    /// Number of cycles that hit their time limit.
     pub time_ran_out: u64,
-    /// Time it has taken, in microseconds.
+    /// Total time spent, in microseconds.
     pub used_us: u64,
 }
 
-/// For how long more memory has been in use than may be.
+/// Tracks how long memory usage has been above the limit.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct EvictionStats {
     past_us: u64,
@@ -150,7 +150,7 @@ pub struct EvictionStats {
 }
 
 impl EvictionStats {
-    /// Note whether the limit is exceeded.
+    /// Records whether the limit is currently exceeded.
     #[inline]
     pub fn note(&mut self, exceeded: bool, now: Now) {
         match (self.since_us, exceeded) {
@@ -163,21 +163,21 @@ impl EvictionStats {
         }
     }
 
-    /// Milliseconds for which the limit has been exceeded without a break until now.
+    /// Returns how long the limit has been continuously exceeded, in milliseconds.
     pub fn exceeded_now_ms(&self, now: Now) -> u64 {
         self.since_us.map_or(0, |since_us| now.monotonic_us.saturating_sub(since_us) / 1_000)
     }
 
-    /// Milliseconds for which it has been exceeded altogether.
+    /// Returns the total time for which the limit has been exceeded, in milliseconds.
     pub fn exceeded_ms(&self, now: Now) -> u64 {
         self.past_us / 1_000 + self.exceeded_now_ms(now)
     }
 }
 
-/// Microseconds between two samples of rates.
+/// Minimum interval between two rate samples.
 const RATE_SAMPLE_US: u64 = 100_000;
 
-/// Size of the error table from which on only [`SERVER_ERROR_CODES`] get a new row.
+/// Once the error table has this many rows, only [`SERVER_ERROR_CODES`] get a new one.
 const ERROR_CODES_MAX: usize = 128;
 /// The codes of the server's own errors, which are always counted separately.
 const SERVER_ERROR_CODES: &str = "ASK BUSY BUSYGROUP BUSYKEY CLIENT_ERROR CLUSTERDOWN CROSSSLOT DENIED ERR EXECABORT \
@@ -185,11 +185,11 @@ const SERVER_ERROR_CODES: &str = "ASK BUSY BUSYGROUP BUSYKEY CLIENT_ERROR CLUSTE
     NOREPLICAS NOSCRIPT NOTBUSY OOM READONLY REDIRECT SERVER_ERROR TRYAGAIN UNBLOCKED UNKILLABLE WRONGPASS WRONGTYPE";
 const OTHER_ERRORS: &[u8] = b"ERRORSTATS_OVERFLOW";
 
-/// Counters whose rates INFO shows: commands, bytes in and out, those of replication in and out, batches, their
-/// microseconds.
+/// Number of counters whose rates INFO reports: commands, bytes in and out, replication bytes in and out,
+/// batches and batch time.
 const RATES: usize = 7;
 
-/// Rates over the last sixteen samples.
+/// Rates averaged over the last 16 samples.
 #[derive(Debug, Default)]
 pub struct Rates {
     samples: [[f64; RATES]; 16],
@@ -199,7 +199,7 @@ pub struct Rates {
 }
 
 impl Rates {
-    /// Take a sample of the counters, unless the last one was taken just before.
+    /// Samples the counters, unless the previous sample is too recent.
     pub fn sample(&mut self, counters: [u64; RATES], now_us: u64) {
         let elapsed_us = now_us.saturating_sub(self.last_us);
         if elapsed_us < RATE_SAMPLE_US {
@@ -212,7 +212,7 @@ impl Rates {
         (self.last, self.last_us) = (counters, now_us);
     }
 
-    /// How many more of each a second.
+    /// Returns the per-second rate of each counter.
     pub fn per_second(&self) -> [f64; RATES] {
         let mut sums = [0.0; RATES];
         for sample in &self.samples {
@@ -225,23 +225,23 @@ impl Rates {
 }
 
 impl Stats {
-    /// Counters for so many commands.
+    /// Creates zeroed counters for `commands_count` commands.
     pub fn new(commands_count: usize) -> Self {
         Self { commands: vec![CommandStats::default(); commands_count], ..Self::default() }
     }
 
-    /// Count anew (CONFIG RESETSTAT); the highest memory use stays.
+    /// Resets all counters except peak memory (CONFIG RESETSTAT).
     pub fn reset(&mut self) {
         *self = Self { memory_peak_bytes: self.memory_peak_bytes, ..Self::new(self.commands.len()) };
     }
 
-    /// The counters of a command.
+    /// Returns the statistics of a command.
     #[inline]
     pub fn command(&mut self, id: usize) -> &mut CommandStats {
         &mut self.commands[id]
     }
 
-    /// Count an error reply. Once the table is full, new codes that scripts invent share one row.
+    /// Counts an error reply. Once the table is full, new codes invented by scripts share one row.
     pub fn count_error(&mut self, code: &[u8]) {
         self.errors += 1;
         if let Some(count) = self.errors_by_code.get_mut(code) {

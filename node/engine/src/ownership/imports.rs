@@ -1,64 +1,64 @@
-//! Slots on their way here from other nodes, and keys of slots that are no longer this shard's, or never came to be.
+//! Slots being imported from other nodes, and leftover keys in slots that belong to another shard.
 //!
-//! Both are hidden: nobody finds them but who names them, and that is nobody, as clients are sent to the slots' owner.
-//! One rule says what is removed: keys of slots that belong to another shard and are not on their way here.
+//! Both kinds of keys are hidden: they can only be found by name, and clients that name them are redirected
+//! to the slot's owner. Keys are deleted if their slot belongs to another shard and is not being imported.
 
 use super::Topology;
 use crate::clients::{ClientKey, Clients};
 use crate::keyspace::Keyspace;
 use crate::slot::{SlotIndex, SlotSet};
 
-/// What is known of such slots.
+/// The state of slot imports and of the cleanup of foreign slots.
 #[derive(Debug, Default)]
 pub struct Imports {
     links: Vec<ImportLink>,
-    /// Slots whose keys are to be removed.
+    /// Slots whose keys must be deleted.
     pub removed: SlotSet,
 }
 
-/// A connection on which another node sends slots.
+/// A connection over which another node sends slots.
 #[derive(Debug)]
 struct ImportLink {
     client: ClientKey,
-    /// That of the import in the charter. They grow.
+    /// The id of the import in the cluster map. Later imports have higher ids.
     number: u64,
     slots: SlotSet,
 }
 
 impl Imports {
-    /// Whether this client sends this slot.
+    /// Returns whether `slot` is being imported from this client.
     #[inline]
     pub fn is_from(&self, client: ClientKey, slot: SlotIndex) -> bool {
         self.links.iter().any(|link| link.client == client && link.slots.contains(slot))
     }
 
-    /// Take a client for a node that sends the slots of an import.
+    /// Registers a client as the source of an import.
     pub fn add(&mut self, client: ClientKey, number: u64) {
         self.links.push(ImportLink { client, number, slots: SlotSet::default() });
     }
 
-    /// Forget a client that is gone.
+    /// Unregisters a disconnected client.
     pub fn forget(&mut self, client: ClientKey) {
         self.links.retain(|link| link.client != client);
     }
 
-    /// Whether other nodes send slots here.
+    /// Returns whether any import link is open.
     #[inline]
     pub fn are_any(&self) -> bool {
         !self.links.is_empty()
     }
 
-    /// Whether keys are to be removed.
+    /// Returns whether any slots have keys that must be deleted.
     #[inline]
     pub fn has_removed(&self) -> bool {
         !self.removed.is_empty()
     }
 
-    /// Have a client send these slots; true as soon as it may begin, when nothing is left of what was there before. Who has
-    /// sent some of them until now sends no more.
+    /// Makes `client` the source of `slots`, and disconnects earlier sources of any of them. Returns true
+    /// once leftover keys of these slots have been deleted and the client may start sending.
     ///
     /// # Errors
-    /// They are not on their way here, or a later import has begun.
+    /// The slots are not being imported, or a newer import has started.
     pub fn accept(
         &mut self,
         clients: &mut Clients,
@@ -89,20 +89,20 @@ impl Imports {
         }
         if is_ready && let Some(link) = self.links.iter_mut().find(|link| link.client == client) {
             link.slots = slots.clone();
-            // What comes now stays, however these slots were emptied.
+            // Cancel any pending deletion, so that the incoming keys are kept.
             slots.iter().for_each(|slot| self.removed.remove(slot));
         }
         Ok(is_ready)
     }
 
-    /// See to what the topology says of slots that are another shard's: hide their keys, have those removed that are not on
-    /// their way here, and close connections on which none are any more.
+    /// Applies the topology to foreign slots: hides their keys, schedules their deletion unless they are
+    /// being imported, and closes the links of imports that have ended.
     pub fn sort_out(&mut self, clients: &mut Clients, topology: &Topology, keyspace: &mut Keyspace) {
         let foreign = topology.foreign_slots();
         keyspace.hide_slots(foreign.as_ref());
         let database = keyspace.database(0);
         let is_removed = |slot: &SlotIndex| {
-            // What is left of an earlier import goes, though the slot is on its way again.
+            // Leftovers of an earlier import are deleted even if the slot is being imported again.
             let is_kept = topology.is_on_its_way(*slot) && !self.removed.contains(*slot);
             !is_kept && database.slot_len(*slot) > 0
         };
@@ -115,7 +115,8 @@ impl Imports {
         }
     }
 
-    /// All keys were removed, those included that have come: whoever sends slots has to begin again.
+    /// Closes all import links. Called when a flush has deleted the imported keys, so the sources must start
+    /// over.
     pub fn end(&mut self, clients: &mut Clients) {
         for link in std::mem::take(&mut self.links) {
             clients.kill(link.client);

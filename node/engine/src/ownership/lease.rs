@@ -1,7 +1,8 @@
-//! Until when this host's primaries may accept writes: the bus writes it into memory that all nodes of the host share.
+//! The host's write lease: the time until which its primaries may accept writes. The bus publishes it in
+//! memory shared by all nodes of the host.
 //!
-//! `files/lease_page.py` has the other end. So a primary that is cut off from the other hosts stops in time, and nodes
-//! that have nothing to do are not woken up four times a second.
+//! The writer is `files/lease_page.py`. The lease stops a partitioned primary in time, and shared memory
+//! avoids waking idle nodes four times a second to renew it.
 
 use std::io;
 use std::os::fd::AsFd;
@@ -15,18 +16,18 @@ use crate::command_table::CommandError;
 
 const PAGE_BYTES: usize = 4_096;
 const TEXT_BYTES: usize = 1_024;
-/// The lease has no end: no other host can decide anything.
+/// The lease never expires, because no other host can take a decision.
 const ENDLESS: u64 = u64::MAX;
 
-/// What the bus writes.
+/// The layout of the page that the bus writes.
 #[repr(C)]
 struct Page {
-    /// Milliseconds on CLOCK_BOOTTIME, or [`ENDLESS`].
+    /// The expiry time in milliseconds on CLOCK_BOOTTIME, or [`ENDLESS`].
     until_ms: AtomicU64,
-    /// Which of the texts is whole.
+    /// Selects the entry of `texts` that is completely written.
     text: AtomicU64,
     _gap: [u8; TEXT_BYTES - 16],
-    /// What clients are told when the lease is over; ends with a zero.
+    /// The NUL-terminated error text that clients get while the lease is expired, double-buffered.
     texts: [[AtomicU8; TEXT_BYTES]; 2],
 }
 
@@ -35,24 +36,24 @@ const _: () = assert!(size_of::<Page>() <= PAGE_BYTES);
 /// The lease of this node's host.
 #[derive(Debug, Default)]
 pub struct Lease {
-    /// `None`: the cluster is on this host alone.
+    /// `None` if the cluster runs on this host only.
     page: Option<NonNull<Page>>,
     is_over: bool,
 }
 
-// SAFETY: the page has atomic numbers alone, which any thread may read, and the mapping belongs to this value.
+// SAFETY: only the page's atomics are accessed, which any thread may read, and this value owns the mapping.
 unsafe impl Send for Lease {}
 
 impl Lease {
-    /// Look at this file from now on, which has a page that the bus writes.
+    /// Maps the lease page in `file`, replacing any previous one.
     ///
     /// # Errors
-    /// It can't be mapped.
+    /// The file is too short or can't be mapped.
     pub fn follow(&mut self, file: impl AsFd) -> io::Result<()> {
         if rustix::fs::fstat(&file)?.st_size < PAGE_BYTES as i64 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        // SAFETY: a fresh mapping at an address of the system's choice touches nothing that exists.
+        // SAFETY: the kernel chooses the address of the new mapping, so it cannot overlap existing memory.
         let mapped =
             unsafe { mmap(std::ptr::null_mut(), PAGE_BYTES, ProtFlags::READ, MapFlags::SHARED, &file, 0) }?;
         self.forget();
@@ -61,16 +62,17 @@ impl Lease {
         Ok(())
     }
 
-    /// There is no lease that could end.
+    /// Unmaps the page, so that writes no longer depend on a lease.
     pub fn forget(&mut self) {
         self.is_over = false;
         if let Some(page) = self.page.take() {
-            // SAFETY: the memory came from `mmap` with this size, and nothing refers to it any more.
+            // SAFETY: `page` came from `mmap` with this size, and `&mut self` guarantees that no references
+            // to it remain.
             let _ = unsafe { munmap(page.as_ptr().cast(), PAGE_BYTES) };
         }
     }
 
-    /// Look again, for the requests that come next.
+    /// Re-reads the lease before the next requests are served.
     #[inline]
     pub fn look(&mut self) {
         if self.page.is_some() {
@@ -78,19 +80,21 @@ impl Lease {
         }
     }
 
-    /// Whether this host's primaries may accept no writes, as of the last [`Lease::look`].
+    /// Returns whether the lease had expired at the last [`Lease::look`]. If so, this host's primaries must
+    /// reject writes.
     #[inline]
     pub fn is_over(&self) -> bool {
         self.is_over
     }
 
-    /// Whether it was valid at the last look, and is not any more: what was written since does not count.
+    /// Returns whether the lease has expired since the last [`Lease::look`]. If so, writes made since then
+    /// must not be acknowledged.
     #[inline]
     pub fn ended_since(&self) -> bool {
         self.page.is_some() && !self.is_over && self.has_ended()
     }
 
-    /// What a client is answered while it is over.
+    /// Returns the error that clients get while the lease is expired.
     #[cold]
     pub fn error(&self) -> CommandError {
         let mut text = b"CLUSTERDOWN ".to_vec();
@@ -109,8 +113,8 @@ impl Lease {
 
     #[inline]
     fn page(&self) -> Option<&Page> {
-        // SAFETY: the memory is mapped for as long as this value has it, aligned to a page, long enough, and every content
-        // is valid for atomic numbers. The bus never makes the file shorter.
+        // SAFETY: the mapping lives as long as it is in `self.page`, and is page-aligned and large enough.
+        // Every bit pattern is valid for `Page`, and the bus never truncates the file.
         self.page.map(|page| unsafe { page.as_ref() })
     }
 }

@@ -1,4 +1,4 @@
-//! Which slots are this node's, and what becomes of commands for those of others.
+//! Slot ownership: which slots this node serves, and MOVED and ASK redirects for the others.
 
 mod imports;
 mod lease;

@@ -1,5 +1,5 @@
-//! Requests for a slot whose keys are moved one by one. Its owner serves the keys that are still there, and sends clients
-//! that want others to the node that the keys go to, which serves those that say ASKING.
+//! Routing for an open slot, whose keys are migrated one by one. The source serves the keys it still has and
+//! replies ASK for the rest. The target serves clients that send ASKING.
 
 use super::Topology;
 use super::topology::OpenSlot;
@@ -10,37 +10,37 @@ use crate::keyspace::Keyspace;
 use crate::resp::{Args, parse_i64};
 use crate::slot::SlotIndex;
 
-/// What is run together.
+/// A single command or a queued transaction.
 #[derive(Clone, Copy)]
 pub(super) enum Commands<'a> {
     One(&'a CommandSpec, Args<'a>),
     Queued(&'a Transaction),
 }
 
-/// Commands with keys in an open slot.
+/// A request with keys in an open slot.
 pub(super) struct OpenSlotRequest<'a> {
     pub commands: Commands<'a>,
-    /// Those of all commands.
+    /// The union of the flags of all commands.
     pub flags: Flags,
-    /// Whether a replica may serve it.
+    /// Whether a replica may serve the request.
     pub reads_here: bool,
 }
 
-/// Which of the keys are here.
+/// Which of the request's keys exist on this node.
 #[derive(Default)]
 struct Found<'a> {
     first: Option<&'a [u8]>,
-    /// There are different keys.
+    /// The request has more than one distinct key.
     are_several: bool,
     some_here: bool,
     some_missing: bool,
 }
 
 impl OpenSlotRequest<'_> {
-    /// Whether this node serves the request; if not, the slot's owner does.
+    /// Returns whether this node serves the request. If not, the caller redirects it to the slot's owner.
     ///
     /// # Errors
-    /// The redirect to where the keys are, or that they are not all in one place.
+    /// ASK if the keys have been migrated, or TRYAGAIN if they are split between the two nodes.
     pub fn is_served(
         &self,
         topology: &Topology,
@@ -55,7 +55,7 @@ impl OpenSlotRequest<'_> {
             return Ok(is_own);
         }
         let found = self.look(keyspace, session, now.unix_ms(), open.slot())?;
-        // MIGRATE moves keys that are here, on whichever side.
+        // MIGRATE always runs locally, on the source and on the target.
         if is_primary && matches!(self.commands, Commands::One(spec, _) if spec.name == "migrate") {
             return Ok(true);
         }
@@ -73,10 +73,11 @@ impl OpenSlotRequest<'_> {
         Ok(asks)
     }
 
-    /// See which keys are here. Those of a command that is only queued are looked for when it is run.
+    /// Checks which keys exist on this node. The keys of a command that is only being queued are checked at
+    /// EXEC.
     ///
     /// # Errors
-    /// A key goes to another database, and may be there already, on either node.
+    /// TRYAGAIN if the command moves a key to another database, where it may already exist on either node.
     fn look(
         &self,
         keyspace: &Keyspace,
@@ -87,14 +88,14 @@ impl OpenSlotRequest<'_> {
         let is_queued = matches!(self.commands, Commands::One(..))
             && session.flags.contains(SessionFlags::MULTI)
             && !session.flags.contains(SessionFlags::IN_EXEC);
-        // Channels are not moved.
+        // Channels are not migrated.
         let counts = !is_queued && !self.flags.contains(Flags::PUBSUB);
         let mut found = Found::default();
         let mut look = |spec: &CommandSpec, args| {
             if changes_database(spec, args, session.db) {
                 return Err(CommandError::TRY_AGAIN);
             }
-            // One whose keys can't be found answers with an error.
+            // If the keys can't be extracted, the command's handler reports the error.
             let _ = for_each_key(spec, args, |flags, index| {
                 if counts && !flags.contains(KeyFlags::NOT_KEY) {
                     let key = keyspace.hasher().hash_key_in_slot(args.get(index), slot);
@@ -118,7 +119,7 @@ impl OpenSlotRequest<'_> {
     }
 }
 
-/// Whether the command brings a key from one database to another.
+/// Returns whether the command moves or copies a key to another database.
 fn changes_database(spec: &CommandSpec, args: Args<'_>, db: usize) -> bool {
     match spec.name {
         "move" => true,
@@ -140,7 +141,7 @@ mod tests {
     const MOVED: &str = "-MOVED 15495 there:2\r\n";
     const ASK: &str = "-ASK 15495 there:2\r\n";
 
-    /// A node with the key `{a}here` in slot 15495, which is open.
+    /// Returns a node that has the key `{a}here` in the open slot 15495.
     fn node(is_import: bool) -> Node {
         let mut node = Node::member();
         let topology = |owner: u16| {

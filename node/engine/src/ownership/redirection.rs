@@ -1,4 +1,5 @@
-//! Whether this node serves the keys of a command.
+//! Checks whether this node serves a command's keys, and otherwise returns MOVED, ASK, CROSSSLOT or
+//! CLUSTERDOWN.
 
 use super::Topology;
 use super::open_slots::{Commands, OpenSlotRequest};
@@ -10,7 +11,7 @@ use crate::keyspace::Keyspace;
 use crate::resp::Args;
 use crate::slot::{SlotIndex, key_slot};
 
-/// The slot that all keys of the command share, if this node serves it.
+/// Returns the slot shared by all keys of the command, or an error if this node does not serve it.
 #[inline]
 pub fn cluster_slot(
     topology: &Topology,
@@ -29,7 +30,7 @@ pub fn cluster_slot(
             crossed |= *slot.get_or_insert(this) != this;
         }
     });
-    // A command whose keys can't be found is left to its handler, which knows the better error.
+    // If the keys can't be extracted, let the handler report a more precise error.
     if found == Err(InvalidKeys) {
         return Ok(None);
     }
@@ -43,7 +44,7 @@ pub fn cluster_slot(
     Ok(Some(slot))
 }
 
-/// See that the keys of all commands of a transaction lie in one slot, and that this node serves it.
+/// Checks that all keys of a transaction are in one slot, and that this node serves it.
 pub fn check_slots(
     topology: &Topology,
     now: Now,
@@ -61,7 +62,7 @@ pub fn check_slots(
     check_slot(topology, now, keyspace, session, transaction.flags(), Commands::Queued(transaction), slot)
 }
 
-/// See that this node serves a slot to the client.
+/// Checks that this node serves `slot` to this client.
 #[inline]
 fn check_slot(
     topology: &Topology,
@@ -72,7 +73,7 @@ fn check_slot(
     commands: Commands<'_>,
     slot: SlotIndex,
 ) -> Result<(), CommandError> {
-    // Shard channels are a replica's as well.
+    // Replicas also serve shard channels.
     let reads = session.flags.contains(SessionFlags::READONLY) || flags.contains(Flags::PUBSUB);
     let reads_here = reads && !flags.contains(Flags::WRITE);
     if topology.serves(slot, reads_here) {
@@ -81,7 +82,8 @@ fn check_slot(
     check_further(topology, now, keyspace, session, slot, OpenSlotRequest { commands, flags, reads_here })
 }
 
-/// See whether the slot is open, and these commands are served here all the same.
+/// The slow path: accepts the request if the slot is open and its keys are served here, and redirects
+/// otherwise.
 #[cold]
 fn check_further(
     topology: &Topology,

@@ -1,25 +1,25 @@
-//! Which node serves which slot, as last set by Python.
+//! The slot-to-node table last set by Python, and the MOVED, ASK and CLUSTERDOWN errors derived from it.
 
 use crate::command_table::CommandError;
 use crate::slot::{SLOT_COUNT, SlotIndex, SlotSet};
 
-/// Nobody serves the slot.
+/// The owner value of an unassigned slot.
 const NOBODY: u16 = u16::MAX;
-/// The slot is open: [`OpenSlot`] has its owner. So that a stable one is served here is found by one comparison.
+/// The owner value of an open slot, whose real owner is in its [`OpenSlot`]. This keeps the check for a
+/// stable slot to one comparison.
 const OPEN: u16 = NOBODY - 1;
 
-/// A slot whose keys are moved one by one, to this node's shard or from it.
+/// A slot whose keys are being migrated one by one, to or from this node's shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenSlot {
     slot: SlotIndex,
     owner: u16,
-    /// Where the keys go, or come from.
+    /// The endpoint of the migration's target or source.
     other: u16,
     pub is_import: bool,
 }
 
 impl OpenSlot {
-    /// Which one it is.
     pub fn slot(&self) -> SlotIndex {
         self.slot
     }
@@ -28,21 +28,22 @@ impl OpenSlot {
 /// The slots of the cluster, from the point of view of one node.
 #[derive(Debug, Default)]
 pub struct Topology {
-    /// Index into `endpoints` for every slot; empty before the first topology came.
+    /// An index into `endpoints` for every slot. Empty until the first topology is set.
     owners: Vec<u16>,
-    /// In the order of their slots.
+    /// Sorted by slot.
     open_slots: Vec<OpenSlot>,
-    /// Hosts and ports; an empty host is the one that a client came by, none is one that it has to know itself.
+    /// Hosts and ports. An empty host means the address that the client connected to. `None` means an unknown
+    /// endpoint, which the client must resolve itself.
     endpoints: Vec<(Option<String>, u16)>,
     mine: Option<u16>,
     replica: bool,
     down_reason: Option<String>,
-    /// Slots of others that are on their way here; `None`: it is not known what this shard has, and nothing is hidden or
-    /// removed.
+    /// Slots being imported from other shards. `None` while this shard's slots are unknown, in which case no
+    /// keys are hidden or deleted.
     importing: Option<SlotSet>,
 }
 
-/// Where a command has to go instead.
+/// The reply to a command whose slot this node does not serve.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Redirect {
     Moved {
@@ -50,7 +51,7 @@ pub enum Redirect {
         host: Option<String>,
         port: u16,
     },
-    /// For this request alone.
+    /// A redirect that applies to this request only.
     Ask {
         slot: SlotIndex,
         host: Option<String>,
@@ -61,8 +62,8 @@ pub enum Redirect {
 }
 
 impl Redirect {
-    /// The redirect for a client that reached this node at `local_host`: an endpoint without a host is there too,
-    /// because it listens on all addresses of the same machine.
+    /// Replaces an empty host by `local_host`, the address that the client connected to. Such an endpoint
+    /// listens on all addresses of the same machine.
     pub fn seen_from(self, local_host: &str) -> Self {
         match self {
             Self::Moved { slot, host: Some(host), port } if host.is_empty() => {
@@ -92,10 +93,10 @@ impl From<Redirect> for CommandError {
 }
 
 impl Topology {
-    /// A topology as Python gives it.
+    /// Builds a topology from the arguments passed by Python.
     ///
     /// # Errors
-    /// A text that says which argument does not have its shape.
+    /// A message that names the invalid argument.
     pub fn new(
         slot_owners: &[u8],
         endpoints: Vec<(impl Into<Option<String>>, u16)>,
@@ -126,28 +127,29 @@ impl Topology {
         Ok(Self { owners, open_slots: Vec::new(), endpoints, mine, replica, down_reason, importing: None })
     }
 
-    /// The same with the slots that are on their way here.
+    /// Sets the slots that are being imported.
     pub fn with_imports(self, importing: SlotSet) -> Self {
         Self { importing: Some(importing), ..self }
     }
 
-    /// Whether any slots are on their way here.
+    /// Returns whether any slots are being imported.
     pub fn has_imports(&self) -> bool {
         self.importing.as_ref().is_some_and(|importing| !importing.is_empty())
     }
 
-    /// Whether a slot is on its way here.
+    /// Returns whether `slot` is being imported.
     pub fn is_on_its_way(&self, slot: SlotIndex) -> bool {
         self.importing.as_ref().is_some_and(|importing| importing.contains(slot))
     }
 
-    /// Whether all of these slots are on their way here, and there are any.
+    /// Returns whether an import is in progress and includes all of `slots`.
     pub fn is_importing(&self, slots: &SlotSet) -> bool {
         self.has_imports() && self.importing.as_ref().is_some_and(|importing| slots.is_subset_of(importing))
     }
 
-    /// The slots of other shards, if it is known what this one has. Slots that nobody owns are not among them: whoever held
-    /// them holds their keys. Neither are those that are open: their keys are moved one by one.
+    /// Returns the slots owned by other shards, or `None` while this shard's slots are unknown. Excludes
+    /// unassigned slots, whose keys stay with the previous owner, and open slots, whose keys are migrated one
+    /// by one.
     pub fn foreign_slots(&self) -> Option<SlotSet> {
         self.importing.as_ref()?;
         let slots = SlotIndex::all().zip(&self.owners);
@@ -156,16 +158,15 @@ impl Topology {
         Some(foreign.map(|(slot, _)| slot).collect())
     }
 
-    /// Whether this node leads its shard, and serves.
+    /// Returns whether this node is the primary of its shard and is not down.
     pub fn leads(&self) -> bool {
         !self.replica && self.down_reason.is_none()
     }
 
-    /// The same with slots whose keys are moved one by one: each with the endpoint that they go to or come from, and
-    /// whether they come here.
+    /// Sets the open slots, each given as `(slot, endpoint of the other node, is_import)`.
     ///
     /// # Errors
-    /// There is no such slot or endpoint, or a slot is open twice.
+    /// A slot or endpoint does not exist, or a slot is listed twice.
     pub fn with_open_slots(mut self, open_slots: &[(u16, usize, bool)]) -> Result<Self, String> {
         for (number, other, is_import) in open_slots.iter().copied() {
             let slot = SlotIndex::new(number).ok_or_else(|| format!("no such slot: {number}"))?;
@@ -182,50 +183,50 @@ impl Topology {
         Ok(self)
     }
 
-    /// True when this node is a replica of the node that owns its slots.
+    /// Returns whether this node is a replica.
     pub fn is_replica(&self) -> bool {
         self.replica
     }
 
-    /// Host and port of the primary whose replica this node is.
+    /// Returns the host and port of this node's primary, if this node is a replica.
     pub fn primary_of_replica(&self) -> Option<(&str, u16)> {
         let mine = self.mine.filter(|_| self.replica)?;
         let (host, port) = self.endpoints.get(usize::from(mine))?;
         Some((host.as_deref().unwrap_or_default(), *port))
     }
 
-    /// True when this node is the primary of a slot.
+    /// Returns whether this node is the primary of the shard that owns `slot`.
     pub fn owns(&self, slot: SlotIndex) -> bool {
         !self.replica && self.is_of_shard(slot)
     }
 
-    /// True when this node, or the primary whose replica it is, owns a slot.
+    /// Returns whether this node's shard owns `slot`.
     pub fn is_of_shard(&self, slot: SlotIndex) -> bool {
         Some(self.owner(slot)) == self.mine
     }
 
-    /// Whether this node serves a slot to a client, whichever the keys: `reads_here` when it may read from a replica, and
-    /// only reads. A slot that is open is not served in this way.
+    /// Returns whether this node serves `slot` regardless of the keys, which is never true for an open slot.
+    /// `reads_here` means that the request is a read that a replica may serve.
     #[inline]
     pub fn serves(&self, slot: SlotIndex, reads_here: bool) -> bool {
         let owner = self.owners.get(slot.index()).copied().unwrap_or(NOBODY);
         Some(owner) == self.mine && self.down_reason.is_none() && (!self.replica || reads_here)
     }
 
-    /// Whether a client that waits for a key of a slot may go on waiting here. What it waits for can still come to a slot
-    /// that is open.
+    /// Returns whether a client blocked on a key in `slot` may stay blocked here. An open slot can still
+    /// receive the data that it waits for.
     pub fn lets_wait(&self, slot: SlotIndex) -> bool {
         let is_open = self.open_slot(slot).is_some() && !self.replica && self.down_reason.is_none();
         is_open || self.serves(slot, false)
     }
 
-    /// What is known of a slot that is open.
+    /// Returns the migration state of `slot`, if it is open.
     pub fn open_slot(&self, slot: SlotIndex) -> Option<&OpenSlot> {
         let index = self.open_slots.binary_search_by_key(&slot, |open| open.slot).ok()?;
         self.open_slots.get(index)
     }
 
-    /// Where requests for a slot belong, or why they have no place.
+    /// Returns the MOVED or CLUSTERDOWN reply for `slot`.
     #[cold]
     pub fn redirect(&self, slot: SlotIndex) -> Redirect {
         if self.owners.is_empty() {
@@ -240,7 +241,7 @@ impl Topology {
         }
     }
 
-    /// Where a request finds the keys of an open slot that are not here.
+    /// Returns the ASK redirect for keys of an open slot that are not on this node.
     pub fn ask(&self, open: &OpenSlot) -> Redirect {
         match self.endpoints.get(usize::from(open.other)) {
             Some((host, port)) => Redirect::Ask { slot: open.slot, host: host.clone(), port: *port },

@@ -1,4 +1,4 @@
-//! Append-only files, looked at from Python.
+//! Python bindings for inspecting AOF and RDB files.
 
 use std::path::PathBuf;
 
@@ -11,14 +11,14 @@ use crate::aof;
 use crate::config::Config;
 use crate::rdb::write::ReplicationInfo;
 
-/// Version, history, offset, and the shard.
+/// A replication position: data version, replication id, offset and shard id.
 pub(super) type PlaceOut = (u64, String, i64, String);
 
 pub(super) fn place_out(place: ReplicationInfo) -> PlaceOut {
     (place.version, place.id, place.offset, place.shard)
 }
 
-/// What `Engine.stored_aof` gives.
+/// Builds the result of `Engine.stored_aof`.
 pub(super) fn stored<'py>(py: Python<'py>, config: &Config) -> PyResult<Option<Bound<'py, PyDict>>> {
     let stored = py.detach(|| aof::Stored::find(config)).map_err(os_error)?;
     let describe = |stored: aof::Stored| {
@@ -30,13 +30,13 @@ pub(super) fn stored<'py>(py: Python<'py>, config: &Config) -> PyResult<Option<B
     stored.map(describe).transpose()
 }
 
-/// Where the data stands that an RDB file has, if it says so.
+/// Returns the replication position stored in an RDB file, if it has one.
 #[pyfunction]
 pub(super) fn rdb_place(py: Python<'_>, path: PathBuf) -> PyResult<Option<PlaceOut>> {
     Ok(py.detach(|| aof::place_of_image(&path)).map_err(os_error)?.map(place_out))
 }
 
-/// Look at the files of an append-only file without running what they say.
+/// Checks an AOF file or manifest without executing its commands.
 #[pyfunction]
 pub(super) fn check_aof(py: Python<'_>, path: PathBuf, fix: bool) -> PyResult<Vec<Bound<'_, PyDict>>> {
     let is_manifest = path.extension().is_some_and(|extension| extension == "manifest");

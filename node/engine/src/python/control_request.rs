@@ -1,11 +1,11 @@
-//! Commands that Python answers.
+//! Python bindings for control requests.
 
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
 use crate::resp::Protocol;
 
-/// A command that Python answers.
+/// A command that the engine passes to Python to answer.
 #[pyclass(frozen, module = "pycluster.node._engine")]
 pub(super) struct ControlRequest(pub(super) crate::clients::ControlRequest);
 

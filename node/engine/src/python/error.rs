@@ -1,4 +1,4 @@
-//! Errors of the engine as Python's exceptions.
+//! Converts engine errors to Python exceptions.
 
 use pyo3::create_exception;
 use pyo3::exceptions::{PyException, PyOSError};
@@ -27,7 +27,8 @@ pub(super) fn to_py_err(error: CoreError) -> PyErr {
     }
 }
 
-/// The `OSError` with its `errno`, of which Python makes the fitting subclass; PyO3's own conversion drops the number.
+/// Converts to an `OSError` with its `errno`, from which Python picks the subclass. PyO3's own conversion
+/// drops the `errno`.
 pub(super) fn os_error(error: std::io::Error) -> PyErr {
     match error.raw_os_error() {
         Some(number) => {

@@ -1,4 +1,4 @@
-//! Slots that move, as Python sees them.
+//! Python bindings for slot migration.
 
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
@@ -7,7 +7,7 @@ use super::error::EngineError;
 use crate::export::ExportState;
 use crate::slot::{SLOT_BITMAP_BYTES, SlotSet};
 
-/// The slots of a bitmap.
+/// Parses a slot bitmap.
 pub(super) fn slots(bitmap: &[u8]) -> PyResult<SlotSet> {
     SlotSet::from_bitmap(bitmap).ok_or_else(|| {
         let length = bitmap.len();
@@ -15,7 +15,7 @@ pub(super) fn slots(bitmap: &[u8]) -> PyResult<SlotSet> {
     })
 }
 
-/// What `Engine.export_state` gives.
+/// Builds the result of `Engine.export_state`.
 pub(super) fn state(py: Python<'_>, state: ExportState) -> PyResult<Bound<'_, PyDict>> {
     let fields = PyDict::new(py);
     fields.set_item("keys_total", state.keys_total)?;

@@ -1,4 +1,4 @@
-//! Subscriptions, as Python hands them on between nodes.
+//! Converts subscription changes for Python, which forwards them between nodes.
 
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
@@ -8,9 +8,10 @@ use crate::clients::Topic;
 use crate::pubsub::{Portion, TopicChanges};
 
 type Names<'py> = Vec<Bound<'py, PyBytes>>;
-/// Topic, names that have subscribers now, and such that have none any more.
+/// The topic, the added names and the removed names.
 type ChangesOut<'py> = (&'static str, Names<'py>, Names<'py>);
-/// Whether it begins, the changes, whether it completes, and its number.
+/// A batch of changes: whether it starts a resync, the changes, whether it finishes the resync, and its
+/// sequence number.
 pub(super) type PortionOut<'py> = (bool, Vec<ChangesOut<'py>>, bool, u64);
 
 pub(super) fn portion_out(py: Python<'_>, portion: Portion) -> PortionOut<'_> {

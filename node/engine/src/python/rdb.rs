@@ -1,4 +1,4 @@
-//! The Python face of what `pycluster import` and `pycluster check` need of RDB.
+//! Python bindings for the RDB functions used by `pycluster import` and `pycluster check`.
 
 use std::path::PathBuf;
 
@@ -12,10 +12,10 @@ use crate::rdb::read::{self, LoadOptions};
 use crate::rdb::split::Splitter;
 use crate::scripts::Library;
 
-/// Database, key, Unix time of its expiry in milliseconds, and payload.
+/// The database, key, expiry as Unix time in milliseconds, and payload.
 type RecordOut<'py> = (u64, Bound<'py, PyBytes>, Option<i64>, Bound<'py, PyBytes>);
 
-/// Cuts an image into its keys.
+/// Splits an RDB snapshot into one record per key.
 #[pyclass(module = "pycluster.node._engine")]
 #[derive(Default)]
 pub(super) struct RdbSplitter {
@@ -72,7 +72,7 @@ impl RdbSplitter {
     }
 }
 
-/// Look at an RDB file without loading it.
+/// Checks an RDB file without loading it.
 #[pyfunction]
 pub(super) fn check_rdb(py: Python<'_>, path: PathBuf) -> PyResult<Bound<'_, PyDict>> {
     let now_ms = Now::read().unix_ms();

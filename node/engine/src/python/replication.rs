@@ -1,4 +1,4 @@
-//! Replication as Python sees it.
+//! Converts replication state and events for Python.
 
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
@@ -9,7 +9,7 @@ use crate::clients::WritePause;
 use crate::replication::ReplicationEvent;
 use crate::server::Core;
 
-/// What `Engine.replication` gives.
+/// Builds the result of `Engine.replication`.
 pub(super) fn describe<'py>(py: Python<'py>, core: &Core) -> PyResult<Bound<'py, PyDict>> {
     let server = &core.server;
     let replication = &server.replication;
@@ -47,7 +47,7 @@ pub(super) fn describe<'py>(py: Python<'py>, core: &Core) -> PyResult<Bound<'py,
     Ok(fields)
 }
 
-/// An event's name and what belongs to it.
+/// Converts an event to its name followed by its arguments.
 pub(super) fn event(event: ReplicationEvent) -> Vec<String> {
     match event {
         ReplicationEvent::LinkDown(reason) => vec!["link-down".to_owned(), reason],
@@ -59,12 +59,12 @@ pub(super) fn event(event: ReplicationEvent) -> Vec<String> {
     }
 }
 
-/// The run ids of nodes, as the engine compares them.
+/// Converts run ids to the bytes that the engine compares.
 pub(super) fn run_ids(texts: Vec<String>) -> Vec<Vec<u8>> {
     texts.into_iter().map(String::into_bytes).collect()
 }
 
-/// The reasons that Python has for a pause of writes.
+/// Parses the reason for a write pause.
 pub(super) fn write_pause(reason: &str) -> PyResult<WritePause> {
     match reason {
         "handover" => Ok(WritePause::HANDOVER),

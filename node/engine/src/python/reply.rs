@@ -1,4 +1,4 @@
-//! Replies that Python makes.
+//! Converts Python values to RESP replies.
 
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
@@ -8,7 +8,7 @@ use pyo3::types::{
 
 use crate::clients::ReplyValue;
 
-/// Deepest nesting of a reply made by Python: deeper ones would be a mistake, and recursion has to end.
+/// Maximum nesting depth of a reply from Python. It bounds the recursion, and deeper nesting indicates a bug.
 const REPLY_DEPTH_MAX: usize = 32;
 
 /// A RESP value that has no natural Python type.
@@ -38,7 +38,7 @@ impl Reply {
     }
 }
 
-/// Convert what `Engine.reply` takes.
+/// Converts the value passed to `Engine.reply`.
 pub(super) fn to_reply(value: &Bound<'_, PyAny>) -> PyResult<ReplyValue> {
     nested(value, 0)
 }

@@ -1,4 +1,4 @@
-//! Settings, as Python gives and gets them.
+//! Python bindings for settings.
 
 use pyo3::exceptions::{PyLookupError, PyValueError};
 use pyo3::prelude::*;
@@ -8,10 +8,10 @@ use crate::acl::{Basis, Users};
 use crate::commands::registry;
 use crate::config::{self, Config};
 
-/// Bytes that are no text are in Python's strings as the command line has them there.
+/// The codec for setting values. Invalid UTF-8 is surrogate-escaped, as in Python's `sys.argv`.
 const BYTES_AS_TEXT: (&str, &str) = ("utf-8", "surrogateescape");
 
-/// Names and values of a `Mapping[str, str]`.
+/// Converts a `Mapping[str, str]` to pairs of name and value.
 pub(super) fn read_settings(settings: &Bound<'_, PyAny>) -> PyResult<Vec<(Vec<u8>, Vec<u8>)>> {
     let to_bytes =
         |text: Bound<'_, PyString>| text.call_method1("encode", BYTES_AS_TEXT)?.extract::<Vec<u8>>();
@@ -23,12 +23,12 @@ pub(super) fn read_settings(settings: &Bound<'_, PyAny>) -> PyResult<Vec<(Vec<u8
     pairs.collect()
 }
 
-/// The same without a copy.
+/// Borrows the result of [`read_settings`] as slices.
 pub(super) fn pairs(settings: &[(Vec<u8>, Vec<u8>)]) -> impl Iterator<Item = (&[u8], &[u8])> {
     settings.iter().map(|(name, value)| (name.as_slice(), value.as_slice()))
 }
 
-/// Names and values as a `dict[str, str]`.
+/// Converts pairs of name and value to a `dict[str, str]`.
 pub(super) fn settings_out<'py>(
     py: Python<'py>,
     settings: impl IntoIterator<Item = (&'static str, Vec<u8>)>,
@@ -40,7 +40,7 @@ pub(super) fn settings_out<'py>(
     Ok(texts)
 }
 
-/// All settings there are, with what can be said of them.
+/// Returns the metadata of all settings.
 #[pyfunction]
 pub(super) fn settings(py: Python<'_>) -> PyResult<Vec<Bound<'_, PyDict>>> {
     let defaults = Config::default();
@@ -58,7 +58,7 @@ pub(super) fn settings(py: Python<'_>) -> PyResult<Vec<Bound<'_, PyDict>>> {
     described.collect()
 }
 
-/// A setting's value as CONFIG GET would show it.
+/// Validates a setting's value and returns it as CONFIG GET would report it.
 #[pyfunction]
 pub(super) fn read_setting<'py>(
     py: Python<'py>,
@@ -76,7 +76,7 @@ pub(super) fn read_setting<'py>(
     PyBytes::new(py, &row.get_bytes(&config)).call_method1("decode", BYTES_AS_TEXT)
 }
 
-/// The names of all commands, in lower case and without their subcommands.
+/// Returns the lowercase names of all commands, without subcommands.
 #[pyfunction]
 pub(super) fn command_names() -> Vec<&'static str> {
     registry().top_level().iter().map(|entry| entry.spec.name).collect()

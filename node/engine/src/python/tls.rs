@@ -1,4 +1,4 @@
-//! A TLS connection that Python makes and hands over to the engine.
+//! A TLS connection that Python sets up and then transfers to the engine.
 
 use std::io::IoSlice;
 use std::sync::{Mutex, PoisonError};
@@ -9,7 +9,8 @@ use pyo3::types::PyBytes;
 use super::error::EngineError;
 use crate::tls::TlsStream;
 
-/// The records of a connection, without its socket. The mutex is never locked: it makes the type `Sync`.
+/// The TLS state of a connection, without its socket. The mutex only makes the type `Sync` and is never
+/// locked.
 #[pyclass(module = "pycluster.node._engine")]
 pub(super) struct TlsLink(Mutex<Option<TlsStream>>);
 
@@ -56,7 +57,7 @@ impl TlsLink {
     }
 }
 
-/// What the engine goes on with.
+/// Takes the TLS state out of `link`, to transfer it to the engine.
 pub(super) fn take(mut link: PyRefMut<'_, TlsLink>) -> PyResult<TlsStream> {
     let stream = link.0.get_mut().unwrap_or_else(PoisonError::into_inner).take();
     stream.ok_or_else(handed_over)

@@ -1,7 +1,8 @@
-//! The stream offset of the latest change to each hash slot, which a read of that slot has to see confirmed.
+//! The stream offset of the latest change to each hash slot. That offset must be confirmed before a read of
+//! the slot is answered.
 //!
-//! Slots stand in for keys because they need a fixed 128 KiB however many keys change. Nodes outside a cluster use them too,
-//! across all databases.
+//! Tracking slots instead of keys takes a fixed 128 KiB, however many keys change. Standalone nodes use slots
+//! too, shared across all databases.
 
 use crate::slot::{SLOT_COUNT, SlotIndex};
 
@@ -11,18 +12,19 @@ pub const NOT_APPENDED: u64 = u64::MAX;
 /// For each slot, the offset at which its latest change ends; 0 for a slot without changes.
 #[derive(Debug, Default)]
 pub struct ChangeOffsets {
-    /// Empty until the first change, so that eventual mode pays nothing.
+    /// Empty until the first change, so that eventual consistency mode has no overhead.
     slots: Vec<u64>,
-    /// The latest change that may concern any key, such as `FLUSHALL`, `SWAPDB` or `FUNCTION LOAD`.
+    /// The latest change that may affect any key, such as `FLUSHALL`, `SWAPDB` or `FUNCTION LOAD`.
     unkeyed: u64,
-    /// The latest change of all.
+    /// The latest change of any kind.
     latest: u64,
-    /// The slots that are at [`NOT_APPENDED`], each once.
+    /// The slots whose offset is [`NOT_APPENDED`], without duplicates.
     pending: Vec<SlotIndex>,
 }
 
 impl ChangeOffsets {
-    /// The offset of the latest change that may concern a key of `slot`, or any key if that is `None`.
+    /// Returns the offset of the latest change that may affect a key in `slot`, or any key if `slot` is
+    /// `None`.
     #[inline]
     pub fn latest(&self, slot: Option<SlotIndex>) -> u64 {
         match slot {
@@ -31,13 +33,14 @@ impl ChangeOffsets {
         }
     }
 
-    /// The offset of the latest change that may concern every key.
+    /// Returns the offset of the latest change that may affect every key.
     #[inline]
     pub fn latest_unkeyed(&self) -> u64 {
         self.unkeyed
     }
 
-    /// Record a change to `slot`, or to any key if that is `None`. [`Self::set_appended`] supplies its offset later.
+    /// Records a change to `slot`, or to any key if `slot` is `None`. [`Self::set_appended`] supplies its
+    /// offset later.
     pub fn record(&mut self, slot: Option<SlotIndex>) {
         self.latest = NOT_APPENDED;
         let Some(slot) = slot else {
@@ -52,7 +55,7 @@ impl ChangeOffsets {
         }
     }
 
-    /// Give the changes recorded since the last call their offset: the log contains them and ends at `end`.
+    /// Assigns the offset `end` to the changes recorded since the last call, which are now in the log.
     #[inline]
     pub fn set_appended(&mut self, end: u64) {
         if self.latest != NOT_APPENDED {

@@ -1,45 +1,49 @@
-//! Of which version of its shard's entry a node's data is, while it catches up too.
+//! Tracks which version of the shard's cluster map entry a node's data belongs to, including while it catches
+//! up.
 
-/// The newest version of the shard's entry in which the data was the owner's; 0: unknown, or there is no cluster.
+/// The newest version of the shard's entry in which this data was the primary's. 0 if unknown or on a
+/// standalone node.
 ///
-/// A replica that goes on where its stream ended has the next owner's data only when it has reached the place where that
-/// one began. Up to there it has less than others may have of the version before.
+/// After a partial resync with a new primary, a replica has that primary's version only once it reaches the
+/// offset at which the primary took over. Until then, other replicas may have more data of the previous
+/// version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DataVersion {
     version: u64,
-    /// Offset of the stream from which on that is so, and the version up to there.
+    /// The stream offset from which `version` applies. `before` applies below it.
     since: u64,
     before: u64,
 }
 
 impl DataVersion {
-    /// A version that all of the data is of.
+    /// Creates a version that applies at every offset.
     pub fn new(version: u64) -> Self {
         Self { version, since: 0, before: 0 }
     }
 
-    /// The version of data that has the stream up to `end`.
+    /// Returns the version of data that includes the stream up to `end`.
     pub fn at(&self, end: u64) -> u64 {
         if end >= self.since { self.version } else { self.before }
     }
 
-    /// Whether the data has yet to reach it.
+    /// Returns whether the data has yet to reach the offset at which `version` applies.
     pub fn is_ahead(&self) -> bool {
         self.since > 0
     }
 
-    /// The data at `end` follows that of an owner which began at `since`.
+    /// Records that the data, now at `end`, follows a primary with `version` that took over at offset
+    /// `since`.
     pub fn follow(&mut self, version: u64, since: u64, end: u64) {
         let before = self.at(end);
         *self = if end >= since { Self::new(version) } else { Self { version, since, before } };
     }
 
-    /// The owner has another version of the entry.
+    /// Updates the version when the entry changes but the primary stays the same.
     pub fn renew(&mut self, version: u64) {
         self.version = version;
     }
 
-    /// Take note of how far the data is; whether it has just reached the version.
+    /// Records that the data has advanced to `end`. Returns whether it has just reached the pending version.
     pub fn reach(&mut self, end: u64) -> bool {
         let has_reached = self.is_ahead() && end >= self.since;
         if has_reached {
@@ -60,7 +64,7 @@ mod tests {
         assert_eq!((version.at(700), version.at(999), version.at(1_000)), (4, 4, 5));
         version.renew(6);
         assert_eq!((version.at(999), version.at(1_000)), (4, 6));
-        // Its owner ends, and another one goes on from there.
+        // The primary fails, and another one takes over at a later offset.
         version.follow(7, 1_200, 800);
         assert_eq!((version.at(1_100), version.at(1_200)), (4, 7));
         assert!(!version.reach(1_199) && version.reach(1_200) && !version.reach(1_201));

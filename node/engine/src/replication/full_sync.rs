@@ -1,4 +1,5 @@
-//! All data of a primary, as it comes: taken in beside the data that is there.
+//! The replica's side of a full sync: loads the primary's snapshot into a second keyspace while the old data
+//! stays in place.
 
 use std::fmt;
 
@@ -9,16 +10,16 @@ use crate::keyspace::Keyspace;
 use crate::rdb::read::{LoadOptions, Loader, RdbError};
 use crate::scripts::Libraries;
 
-/// Bytes of the mark behind an image whose length was not known when it began.
+/// The length of the EOF marker that ends a snapshot of unknown size.
 pub const MARK_BYTES: usize = 40;
 
-/// Why an image can't be taken in.
+/// An error while receiving a snapshot.
 #[derive(Debug)]
 pub enum FullSyncError {
-    /// The primary does not announce an image.
+    /// The primary did not send a valid snapshot header.
     Line(LineError),
     Image(RdbError),
-    /// The image ends before or behind where the primary said, or another mark than that announced is behind it.
+    /// The snapshot's length or EOF marker does not match its header.
     End,
 }
 
@@ -47,9 +48,9 @@ impl fmt::Display for FullSyncError {
 #[derive(Debug)]
 enum State {
     Announcement(Vec<u8>),
-    /// So many bytes are to come.
+    /// The number of bytes remaining.
     Counted(u64),
-    /// The image is ended by this mark, of which so much has come.
+    /// The snapshot ends with `mark`, of which the prefix `received` has arrived.
     Marked {
         mark: [u8; MARK_BYTES],
         received: Vec<u8>,
@@ -57,32 +58,32 @@ enum State {
     Done,
 }
 
-/// A full sync while it comes in.
+/// A full sync that is being received.
 pub struct FullSync {
     state: State,
     loader: Loader,
-    /// What has been loaded.
+    /// The data loaded so far.
     pub keyspace: Keyspace,
-    /// The history that the image belongs to, and how much of its stream it has.
+    /// The replication id of the snapshot. `offset` is its position in that stream.
     pub history: HistoryId,
     pub offset: u64,
-    /// The database that the stream has selected where it goes on, if the primary has said.
+    /// The database selected in the stream at that offset, if the snapshot specifies it.
     pub stream_db: Option<usize>,
-    /// The newest version of the shard's entry in which the data was the owner's, as the image has it; 0: unknown.
+    /// The data version stored in the snapshot, or 0 if unknown.
     pub version: u64,
-    /// The shard whose entry that is.
+    /// The shard that `version` refers to.
     pub shard: String,
-    /// Bytes that have come, and all of them if the primary has said.
+    /// Bytes received so far. `total_bytes` is the snapshot's size, if the header gave one.
     pub received_bytes: u64,
     pub total_bytes: Option<u64>,
 }
 
-// SAFETY: what the loader has built of a value lies in the keyspace beside it, which may be sent, and nothing else
-// refers to it.
+// SAFETY: the loader's partially built value lives in `keyspace`, which is `Send` and moves with it. Nothing
+// else refers to that value.
 unsafe impl Send for FullSync {}
 
 impl FullSync {
-    /// A sync into an empty keyspace.
+    /// Starts a full sync into an empty keyspace.
     pub fn new(options: LoadOptions, keyspace: Keyspace, history: HistoryId, offset: u64) -> Self {
         Self {
             state: State::Announcement(Vec::new()),
@@ -98,15 +99,16 @@ impl FullSync {
         }
     }
 
-    /// Whether all has come.
+    /// Returns whether the complete snapshot has been received.
     pub fn is_done(&self) -> bool {
         matches!(self.state, State::Done)
     }
 
-    /// Take bytes in; returns how many: all of them, unless the sync is done before.
+    /// Consumes input and returns the number of bytes used, which is all of them unless the snapshot ends
+    /// earlier.
     ///
     /// # Errors
-    /// See [`FullSyncError`]; the sync is of no more use.
+    /// See [`FullSyncError`]. The sync cannot continue after an error.
     pub fn feed(&mut self, bytes: &[u8]) -> Result<usize, FullSyncError> {
         let mut at = 0;
         while at < bytes.len() && !self.is_done() {
@@ -173,12 +175,12 @@ impl FullSync {
         }
     }
 
-    /// The libraries of functions that have come.
+    /// Takes the function libraries that were received.
     pub fn take_libraries(&mut self) -> Libraries {
         Libraries::of(self.loader.take_libraries()).0
     }
 
-    /// Give up what has come.
+    /// Aborts the sync and frees the received data.
     pub fn abandon(mut self) {
         self.loader.abandon(&mut self.keyspace);
         free_elsewhere(self.keyspace);
@@ -191,9 +193,9 @@ impl fmt::Debug for FullSync {
     }
 }
 
-/// Free a keyspace without holding anybody up: millions of keys take seconds.
+/// Frees a keyspace on a background thread, because millions of keys take seconds.
 pub fn free_elsewhere(keyspace: Keyspace) {
     let freeing = std::thread::Builder::new().name("pycluster-free".to_owned());
-    // A system that has no thread to give has freed it here.
+    // If the thread can't be spawned, the closure is dropped and frees the keyspace here.
     let _ = freeing.spawn(move || drop(keyspace));
 }

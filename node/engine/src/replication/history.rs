@@ -1,53 +1,54 @@
-//! Which history of data a stream's offsets belong to.
+//! Replication ids, which identify the history that stream offsets refer to.
 
 use crate::clock::Rng;
 
-/// Forty hexadecimal digits that name a history of data.
+/// A replication id: 40 hex digits.
 pub type HistoryId = String;
 
-/// The history that this node's data has, and the one that it had before.
+/// The current and previous replication id of this node's data (Redis's `replid` and `replid2`).
 ///
-/// A replica that becomes a primary begins a history of its own; up to there its data is that of the old one, and who
-/// followed the same primary can go on with it.
+/// A promoted replica starts a new history. Its data up to that point belongs to the old one, so other
+/// replicas of the same primary can continue with a partial resync.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct History {
     pub id: HistoryId,
     pub second: Option<SecondHistory>,
 }
 
-/// A history that this node's data had up to a point.
+/// The previous history of this node's data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SecondHistory {
     pub id: HistoryId,
-    /// Offset of the first byte that may be another one: one more than the bytes in common, as Redis counts.
+    /// The offset of the first byte that may differ. As in Redis, it is one more than the number of shared
+    /// bytes.
     pub end: u64,
 }
 
-/// A name that no other history has.
+/// Generates a random replication id.
 pub fn new_history_id(rng: &mut Rng) -> HistoryId {
     let digits = format!("{:016x}{:016x}{:016x}", rng.next_u64(), rng.next_u64(), rng.next_u64());
     digits[..40].to_owned()
 }
 
 impl History {
-    /// A history with a name, the first of a node or one that its primary names.
+    /// Creates a history without a predecessor, for a new node or from the primary's id.
     pub fn new(id: HistoryId) -> Self {
         Self { id, second: None }
     }
 
-    /// Go on under another name from `offset` on, the number of bytes so far.
+    /// Switches to a new id at `offset`, the current stream length, and keeps the old id as the second one.
     pub fn shift(&mut self, id: HistoryId, offset: u64) {
         let id = std::mem::replace(&mut self.id, id);
         self.second = Some(SecondHistory { id, end: offset + 1 });
     }
 
-    /// Offset up to which the data is that of the history before.
+    /// Returns the offset at which the current history started.
     pub fn begin(&self) -> u64 {
         self.second.as_ref().map_or(0, |second| second.end - 1)
     }
 
-    /// Whether someone who has followed history `id` and asks for the bytes from `next` on, the first byte being 1, has
-    /// what this node has had.
+    /// Returns whether a replica that followed `id` and requests the stream from the 1-based offset `next`
+    /// shares this node's history.
     pub fn includes(&self, id: &[u8], next: u64) -> bool {
         id == self.id.as_bytes()
             || self.second.as_ref().is_some_and(|second| id == second.id.as_bytes() && next <= second.end)

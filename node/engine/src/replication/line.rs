@@ -1,22 +1,22 @@
-//! The line in which a primary announces its data.
+//! Parses the header line that precedes the snapshot in a full sync.
 
 use std::fmt;
 
 use super::full_sync::MARK_BYTES;
 
-/// A longer line announces nothing.
+/// Longer lines are rejected.
 const LINE_BYTES_MAX: usize = 256;
 
-/// How the end of the data is known.
+/// How the end of the snapshot is delimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Announced {
-    /// By its length in bytes.
+    /// By its length in bytes (`$<length>`).
     Counted(u64),
-    /// By these bytes behind it.
+    /// By this trailing marker (`$EOF:<marker>`).
     Marked([u8; MARK_BYTES]),
 }
 
-/// The primary has said something else.
+/// The primary sent something other than a snapshot header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LineError(String);
 
@@ -26,11 +26,11 @@ impl fmt::Display for LineError {
     }
 }
 
-/// Read on in the announcement, of which `line` has come before; how many of `bytes` it took. Empty lines in front of
-/// it are signs of life.
+/// Parses the header incrementally, buffering partial input in `line`. Returns the number of bytes consumed,
+/// and the header once it is complete. Empty lines before it are keepalives.
 ///
 /// # Errors
-/// It is none.
+/// The line is not a valid header.
 pub fn read_announcement(line: &mut Vec<u8>, bytes: &[u8]) -> Result<(usize, Option<Announced>), LineError> {
     let end = memchr::memchr(b'\n', bytes);
     let taken = end.map_or(bytes.len(), |end| end + 1);
@@ -62,7 +62,7 @@ pub fn read_announcement(line: &mut Vec<u8>, bytes: &[u8]) -> Result<(usize, Opt
 mod tests {
     use super::*;
 
-    /// What is announced, and what comes behind it, when the bytes come one by one and all at once.
+    /// Parses `bytes` both byte by byte and at once. Returns the header and the number of bytes left over.
     fn read(bytes: &[u8]) -> Result<(Option<Announced>, usize), String> {
         let mut results = [1, bytes.len()].into_iter().map(|step| {
             let mut line = Vec::new();

@@ -1,88 +1,89 @@
-//! The bytes of the replication stream that are still kept: the backlog, and what some reader has yet to read.
+//! The retained part of the replication stream: the backlog, plus anything that a reader has yet to consume.
 
 use std::collections::VecDeque;
 
 use super::records::Records;
 
-/// Bytes of a block, unless one append is longer.
+/// The size of a block, unless a single append is larger.
 const BLOCK_BYTES: usize = 64 << 10;
-/// From this length on bytes are worth being taken over from where they lie.
+/// Buffers of at least this size are moved into the log instead of being copied.
 pub const LONG_BYTES: usize = 1 << 20;
-/// Of a block whose end alone is needed, that is copied, and the block dropped, if it is so many times shorter than the rest.
+/// If the needed tail of a block is this many times shorter than the rest, the tail is copied and the block
+/// is freed.
 const TAIL_SHARE: u64 = 16;
 
-/// The end of an endless stream of bytes, each with its offset from the stream's start.
+/// The tail of an unbounded byte stream, addressed by offset from the start of the stream.
 ///
-/// Readers know how far they are and ask for what follows; the log knows nothing of them. What is no longer needed is
-/// dropped by [`Log::keep_from`], in whole blocks, so that appending never moves what is there.
+/// Readers track their own offsets, and the log does not know about them. [`Log::keep_from`] drops old data
+/// in whole blocks, so appending never moves existing bytes.
 #[derive(Debug, Default)]
 pub struct Log {
     blocks: VecDeque<Block>,
-    /// Offset behind the last byte.
+    /// The offset just past the last byte.
     end: u64,
-    /// A dropped block's allocation, for the next one.
+    /// The buffer of a dropped block, kept for reuse.
     spare: Vec<u8>,
-    /// Readers that come back go on from here at the earliest.
+    /// The lowest offset from which a reconnecting reader may resume.
     resumed_from: u64,
-    /// What of it not every reader knows.
+    /// The positions of commands that not every reader supports.
     pub records: Records,
 }
 
 #[derive(Debug)]
 struct Block {
-    /// Offset of its first byte.
+    /// The offset of the block's first byte.
     start: u64,
     bytes: Vec<u8>,
 }
 
 impl Log {
-    /// An empty log of a stream that has come to `offset`.
+    /// Creates an empty log that starts at `offset`.
     pub fn at(offset: u64) -> Self {
         Self { end: offset, ..Self::default() }
     }
 
-    /// Offset of the first byte that is kept; [`Log::end`] if there is none.
+    /// Returns the offset of the first retained byte, or [`Log::end`] if the log is empty.
     pub fn start(&self) -> u64 {
         self.blocks.front().map_or(self.end, |block| block.start)
     }
 
-    /// Offset behind the last byte: the length of the whole stream.
+    /// Returns the offset just past the last byte, which is the total length of the stream.
     #[inline]
     pub fn end(&self) -> u64 {
         self.end
     }
 
-    /// Number of bytes that are kept.
+    /// Returns the number of retained bytes.
     pub fn len(&self) -> u64 {
         self.end - self.start()
     }
 
-    /// Whether no bytes are kept.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Bytes of memory that the log takes.
+    /// Returns the memory used by the log, in bytes.
     pub fn memory_bytes(&self) -> usize {
         self.spare.capacity() + self.blocks.iter().map(|block| block.bytes.capacity()).sum::<usize>()
     }
 
-    /// Whether the stream can be read on from `offset`.
+    /// Returns whether the stream can be read from `offset`.
     pub fn reaches(&self, offset: u64) -> bool {
         (self.start()..=self.end).contains(&offset)
     }
 
-    /// Whether a reader that was away may go on from `offset`.
+    /// Returns whether a reconnecting reader may resume from `offset`.
     pub fn resumes(&self, offset: u64) -> bool {
         self.reaches(offset) && offset >= self.resumed_from
     }
 
-    /// Let nobody come back who has no more than what lies before `offset`: there is too much for them to read.
+    /// Forbids resuming at or before `offset`, because such a reader would be too far behind.
     pub fn give_up(&mut self, offset: u64) {
         self.resumed_from = self.resumed_from.max(offset + 1);
     }
 
-    /// Bytes from `offset` on but for those of the longest command, which can't be read but whole. Short ones don't matter.
+    /// Returns the number of bytes from `offset` to the end, excluding the largest oversized command, which
+    /// has to be buffered in full. Commands that fit in a block are not excluded.
     pub fn excess_from(&self, offset: u64) -> u64 {
         let bytes = self.end.saturating_sub(offset);
         if bytes <= BLOCK_BYTES as u64 {
@@ -92,7 +93,7 @@ impl Log {
         bytes - longest.unwrap_or(0) as u64
     }
 
-    /// Add the bytes of a vector at the end, which is empty then.
+    /// Appends the contents of `bytes` and leaves it empty.
     pub fn append_from(&mut self, bytes: &mut Vec<u8>) {
         if bytes.len() < LONG_BYTES {
             self.append(bytes);
@@ -103,14 +104,15 @@ impl Log {
         let start = self.end;
         self.end += bytes.len() as u64;
         self.blocks.push_back(Block { start, bytes });
-        // The room behind them is nobody's.
+        // Start a new block, so that nothing is appended to the adopted buffer.
         self.begin_block(0);
     }
 
-    /// Add bytes at the end.
+    /// Appends bytes.
     #[inline]
     pub fn append(&mut self, bytes: &[u8]) {
-        // The last block is filled up: a replica appends what it has received at once, and would leave a third of each empty.
+        // Fill up the last block first. A replica appends whole reads, which would otherwise leave a third of
+        // each block empty.
         let room = self.blocks.back().map_or(0, |block| block.bytes.capacity() - block.bytes.len());
         let (first, rest) =
             bytes.split_at(if bytes.len() <= BLOCK_BYTES { room.min(bytes.len()) } else { 0 });
@@ -119,7 +121,7 @@ impl Log {
         }
     }
 
-    /// Add what `write` adds to the bytes it is given, at the end; at most `bytes_max`.
+    /// Appends whatever `write` adds to the buffer passed to it, which must be at most `bytes_max` bytes.
     #[inline]
     pub fn append_with(&mut self, bytes_max: usize, write: impl FnOnce(&mut Vec<u8>)) {
         let has_room = |block: &Block| block.bytes.capacity() - block.bytes.len() >= bytes_max;
@@ -140,7 +142,7 @@ impl Log {
         self.blocks.push_back(Block { start: self.end, bytes: block });
     }
 
-    /// What is kept from `offset` on, in pieces; nothing if that lies before the start or behind the end.
+    /// Iterates over the retained bytes from `offset`, in chunks. Yields nothing if `offset` is out of range.
     pub fn pieces_from(&self, offset: u64) -> impl Iterator<Item = &[u8]> {
         let first = if self.reaches(offset) {
             self.blocks.partition_point(|block| block.start + block.bytes.len() as u64 <= offset)
@@ -153,7 +155,8 @@ impl Log {
         })
     }
 
-    /// Drop the blocks that end at or before `offset`, and most of a long one that ends soon behind it.
+    /// Drops the blocks that end at or before `offset`, and trims an oversized block that ends shortly after
+    /// it.
     pub fn keep_from(&mut self, offset: u64) {
         self.records.keep_from(offset);
         while let Some(block) = self.blocks.front()
@@ -196,7 +199,7 @@ mod tests {
                 kept = rng.below(all.len() as u64 + 1).max(kept);
                 log.keep_from(1_000 + kept);
             }
-            // Whole blocks go only: more may be kept than was asked for.
+            // Only whole blocks are dropped, so more may be retained than was requested.
             assert!(log.start() <= 1_000 + kept && log.reaches(1_000 + kept));
             let from = kept + rng.below(all.len() as u64 - kept + 1);
             assert_eq!(log.pieces_from(1_000 + from).collect::<Vec<_>>().concat(), all[from as usize..]);

@@ -1,8 +1,8 @@
-//! Replication: the stream of commands that change data, and who follows it.
+//! Replication: the stream of write commands, and the state of replicas and of the link to the primary.
 //!
-//! Every change goes into one [`Stream`]: what replicas are sent, what the append-only file holds, what a replica that
-//! was away for a moment gets again. Its bytes lie once in the [`Log`], however many read them. On a replica the stream
-//! is its primary's, byte for byte, so that its own replicas count the same offsets.
+//! Every change goes into one [`Stream`], which feeds the replicas, the AOF and partial resyncs. Its bytes
+//! are stored once in the [`Log`], however many readers there are. A replica's stream is a byte-for-byte copy
+//! of its primary's, so chained replicas use the same offsets.
 
 mod change_offsets;
 mod copies;

@@ -1,6 +1,6 @@
-//! Commands of a primary, or of an append-only file, that can't be run here.
+//! Describes a command from a primary or an AOF that this node cannot apply.
 //!
-//! They have run where they come from: to go on behind one is to lack what it has changed, and not to know.
+//! The command succeeded at its source, so skipping it would silently lose its changes.
 
 use std::fmt;
 
@@ -8,26 +8,27 @@ use crate::command_table::{CommandError, Entry, for_each_key, left_out};
 use crate::keyspace::describe_count;
 use crate::resp::Args;
 
-/// Bytes that are shown of a command's name, and of a key.
+/// Command names and keys are truncated to this many bytes in messages.
 const SHOWN_BYTES_MAX: usize = 64;
 
-/// A command that could not be run.
+/// A command that could not be applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotRun {
-    /// In capital letters.
+    /// The command name in upper case.
     pub name: String,
-    /// The first of its keys, if it seems to have one.
+    /// The command's first key, or a best guess if the command is unknown.
     pub key: Option<String>,
     pub reason: String,
 }
 
 impl NotRun {
-    /// A command that was answered with this error; `entry`: what it is here, where there are so many databases.
+    /// Describes a command that failed with `error`. `entry` is its command table entry, if any, and
+    /// `databases` is this node's number of databases.
     pub fn new(entry: Option<Entry>, args: Args<'_>, error: &CommandError, databases: usize) -> Self {
         let name = args.get(0);
         let mut key = (entry.is_none() && args.len() > 1).then_some(1);
         if let Some(entry) = entry {
-            // One whose keys can't be found is shown without.
+            // If the keys can't be extracted, the message omits the key.
             let _ = for_each_key(entry.spec, args, |_, index| {
                 key.get_or_insert(index);
             });

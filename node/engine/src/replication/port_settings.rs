@@ -1,14 +1,15 @@
-//! Settings that clients have changed at a plain port, which the primary replicates.
+//! Settings that clients have changed through a plain port, which the primary replicates.
 //!
-//! The primary sends the complete set after each change and whenever a replica links, so a replica that was disconnected
-//! or restarted catches up. The set travels as the argument of a `PING`, which every other reader of the stream and of
-//! the AOF ignores: `pycluster-settings`, the shard ID, and names and values, separated by NUL bytes.
+//! The primary sends the complete set after each change and whenever a replica connects, so a replica that
+//! was disconnected or restarted catches up. The set is sent as the argument of a `PING`, which every other
+//! reader of the stream and of the AOF ignores. It consists of `pycluster-settings`, the shard ID, and the
+//! names and values, separated by NUL bytes.
 
 use std::collections::BTreeMap;
 
 const TAG: &str = "pycluster-settings";
 
-/// A setting that was changed at the port.
+/// A setting that was changed through the plain port.
 #[derive(Debug)]
 struct Override {
     value: String,
@@ -16,7 +17,7 @@ struct Override {
     original: String,
 }
 
-/// The overrides of a plain port, as one of its nodes knows them.
+/// This node's copy of a plain port's setting overrides.
 #[derive(Debug, Default)]
 pub struct PortSettings {
     /// This node's shard; empty on a standalone node. During an import the stream contains another shard's messages.
@@ -28,42 +29,43 @@ pub struct PortSettings {
 }
 
 impl PortSettings {
-    /// Record an override. `previous` is the value that it has replaced.
+    /// Records an override. `previous` is the value that it replaced.
     pub fn insert(&mut self, name: &'static str, value: String, previous: String) {
         let original = self.overrides.remove(name).map_or(previous, |known| known.original);
         self.overrides.insert(name, Override { value, original });
         (self.is_used, self.is_unsent) = (true, true);
     }
 
-    /// Drop an override, if there is one.
+    /// Removes an override, if there is one.
     pub fn remove(&mut self, name: &str) {
         self.is_unsent |= self.overrides.remove(name).is_some();
     }
 
-    /// The names of the overrides, each with this node's original value.
+    /// Iterates over the overridden settings, each with this node's original value.
     pub fn originals(&self) -> impl Iterator<Item = (&str, &str)> {
         self.overrides.iter().map(|(name, known)| (*name, known.original.as_str()))
     }
 
-    /// Schedule the set to be sent again, for a replica that has just linked.
+    /// Schedules the set to be sent again, for a replica that has just connected.
     pub fn resend(&mut self) {
         self.is_unsent = self.is_used;
     }
 
-    /// Whether [`take_message`](Self::take_message) is due.
+    /// Returns whether [`take_message`](Self::take_message) has a set to send.
     #[inline]
     pub fn is_unsent(&self) -> bool {
         self.is_unsent
     }
 
-    /// Encode the set for the stream and mark it as sent.
+    /// Encodes the set for the stream and marks it as sent.
     pub fn take_message(&mut self) -> String {
         self.is_unsent = false;
         let pairs = self.overrides.iter().flat_map(|(name, known)| [*name, known.value.as_str()]);
         [TAG, self.shard.as_str()].into_iter().chain(pairs).collect::<Vec<_>>().join("\0")
     }
 
-    /// Decode the names and values in a message; `None` if it is not a set of this node's shard.
+    /// Decodes the names and values in a message. Returns `None` unless it is a settings message for this
+    /// node's shard.
     pub fn parse<'m>(&self, message: &'m [u8]) -> Option<Vec<(&'m str, &'m str)>> {
         let mut parts = std::str::from_utf8(message).ok()?.split('\0');
         if parts.next()? != TAG || parts.next()? != self.shard || self.shard.is_empty() {

@@ -1,10 +1,10 @@
-//! The primary's part: who follows, what of the stream is kept for them, what they have acknowledged.
+//! The primary's side of replication: its replicas, their lag and their acknowledgements.
 
 use super::Log;
 use super::Replication;
 use crate::clients::{Client, Clients, ReplicaLink, ReplicaState, Session, SessionFlags};
 
-/// See how much of the stream a replica has yet to be sent.
+/// Updates how many bytes of the stream have yet to be sent to a replica.
 pub fn measure_unsent(link: &mut ReplicaLink, log: &Log) {
     let reads = link.reads_log();
     link.unsent_bytes = if reads { log.end().saturating_sub(link.position) } else { 0 };
@@ -12,13 +12,13 @@ pub fn measure_unsent(link: &mut ReplicaLink, log: &Log) {
 }
 
 impl Replication {
-    /// The replicas with what is known of them, but the one whose command is running.
+    /// Iterates over the replicas and their links, except one whose command is currently running.
     pub fn replicas<'c>(&self, clients: &'c Clients) -> impl Iterator<Item = (&'c Client, &'c ReplicaLink)> {
         let found = self.replicas.iter().filter_map(|key| clients.get(*key));
         found.filter_map(|client| Some((client, client.session.replica.as_deref()?)))
     }
 
-    /// Number of replicas that get on and have acknowledged lately (`min-replicas-max-lag`).
+    /// Counts the replicas that are up to date and have acknowledged within `min-replicas-max-lag`.
     pub fn good_replicas(&self, clients: &Clients, lag_max_s: u64, now_us: u64) -> usize {
         let good = |link: &ReplicaLink| {
             self.progress.counts(link) && (lag_max_s == 0 || link.lag_s(now_us) <= lag_max_s)
@@ -26,19 +26,19 @@ impl Replication {
         self.replicas(clients).filter(|(_, link)| good(link)).count()
     }
 
-    /// Number of replicas that get on and have acknowledged the stream up to `offset`.
+    /// Counts the up-to-date replicas that have acknowledged the stream up to `offset`.
     pub fn acknowledgements(&self, clients: &Clients, offset: u64) -> usize {
         let has = |link: &ReplicaLink| self.progress.counts(link) && link.acknowledged >= offset;
         self.replicas(clients).filter(|(_, link)| has(link)).count()
     }
 
-    /// Number of replicas on whose disks the stream lasts up to `offset`.
+    /// Counts the replicas that have fsynced the stream up to `offset`.
     pub fn syncs(&self, clients: &Clients, offset: u64) -> usize {
         let has = |link: &ReplicaLink| link.state == ReplicaState::Online && link.synced >= offset;
         self.replicas(clients).filter(|(_, link)| has(link)).count()
     }
 
-    /// Make a client a replica.
+    /// Registers a client as a replica.
     pub fn add_replica(&mut self, session: &mut Session, state: ReplicaState, position: u64, now_us: u64) {
         let link = session.replica.get_or_insert_default();
         link.state = state;
@@ -50,7 +50,7 @@ impl Replication {
         self.waiting |= state == ReplicaState::Waiting;
     }
 
-    /// Forget a replica that is being closed.
+    /// Unregisters a replica whose connection is closing.
     pub fn forget_replica(&mut self, session: &Session, now_us: u64) {
         if session.flags.contains(SessionFlags::REPLICA) {
             if let Some(link) = session.replica.as_ref().filter(|link| link.takes_image())
@@ -66,7 +66,7 @@ impl Replication {
         }
     }
 
-    /// Close all replicas; they come back and ask for the rest of the stream.
+    /// Disconnects all replicas, which then reconnect and request a partial resync.
     pub fn close_replicas(&self, clients: &mut Clients) {
         for key in &self.replicas {
             // Until the connection is closed, its offsets must not confirm writes of the next history.

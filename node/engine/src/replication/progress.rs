@@ -1,6 +1,8 @@
-//! Which copies get on: a copy counts while it has at least what this node had a second ago.
+//! Tracks which replicas are up to date. A replica is up to date while it has at least what this node had one
+//! second ago.
 //!
-//! That a link is up says nothing of that, nor does one that is cut for a moment take anything away from a copy.
+//! The link state is irrelevant: a connected replica may be lagging, and a briefly disconnected one still has
+//! its data.
 
 use std::collections::VecDeque;
 
@@ -10,18 +12,20 @@ use super::stream::write_command;
 use super::upstream::ReplicationEvent;
 use crate::clients::{Clients, ReplicaLink, ReplicaState, Session};
 
-/// A copy counts while it has at least what its owner had this long ago. `pycluster.cluster.copies` has the same number.
+/// A replica is up to date while it has at least what its primary had this long ago. Must match
+/// `pycluster.cluster.copies`.
 pub const COUNTS_WITHIN_MS: u64 = 1_000;
-/// Replicas say every second how far they are: one that was not heard of for so long may be gone, link or not.
+/// Replicas acknowledge every second. One that is silent for longer than this may be dead, even if its link
+/// is open.
 const SILENT_US_MAX: u64 = 3_000_000;
-/// How often what this node has is noted, at most.
+/// Minimum interval between samples of this node's offset.
 const NOTED_EVERY_US: u64 = 90_000;
-/// How often replicas are asked how far they are while they lack something, at most.
+/// Minimum interval between acknowledgement requests while a replica is behind.
 const ASKED_EVERY_US: u64 = 190_000;
-/// More time than this between two ticks, and this node slept: what replicas have said since is still to be read.
+/// A longer gap between ticks means that this node was stalled, and acknowledgements may still be unread.
 const STEP_US_MAX: u64 = 200_000;
 
-/// What a copy is known to have.
+/// The last known state of a disconnected replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Copy {
     run_id: Vec<u8>,
@@ -29,39 +33,41 @@ struct Copy {
     heard_us: u64,
 }
 
-/// How far this node was, and who has that. Its times are those for which this node was awake, in microseconds.
+/// This node's recent offsets, and the replicas that have reached them. Times are in microseconds and exclude
+/// stalls of this node.
 #[derive(Debug, Default)]
 pub struct Progress {
     awake_us: u64,
     ticked_us: u64,
     asked_us: u64,
-    /// Offsets up to which there was data, with the time of each: the first is what a copy needs.
+    /// Samples of `(time, end offset of the data)`. The oldest is the offset that a replica must have
+    /// reached.
     trail: VecDeque<(u64, u64)>,
-    /// From the first offset to the second there is nothing but what was sent to replicas without being data.
+    /// The range of offsets that contains only heartbeats and other commands that carry no data.
     idle: (u64, u64),
-    /// The runs that count, in order.
+    /// The sorted run ids of the up-to-date replicas.
     counting: Vec<Vec<u8>>,
-    /// Those among them whose link is gone.
+    /// The up-to-date replicas whose link is down.
     unlinked: Vec<Copy>,
 }
 
 impl Progress {
-    /// What a copy has to have.
+    /// Returns the offset that a replica must have reached to be up to date.
     pub fn needed(&self) -> u64 {
         self.trail.front().map_or(0, |(_, offset)| *offset)
     }
 
-    /// The runs of the replicas that count.
+    /// Returns the run ids of the up-to-date replicas.
     pub fn counting(&self) -> &[Vec<u8>] {
         &self.counting
     }
 
-    /// The time, for [`ReplicaLink::acknowledged_us`].
+    /// Returns the current time on the clock used for [`ReplicaLink::acknowledged_us`].
     pub fn now_us(&self) -> u64 {
         self.awake_us
     }
 
-    /// Whether a replica counts.
+    /// Returns whether a replica is up to date.
     pub fn counts(&self, link: &ReplicaLink) -> bool {
         link.state == ReplicaState::Online
             && link.acknowledged_us.is_some_and(|heard_us| self.is_enough(link.acknowledged, heard_us))
@@ -71,12 +77,12 @@ impl Progress {
         acknowledged >= self.needed() && self.awake_us - heard_us <= SILENT_US_MAX
     }
 
-    /// Offset of the end of what is data.
+    /// Returns the end offset of the stream, excluding trailing commands that carry no data.
     fn data_end(&self, log: &Log) -> u64 {
         if log.end() == self.idle.1 { self.idle.0 } else { log.end() }
     }
 
-    /// Append a command for replicas that is no data.
+    /// Appends a command that carries no data, such as a heartbeat.
     pub fn append_idle(&mut self, log: &mut Log, words: &[&[u8]]) {
         let mut bytes = Vec::new();
         write_command(&mut bytes, words.iter().copied());
@@ -85,7 +91,7 @@ impl Progress {
         self.idle = (data_end, log.end());
     }
 
-    /// The data is another: what was known of it is over.
+    /// Resets the tracking after the data has been replaced.
     pub fn restart(&mut self) {
         let (awake_us, ticked_us) = (self.awake_us, self.ticked_us);
         *self = Self { awake_us, ticked_us, counting: std::mem::take(&mut self.counting), ..Self::default() };
@@ -105,7 +111,8 @@ impl Progress {
 }
 
 impl Replication {
-    /// Note what there is, ask who lacks something how far it is, and see who counts; to be called `hz` times a second.
+    /// Samples the offset, requests acknowledgements if a replica is behind, and updates the up-to-date set.
+    /// Call `hz` times per second.
     pub fn note_progress(&mut self, clients: &mut Clients, log: &Log, hz: i64, now_us: u64) {
         let interval_us = 1_000_000 / hz.clamp(1, 500) as u64;
         let progress = &mut self.progress;
@@ -124,7 +131,7 @@ impl Replication {
         self.count_copies(clients);
     }
 
-    /// Note since when replicas are behind.
+    /// Records the time at which each replica started lagging.
     fn note_behind(&self, clients: &mut Clients, now_us: u64) {
         let progress = &self.progress;
         for key in &self.replicas {
@@ -135,7 +142,7 @@ impl Replication {
         }
     }
 
-    /// See which copies count.
+    /// Recomputes the set of up-to-date replicas.
     fn count_copies(&mut self, clients: &Clients) {
         let progress = &self.progress;
         let linked =
@@ -155,7 +162,7 @@ impl Replication {
         }
     }
 
-    /// The replica whose command is running has said how far it is: it may count from now on.
+    /// Adds the replica that has just sent an acknowledgement to the up-to-date set, if it qualifies.
     pub fn count_copy(&mut self, session: &Session) {
         let Some(link) = &session.replica else { return };
         let progress = &mut self.progress;
@@ -168,7 +175,7 @@ impl Replication {
         }
     }
 
-    /// The link of a replica is gone. What it has it still has, and it is about to come back.
+    /// Remembers a replica whose link has closed. It still has its data and is expected to reconnect.
     pub fn unlink_copy(&mut self, session: &Session) {
         let Some(link) = &session.replica else { return };
         let progress = &mut self.progress;
@@ -187,7 +194,7 @@ mod tests {
     use crate::server::Core;
     use crate::testing::{Host, Wire};
 
-    /// A primary whose time the test lets pass.
+    /// A primary whose clock the test controls.
     struct Owner {
         host: Host,
         client: Wire,
@@ -199,7 +206,7 @@ mod tests {
             let mut host = Host::alone();
             let Core { keyspace, server, .. } = &mut host.core;
             server.begin_backlog(keyspace);
-            // An hour ahead, so that ticks of the real timer do nothing.
+            // Run an hour ahead, so that ticks of the real timer have no effect.
             let (client, now_us) = (host.connect(), Now::read().monotonic_us + 3_600_000_000);
             host.core.server.replication.progress.ticked_us = now_us;
             let mut owner = Self { host, client, now_us };
@@ -207,13 +214,13 @@ mod tests {
             owner
         }
 
-        /// A replica that has all of the stream.
+        /// Connects a replica that has the complete stream.
         fn connect(&mut self, run_id: &str) -> Wire {
             let end = self.host.core.server.stream.log.end();
             self.connect_at(run_id, end)
         }
 
-        /// A replica that has the stream up to `offset`.
+        /// Connects a replica that has the stream up to `offset`.
         fn connect_at(&mut self, run_id: &str, offset: u64) -> Wire {
             let mut wire = self.host.connect();
             let id = self.host.core.server.replication.history.id.clone();
@@ -229,7 +236,7 @@ mod tests {
             self.host.turn();
         }
 
-        /// Change data; where the stream ends then.
+        /// Writes a key and returns the new end offset of the stream.
         fn write(&mut self) -> u64 {
             assert_eq!(self.host.run(&mut self.client, "SET k v"), "+OK\r\n");
             self.host.core.server.stream.log.end()

@@ -1,28 +1,29 @@
-//! Commands of the stream that only pycluster and Redis 8.8 know: which producers have added entries of a stream, and which
-//! entries consumers have given back.
+//! Tracks replicated commands that only pycluster and Redis 8.8 support: XIDMPRECORD and XCFGSET (idempotent
+//! stream producers) and XNACK (entries released by consumers).
 //!
-//! Who doesn't know a command answers it with an error, and discards the transaction that it is in, with the entry. All
-//! readers count the bytes of one stream, so none can be left out for some: these get signs of life that are as long.
+//! A replica that does not support such a command fails it and discards the enclosing transaction, including
+//! the stream entry. The command can't simply be omitted, because all readers share the same offsets. Such
+//! replicas get PINGs of the same length instead.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 
-/// What a replica says that knows them (`REPLCONF capa`).
+/// The capability (`REPLCONF capa`) announced by replicas that support these commands.
 pub const ABILITY: &[u8] = b"xidmprecord";
 
 const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
-/// What a PING with a word begins with.
+/// The prefix of a PING with one argument.
 const PING_WORD: &[u8] = b"*2\r\n$4\r\nPING\r\n$";
 
-/// Where such commands are in what is kept of the stream.
+/// The positions of these commands in the retained stream.
 #[derive(Debug, Default)]
 pub struct Records {
     places: VecDeque<Range<u64>>,
-    /// Before this offset there may be others.
+    /// Positions before this offset may be missing from the index.
     complete_from: u64,
 }
 
-/// Whether this is the name of such a command.
+/// Returns whether `name` is one of these commands.
 #[inline]
 pub fn is_record(name: &[u8]) -> bool {
     match name.len() {
@@ -34,12 +35,13 @@ pub fn is_record(name: &[u8]) -> bool {
 }
 
 impl Records {
-    /// One stands here, behind all others.
+    /// Records the position of a command, which must follow all recorded ones.
     pub fn add(&mut self, place: Range<u64>) {
         self.places.push_back(place);
     }
 
-    /// Bytes were added that nobody has looked at.
+    /// Scans unparsed bytes that were appended up to `end`. If they may contain such a command, the index is
+    /// only complete from `end`.
     pub fn pass(&mut self, bytes: &[u8], end: u64) {
         let has_record = [&b"XNACK"[..], b"XCFGSET", b"XIDMPRECORD"]
             .iter()
@@ -49,36 +51,38 @@ impl Records {
         }
     }
 
-    /// What lies before `offset` is not kept.
+    /// Drops the positions that end at or before `offset`.
     pub fn keep_from(&mut self, offset: u64) {
         while self.places.front().is_some_and(|place| place.end <= offset) {
             self.places.pop_front();
         }
     }
 
-    /// Whether who doesn't know them can read on from here.
+    /// Returns whether the index is complete from `offset`, so that a replica without the capability can
+    /// resume there.
     pub fn are_known_from(&self, offset: u64) -> bool {
         offset >= self.complete_from
     }
 
-    /// The first that ends behind `offset`.
+    /// Returns the first position that ends after `offset`.
     pub fn next(&self, offset: u64) -> Option<Range<u64>> {
         let index = self.places.partition_point(|place| place.end <= offset);
         self.places.get(index).cloned()
     }
 }
 
-/// Commands that do nothing and together have this length, which is that of a command with at least two words.
+/// Returns PING commands with a total size of `length`, which must be the size of a command with at least one
+/// argument.
 pub fn nothing(length: usize) -> Vec<u8> {
     for digits in 1..=20 {
-        // The sign in front of the word's length is there; line ends behind that and behind the word are not.
+        // The prefix includes the `$`. The 4 bytes are the CRLFs after the length and after the argument.
         let Some(word) = length.checked_sub(PING_WORD.len() + digits + 4) else { break };
         let count = word.to_string();
         if count.len() == digits {
             return [PING_WORD, count.as_bytes(), b"\r\n", &vec![b'.'; word], b"\r\n"].concat();
         }
     }
-    // A word one longer would have another digit in front of it, and the whole be too long.
+    // No single PING has this size, because one more byte of argument adds a length digit. Use two commands.
     [PING, &nothing(length.saturating_sub(PING.len()))].concat()
 }
 

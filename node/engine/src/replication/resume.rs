@@ -1,10 +1,11 @@
-//! After a restart: going on where the files stand that were loaded.
+//! Reads the replication position from a loaded snapshot, for a partial resync after a restart.
 
 use crate::rdb::read::Loader;
 use crate::rdb::write::{PLACE_FIELD, ReplicationInfo, is_history_id};
 use crate::resp::parse_i64;
 
-/// Where an image's data stands, if it says so: to us, or as other servers do.
+/// Returns a snapshot's replication position, from pycluster's auxiliary field or else from Redis's `repl-id`
+/// and `repl-offset`.
 pub fn place_of(image: &Loader) -> Option<ReplicationInfo> {
     let text = |name: &[u8]| image.aux_value(name).and_then(|value| std::str::from_utf8(value).ok());
     let number = |name: &[u8]| image.aux_value(name).and_then(parse_i64);

@@ -1,17 +1,17 @@
-//! Replicas that hang up before they have loaded all data and ask for it again: each time they wait longer.
+//! Exponential backoff for replicas that repeatedly disconnect during a full sync.
 
 const MS_US: u64 = 1_000;
-/// How long the third full sync in a row waits, and the most that a later one does: twice as long each time.
+/// The delay before the third consecutive full sync. It doubles with each further failure, up to the maximum.
 const DELAY_MIN_US: u64 = 250 * MS_US;
 const DELAY_MAX_US: u64 = 8_000 * MS_US;
-/// Who has not asked again by then begins anew.
+/// A replica's failure count is reset after this long without a new failure.
 const FORGOTTEN_AFTER_US: u64 = 60_000 * MS_US;
-/// More replicas are not remembered: those go that have been away longest.
+/// Maximum number of tracked replicas. The one whose last failure is oldest is dropped first.
 const REPLICAS_MAX: usize = 100;
-/// Full syncs in a row that brought nothing until that is worth a line in the log.
+/// Number of consecutive failures after which backoff starts and a message is logged.
 const TELLING: u32 = 2;
 
-/// A replica's full syncs in a row that it has not got through.
+/// The consecutive failed full syncs of one replica.
 #[derive(Debug)]
 struct Attempts {
     replica: String,
@@ -20,21 +20,21 @@ struct Attempts {
     is_reported: bool,
 }
 
-/// What is known of replicas that have not got through a full sync, by where they listen.
+/// Failed full syncs, by the replica's listening address.
 #[derive(Debug, Default)]
 pub struct Retries(Vec<Attempts>);
 
-/// What a replica's last full syncs mean for its next one.
+/// The backoff for a replica's next full sync.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Retry {
     pub failed: u32,
     pub delay_us: u64,
-    /// It is time to say so.
+    /// Whether to log the failures. True only the first time that backoff applies.
     pub is_news: bool,
 }
 
 impl Retries {
-    /// A replica has hung up before it had loaded all data.
+    /// Records that a replica disconnected before it had loaded the snapshot.
     pub fn failed(&mut self, replica: &str, now_us: u64) {
         if let Some(attempts) = self.0.iter_mut().find(|attempts| attempts.replica == replica) {
             attempts.failed = attempts.failed.saturating_add(1);
@@ -49,12 +49,12 @@ impl Retries {
         self.0.push(Attempts { replica, failed: 1, failed_us: now_us, is_reported: false });
     }
 
-    /// A replica has loaded all data.
+    /// Resets the backoff of a replica that has loaded the snapshot.
     pub fn succeeded(&mut self, replica: &str) {
         self.0.retain(|attempts| attempts.replica != replica);
     }
 
-    /// A replica asks for all data: `None` if its last attempt has not just failed.
+    /// Returns the backoff for a replica that requests a full sync, or `None` if it has no recent failure.
     pub fn asks(&mut self, replica: &str, now_us: u64) -> Option<Retry> {
         self.0.retain(|attempts| now_us.saturating_sub(attempts.failed_us) < FORGOTTEN_AFTER_US);
         let attempts = self.0.iter_mut().find(|attempts| attempts.replica == replica)?;

@@ -1,4 +1,4 @@
-//! What a node knows of its own part in replication.
+//! The replication state of a node.
 
 use super::copies::Copies;
 use super::data_version::DataVersion;
@@ -10,70 +10,71 @@ use super::upstream::{LinkProblem, ReplicationEvent, Upstream};
 use super::waits::ReplicaWaits;
 use crate::clients::ClientKey;
 
-/// A node's part in replication.
+/// A node's replication role, history, replicas and counters.
 #[derive(Debug)]
 pub struct Replication {
     pub history: History,
-    /// Of which version of the shard's entry the data is.
+    /// The version of the shard's cluster map entry that the data belongs to.
     pub version: DataVersion,
-    /// The shard whose entry that is; empty: unknown, or there is no cluster.
+    /// The shard that `version` refers to. Empty if unknown or on a standalone node.
     pub data_shard: String,
-    /// Of a primary whose changes are in no stream: how many the data had seen when that began.
+    /// On a primary that keeps no stream: the value of the change counter when it stopped keeping one.
     pub unrecorded_since: Option<u64>,
     /// The data was loaded from files, and no primary has accepted it as a prefix of its history since.
     pub is_from_files: bool,
-    /// The primary that this node follows; `None`: it is a primary itself.
+    /// This node's primary, or `None` if this node is a primary itself.
     pub upstream: Option<Upstream>,
-    /// Why no link with the primary gets on.
+    /// The reason why replication from the primary keeps failing.
     pub link_problem: Option<LinkProblem>,
-    /// The command of the primary that has just not been run, for whoever reads its stream.
+    /// The replicated command that has just failed, for the code that reads the primary's stream to pick up.
     pub not_run: Option<NotRun>,
-    /// The database that the followed stream has selected.
+    /// The database selected in the primary's stream.
     pub upstream_db: usize,
     /// This node's replicas.
     pub replicas: Vec<ClientKey>,
-    /// Those that have not got through a full sync.
+    /// Backoff for replicas whose full syncs have failed.
     pub retries: Retries,
-    /// One of them may wait for an image to begin.
+    /// Whether a replica may be waiting for a snapshot to start.
     pub waiting: bool,
-    /// The end of the stream is kept for replicas that come back.
+    /// Whether a backlog is kept for partial resyncs.
     pub backlog: bool,
-    /// The stream is needed though there are no replicas: writes are to be acknowledged.
+    /// Whether the stream is kept even without replicas, because writes need acknowledgements.
     pub stream_kept: bool,
-    /// This node has saved its last data: what would come behind it in the stream no file would know of.
+    /// The final save has started. Nothing may be appended to the stream, because no file would contain it.
     pub ended: bool,
-    /// How far a FAILOVER is, as INFO names it.
+    /// The state of a FAILOVER, as reported by INFO.
     pub failover_state: String,
-    /// Offset up to which replicas have been woken to be sent the stream.
+    /// The stream offset up to which replicas have been scheduled for sending.
     pub sent_to: u64,
-    /// Somebody waits for replicas to acknowledge what is in the stream.
+    /// Whether replicas must be asked to acknowledge the current offset.
     pub acknowledgement_wanted: bool,
-    /// A replica has acknowledged more, or is gone, since that was last looked at.
+    /// Whether a replica has acknowledged more data or disconnected since the last check.
     pub acknowledged: bool,
-    /// Which replicas get on.
+    /// Tracks which replicas are up to date.
     pub progress: Progress,
-    /// Whose acknowledgements confirm writes.
+    /// The replicas whose acknowledgements confirm writes.
     pub copies: Copies,
-    /// Where the stream stood when they were named: primaries before may have confirmed all up to there.
+    /// The stream offset at which `copies` was set. Earlier primaries may have confirmed everything up to it.
     pub copies_since: u64,
-    /// Clients that wait for acknowledgements.
+    /// Clients blocked in WAIT or WAITAOF.
     pub waits: ReplicaWaits,
-    /// Since when there are no replicas, and when they were last sent a PING; on the monotonic clock in microseconds.
+    /// When a replica last disconnected and, below, when replicas were last pinged. Microseconds on the
+    /// monotonic clock.
     pub alone_since_us: u64,
     pub pinged_us: u64,
-    /// When [`crate::server::Core::replication_tick`] last did what is done once a second.
+    /// When [`crate::server::Core::replication_tick`] last ran its once-per-second tasks.
     pub second_us: u64,
-    /// Full and partial resynchronisations given, and partial ones that were asked for and refused.
+    /// The numbers of full syncs served, and of partial resyncs accepted and refused.
     pub full_syncs: u64,
     pub partial_syncs: u64,
     pub partial_syncs_refused: u64,
-    /// Settings that clients have changed at the plain port.
+    /// Settings that clients have changed through the plain port.
     pub port_settings: super::PortSettings,
     events: Vec<ReplicationEvent>,
 }
 
 impl Replication {
-    /// A primary with a history of its own and no replicas.
+    /// Creates the state of a primary without replicas.
     pub fn new(history: History) -> Self {
         Self {
             history,
@@ -110,24 +111,24 @@ impl Replication {
         }
     }
 
-    /// Whether this node follows another.
+    /// Returns whether this node is a replica.
     #[inline]
     pub fn is_replica(&self) -> bool {
         self.upstream.is_some()
     }
 
-    /// Report an event to Python.
+    /// Queues an event for Python.
     pub fn report(&mut self, event: ReplicationEvent) {
         self.events.push(event);
     }
 
-    /// Whether there are events for Python.
+    /// Returns whether events are pending for Python.
     #[inline]
     pub fn has_events(&self) -> bool {
         !self.events.is_empty()
     }
 
-    /// Events that Python has not taken yet.
+    /// Takes the pending events.
     pub fn take_events(&mut self) -> Vec<ReplicationEvent> {
         std::mem::take(&mut self.events)
     }

@@ -1,4 +1,4 @@
-//! The replication stream: the commands that change data, in order, as replicas are to run them.
+//! The replication stream: write commands in the order in which replicas must execute them.
 
 use std::ops::Range;
 
@@ -7,108 +7,110 @@ use super::records::is_record;
 use super::tap::Tap;
 use crate::resp::Args;
 
-/// An allocation for more of a command than this is given up.
+/// The command buffer is shrunk to this capacity after each flush.
 const GATHERED_KEPT_BYTES_MAX: usize = 64 << 10;
 
 /// The replication stream of this node.
 ///
-/// While a command runs, what it has to say is gathered; when it is over it goes into the log at once: SELECT if the
-/// stream is in another database, and MULTI and EXEC around more than one command, so that replicas see all of a
+/// A running command's effects are buffered, and appended to the log atomically when it ends. SELECT is added
+/// if the database changes. Multiple commands are wrapped in MULTI and EXEC, so that replicas see all of a
 /// command's effects or none.
 #[derive(Debug, Default)]
 pub struct Stream {
     pub log: Log,
-    /// Whether the stream is needed: by a replica, the append-only file, or the backlog for replicas that will come
-    /// back.
+    /// Whether the stream has a consumer: a replica, the AOF or the backlog.
     wanted: bool,
-    /// Whether replicas are among those.
+    /// Whether the consumers include replicas, which also need published messages.
     messages_wanted: bool,
-    /// The database that the stream has selected; `None` when the next command has to select one.
+    /// The database selected in the stream, or `None` if the next command must emit SELECT.
     selected: Option<usize>,
-    /// The same if a command goes into the log only; `None` while there is a tap.
+    /// Equal to `selected`, but `None` while there is a tap. Enables the fast path that writes straight to
+    /// the log.
     direct: Option<usize>,
-    /// Takes some of the commands for another node.
+    /// Copies the commands for migrating slots.
     tap: Option<Box<Tap>>,
-    /// What the running command says, in RESP.
+    /// The RESP-encoded effects of the running command.
     gathered: Vec<u8>,
     gathered_count: usize,
-    /// Where in it there is what not every reader knows.
+    /// The ranges of `gathered` that hold commands that not every reader supports.
     records: Vec<Range<usize>>,
     depth: usize,
 }
 
 impl Stream {
-    /// Whether commands have to be replicated at all; asked once a command.
+    /// Returns whether commands must be replicated. Checked once per command.
     #[inline]
     pub fn is_wanted(&self) -> bool {
         self.wanted
     }
 
-    /// Begin or stop replicating commands.
+    /// Enables or disables the stream.
     pub fn set_wanted(&mut self, wanted: bool) {
         self.wanted = wanted;
     }
 
-    /// Whether published messages are replicated: to replicas, which have subscribers; not to a file.
+    /// Returns whether published messages are replicated. Replicas need them for their subscribers, but the
+    /// AOF does not.
     #[inline]
     pub fn are_messages_wanted(&self) -> bool {
         self.messages_wanted
     }
 
-    /// Begin or stop replicating published messages.
+    /// Enables or disables the replication of published messages.
     pub fn set_messages_wanted(&mut self, wanted: bool) {
         self.messages_wanted = wanted;
     }
 
-    /// The database that a reader of the whole stream is in; `None` if the next command selects one in any case.
+    /// Returns the database selected in the stream, or `None` if the next command will emit SELECT.
     pub fn selected(&self) -> Option<usize> {
         self.selected
     }
 
-    /// Have the next command select its database: what follows is read by someone who has not read what came before.
+    /// Forces a SELECT before the next command, for a reader that starts at the current offset.
     pub fn forget_selected(&mut self) {
         (self.selected, self.direct) = (None, None);
     }
 
-    /// Have some of the commands taken as well, from now on.
+    /// Installs a tap, which sees all subsequent commands.
     pub fn open_tap(&mut self, tap: Tap) {
         (self.tap, self.direct) = (Some(Box::new(tap)), None);
     }
 
-    /// Have none taken any more.
+    /// Removes the tap.
     pub fn close_tap(&mut self) {
         (self.tap, self.direct) = (None, self.selected);
     }
 
-    /// What takes some of the commands.
+    /// Returns the tap, if one is installed.
     pub fn tap(&self) -> Option<&Tap> {
         self.tap.as_deref()
     }
 
-    /// The same, to be changed.
+    /// Mutable version of [`Stream::tap`].
     pub fn tap_mut(&mut self) -> Option<&mut Tap> {
         self.tap.as_deref_mut()
     }
 
-    /// A number that changes whenever a command is added, even inside a transaction that is not in the log yet.
+    /// Returns a counter that changes whenever a command is added, even inside a transaction that is not in
+    /// the log yet.
     #[inline]
     pub fn added_bytes(&self) -> u64 {
         self.log.end() + self.gathered.len() as u64
     }
 
-    /// Whether no command, transaction or script is running, so that the log contains every change.
+    /// Returns whether no command, transaction or script is running, so that the log contains every change.
     #[inline]
     pub fn is_between_commands(&self) -> bool {
         self.depth == 0
     }
 
-    /// A command begins, within another one or not.
+    /// Marks the start of a command. Calls may nest.
     #[inline]
     pub fn begin(&mut self) {
         self.depth += 1;
     }
 
-    /// Add a command that changed database `db`; to be called between `begin` and `end`.
+    /// Adds a command that changed database `db`. Must be called between `begin` and `end`.
     pub fn add<'a>(&mut self, db: usize, words: impl ExactSizeIterator<Item = &'a [u8]>) {
         self.select(db);
         let start = self.gathered.len();
@@ -121,7 +123,7 @@ impl Stream {
         self.added(start);
     }
 
-    /// A command was gathered that begins at `start`.
+    /// Counts the command buffered at `start` and passes it to the tap.
     fn added(&mut self, start: usize) {
         self.gathered_count += 1;
         if let Some(tap) = &mut self.tap {
@@ -138,7 +140,7 @@ impl Stream {
         }
     }
 
-    /// Add the command that began last as it came, and end it.
+    /// Adds the innermost running command verbatim, and ends it.
     #[inline]
     pub fn end_with(&mut self, db: usize, args: Args<'_>) {
         if self.depth == 1 && self.gathered_count == 0 && self.direct == Some(db) {
@@ -153,7 +155,7 @@ impl Stream {
         self.end();
     }
 
-    /// The command that began last is over; with the outermost one, what was gathered goes into the log.
+    /// Marks the end of the innermost running command. The outermost one flushes the buffer to the log.
     #[inline]
     pub fn end(&mut self) {
         self.depth -= 1;
@@ -181,15 +183,15 @@ impl Stream {
     }
 }
 
-/// Bytes that a command takes at most.
+/// Returns an upper bound on the encoded size of a command.
 #[inline]
 fn command_bytes_max(args: Args<'_>) -> usize {
-    // The signs and digits around each argument, and those in front of all.
+    // The RESP framing of one argument, or of the array header.
     const FRAME_BYTES_MAX: usize = 32;
     args.iter_from(0).map(|arg| arg.len() + FRAME_BYTES_MAX).sum::<usize>() + FRAME_BYTES_MAX
 }
 
-/// Write a command as it came.
+/// Encodes a command, reusing the bytes that the client sent if possible.
 #[inline]
 fn write_args(out: &mut Vec<u8>, args: Args<'_>) {
     match args.as_sent() {
@@ -203,19 +205,19 @@ fn write_args(out: &mut Vec<u8>, args: Args<'_>) {
     }
 }
 
-/// Write a command as a client sends it.
+/// Encodes a command as a RESP array of bulk strings.
 pub fn write_command<'a>(out: &mut Vec<u8>, words: impl ExactSizeIterator<Item = &'a [u8]>) {
     write_words_count(out, words.len());
     words.for_each(|word| write_word(out, word));
 }
 
-/// Write what a command begins with; so many words follow.
+/// Encodes the array header of a command with `count` arguments.
 #[inline]
 pub fn write_words_count(out: &mut Vec<u8>, count: usize) {
     write_number(out, b'*', count);
 }
 
-/// Write a word of a command.
+/// Encodes one argument as a bulk string.
 #[inline]
 pub fn write_word(out: &mut Vec<u8>, word: &[u8]) {
     write_number(out, b'$', word.len());

@@ -1,4 +1,4 @@
-//! Changes to some slots, taken from the stream for another node: the one that is to have these slots.
+//! A tap on the replication stream that copies changes to migrating slots for the target node.
 
 use std::sync::Arc;
 
@@ -7,11 +7,11 @@ use crate::command_table::{CommandSpec, Registry, first_key_place};
 use crate::keyspace::Item;
 use crate::slot::{SlotSet, key_slot};
 
-/// Bytes of what the other node is to be sent.
+/// A chunk of output for the target node.
 #[derive(Clone, Debug)]
 pub enum Piece {
     Bytes(Vec<u8>),
-    /// A large value, where it lies.
+    /// A large value, shared instead of copied.
     Shared(Arc<Vec<u8>>),
 }
 
@@ -24,28 +24,28 @@ impl AsRef<[u8]> for Piece {
     }
 }
 
-/// Takes the commands on keys of some slots.
+/// Captures the commands that change keys in `slots`.
 ///
-/// The owner writes other commands between them: what makes a key goes out before the first command that changes it, in
-/// one row with the changes.
+/// The export writes its own commands to the same buffer, so the commands that create a key precede the first
+/// change to it.
 #[derive(Debug)]
 pub struct Tap {
     commands: &'static Registry,
-    /// The slots whose changes are taken.
+    /// The slots whose changes are captured.
     pub slots: SlotSet,
-    /// What is to be sent, but for what is still in `last`.
+    /// Completed chunks of output, which precede `last`.
     pieces: Vec<Piece>,
-    /// What is written goes here.
+    /// The chunk that is being written.
     pub last: Vec<u8>,
-    /// Bytes of all that was ever taken but for `last`, and of those in `pieces`.
+    /// The total size of all chunks ever completed and, below, of those still in `pieces`.
     closed_bytes: u64,
     pieces_bytes: u64,
-    /// Everything was removed, which is more than these slots.
+    /// Whether a FLUSHALL or FLUSHDB was seen, which affects more than these slots.
     pub is_flushed: bool,
 }
 
 impl Tap {
-    /// One that takes nothing yet.
+    /// Creates a tap without slots.
     pub fn new(commands: &'static Registry) -> Self {
         Self {
             commands,
@@ -58,22 +58,22 @@ impl Tap {
         }
     }
 
-    /// Bytes of all that was ever taken.
+    /// Returns the total number of bytes ever captured or written.
     pub fn taken_bytes(&self) -> u64 {
         self.closed_bytes + self.last.len() as u64
     }
 
-    /// Bytes that [`Tap::take`] gives.
+    /// Returns the number of bytes that [`Tap::take`] would return.
     pub fn waiting_bytes(&self) -> u64 {
         self.pieces_bytes + self.last.len() as u64
     }
 
-    /// Write a command.
+    /// Appends a command.
     pub fn write(&mut self, words: &[&[u8]]) {
         write_command(&mut self.last, words.iter().copied());
     }
 
-    /// Have bytes follow what is in `last`, from where they lie.
+    /// Appends shared bytes without copying them.
     pub fn share(&mut self, bytes: &Arc<Vec<u8>>) {
         self.close_piece();
         self.push(Piece::Shared(Arc::clone(bytes)));
@@ -93,20 +93,20 @@ impl Tap {
         self.pieces.push(piece);
     }
 
-    /// What was taken since the last time.
+    /// Takes the output produced since the last call.
     pub fn take(&mut self) -> Vec<Piece> {
         self.close_piece();
         self.pieces_bytes = 0;
         std::mem::take(&mut self.pieces)
     }
 
-    /// Take a command of the stream, if it is on a key of these slots.
+    /// Captures a stream command if its key is in one of the slots.
     pub(super) fn note(&mut self, command: &[u8]) {
         let mut words = Words(command);
         let Some(name) = words.next() else { return };
         let Some(entry) = self.commands.find(name) else { return };
         if entry.spec.name == "echo" {
-            // It may say what is kept beside a key's value.
+            // An ECHO may carry the memcached metadata of a key.
             let key = words.next().and_then(Item::read_record).map(|(_, key)| key);
             if key.is_some_and(|key| self.slots.contains(key_slot(key))) {
                 self.last.extend_from_slice(command);
@@ -121,7 +121,7 @@ impl Tap {
                 .map(|e| e.spec),
         };
         let Some(spec) = spec else { return };
-        // All keys of a command are in one slot. Commands without keys are about the node.
+        // All keys of a command are in one slot. Commands without keys affect the whole node.
         let Some(key) = first_key_place(spec).and_then(|index| Words(command).nth(index)) else {
             self.is_flushed |= removes_everything(spec);
             return;
@@ -136,7 +136,7 @@ fn removes_everything(spec: &CommandSpec) -> bool {
     matches!(spec.name, "flushall" | "flushdb")
 }
 
-/// The words of a command in RESP, which is whole.
+/// An iterator over the arguments of a complete RESP-encoded command.
 struct Words<'a>(&'a [u8]);
 
 impl<'a> Iterator for Words<'a> {
@@ -219,7 +219,7 @@ mod tests {
     fn every_command_that_writes_keys_has_its_first_one_at_a_known_place() {
         let writes = registry().all().filter(|spec| spec.flags.contains(Flags::WRITE));
         let lost = writes.filter(|spec| !spec.key_specs.is_empty() && first_key_place(spec).is_none());
-        // What is replicated of it are other commands.
+        // XREADGROUP is replicated as other commands.
         assert_eq!(lost.map(|spec| spec.name).collect::<Vec<_>>(), ["xreadgroup"]);
     }
 }

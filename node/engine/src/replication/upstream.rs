@@ -1,22 +1,22 @@
-//! The primary that this node follows.
+//! The replica's side of replication: its primary and the link to it.
 
 use super::Replication;
 use super::full_sync::FullSync;
 use crate::clients::{ClientKey, Clients, Session};
 
-/// Where the link to the primary stands.
+/// The state of the link to the primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkState {
-    /// There is none; Python connects.
+    /// Not connected. Python is responsible for connecting.
     Down,
-    /// The primary sends all its data.
+    /// A full sync is in progress.
     Loading,
-    /// Changes are followed.
+    /// The replication stream is being applied.
     Up,
 }
 
 impl LinkState {
-    /// The state's name for Python.
+    /// Returns the name reported to Python.
     pub fn name(self) -> &'static str {
         match self {
             Self::Down => "down",
@@ -26,30 +26,30 @@ impl LinkState {
     }
 }
 
-/// The primary that this node follows, and the link to it.
+/// A replica's primary, and the link to it.
 #[derive(Debug)]
 pub struct Upstream {
     pub host: String,
     pub port: u16,
     pub link: LinkState,
-    /// The link's client, while there is one.
+    /// The client that represents the link, while connected.
     pub client: Option<ClientKey>,
-    /// When it last sent something, on the monotonic clock in microseconds.
+    /// When data was last received from the primary, in microseconds on the monotonic clock.
     pub heard_us: u64,
-    /// Since when there is no link, if there ever was one.
+    /// When the link went down, if it was ever up.
     pub down_since_us: Option<u64>,
-    /// It has asked how far this node is.
+    /// Whether the primary has requested an acknowledgement.
     pub is_asked: bool,
-    /// Bytes of commands that have been run and are not in the log yet: a transaction goes there when it is whole.
+    /// Executed commands that are not in the log yet. A transaction is appended only when it is complete.
     pub ran: Vec<u8>,
-    /// The full sync that is coming in.
+    /// The full sync in progress.
     pub sync: Option<Box<FullSync>>,
-    /// Why the link is about to be closed, if not by the primary.
+    /// The reason for closing the link, if this node closes it.
     pub reason: Option<String>,
 }
 
 impl Upstream {
-    /// A primary that is yet to be connected to.
+    /// Creates the state for a primary that is not connected yet.
     pub fn new(host: String, port: u16, now_us: u64) -> Self {
         Self {
             host,
@@ -66,32 +66,32 @@ impl Upstream {
     }
 }
 
-/// Why no link with the primary gets on.
+/// The reason why replication from the primary keeps failing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinkProblem {
     pub text: String,
-    /// Since when that is so, on the monotonic clock in microseconds.
+    /// When the failures started, in microseconds on the monotonic clock.
     pub since_us: u64,
 }
 
 impl Replication {
-    /// Have INFO say why no link with the primary gets on; empty: one does.
+    /// Sets the link error reported by INFO. An empty string clears it.
     pub fn set_link_problem(&mut self, problem: &str, now_us: u64) {
         let known = self.link_problem.take();
         let since_us = known.map_or(now_us, |known| known.since_us);
-        // A primary may have said anything, and INFO has lines.
+        // The text may come from the primary, and must not break INFO's line format.
         let text = problem.replace(|character: char| character.is_control(), " ");
         self.link_problem = (!text.is_empty()).then_some(LinkProblem { text, since_us });
     }
 
-    /// The database that the followed stream has selected.
+    /// Returns the database selected in the primary's stream.
     pub fn stream_db(&self, clients: &Clients) -> usize {
         let key = self.upstream.as_ref().and_then(|upstream| upstream.client);
         let client = key.and_then(|key| clients.get(key));
         client.map_or(self.upstream_db, |client| client.session.db)
     }
 
-    /// Close the link to the primary, if there is one, without reporting that to Python, which asked for it.
+    /// Closes the link to the primary, if any. No event is reported, because Python requested the close.
     pub fn close_upstream(&mut self, clients: &mut Clients) {
         let Some(upstream) = &mut self.upstream else { return };
         let Some(key) = upstream.client.take() else { return };
@@ -104,7 +104,7 @@ impl Replication {
         clients.kill(key);
     }
 
-    /// Note that the link to the primary is gone.
+    /// Records that the link to the primary has closed, and reports it to Python.
     pub fn forget_upstream(&mut self, session: &Session, now_us: u64) {
         let Some(upstream) = &mut self.upstream else { return };
         if upstream.client != Some(session.key) {
@@ -123,34 +123,34 @@ impl Replication {
     }
 }
 
-/// What a primary has answered to PSYNC.
+/// The primary's reply to PSYNC.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Handshake {
-    /// The history that its stream belongs to; empty: the one that was asked for.
+    /// The primary's replication id. Empty means the id that was requested.
     pub replication_id: String,
-    /// Bytes of the stream that the data it is going to send includes.
+    /// The stream offset of the snapshot that the primary will send.
     pub offset: u64,
-    /// It sends all its data, then the stream; otherwise the stream goes on where it ended for us.
+    /// True for a full sync, false for a partial resync.
     pub full: bool,
-    /// The newest version of the shard's entry in which its data was the owner's, if it has said that.
+    /// The primary's data version, if it reported one.
     pub data_version: Option<u64>,
-    /// Offset at which that one began to own it; 0 if it has not said that.
+    /// The offset at which that version's primary took over, or 0 if not reported.
     pub version_since: u64,
 }
 
-/// Something that Python has to know.
+/// An event reported to Python.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplicationEvent {
-    /// The link to the primary is gone, and why.
+    /// The link to the primary went down, for the given reason.
     LinkDown(String),
-    /// Something that the primary has sent can't be run or loaded here; the link is given up for it.
+    /// A command or snapshot from the primary can't be applied on this node, so the link is closed.
     NotRun(String),
-    /// All data of the primary has been loaded.
+    /// A full sync has finished.
     Synced,
-    /// The primary has handed over to this node, which becomes a primary.
+    /// This node becomes the primary, because the old primary has switched over to it.
     Promoted,
-    /// Another set of replicas gets on.
+    /// The set of up-to-date replicas has changed.
     CountingChanged,
-    /// The node that is sent slots has executed all that there is, or that is no longer so, or the export has ended.
+    /// The target of a slot export has caught up or fallen behind, or the export has ended.
     ExportChanged,
 }

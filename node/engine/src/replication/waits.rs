@@ -1,44 +1,44 @@
-//! Clients that wait until replicas have acknowledged their writes, or until they last on disks.
+//! WAIT and WAITAOF: clients blocked until their writes are acknowledged by replicas or fsynced.
 
 use super::Replication;
 use crate::changes::{Release, UNBLOCKED};
 use crate::clients::{ClientKey, Clients, Session, SessionFlags, UnwaitedWrites, Waiting};
 use crate::resp::Reply;
 
-/// What a client is answered that wants its writes on this node's disk while there is no append-only file.
+/// The error for a WAITAOF that requires a local fsync while the AOF is disabled.
 pub const NO_AOF: &str = "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
 
 /// The error for WAIT and WAITAOF on a connection whose writes belong to an earlier replication history.
 const WRITES_LOST: &str =
     "NOACK a full sync has replaced this node's data since this connection's writes; they may be lost";
 
-/// A client that waits (WAIT, WAITAOF).
+/// A client blocked in WAIT or WAITAOF.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaWait {
     client: ClientKey,
-    /// The number of replicas that it wants, and up to where they are to have acknowledged the stream.
+    /// The required number of replicas, which must acknowledge the stream up to `offset`.
     wanted: i64,
     offset: u64,
-    /// WAITAOF: the stream is to last on disks, and on this node's own if this is true.
+    /// `Some` for WAITAOF, which waits for fsyncs. True if a local fsync is required too.
     on_disk: Option<bool>,
-    /// On the monotonic clock in microseconds; `None`: it waits for ever.
+    /// The deadline in microseconds on the monotonic clock, or `None` to wait forever.
     deadline_us: Option<u64>,
-    /// CLIENT UNBLOCK has ended it.
+    /// Set if the wait was ended early, for example by CLIENT UNBLOCK.
     released: Option<Release>,
 }
 
-/// All of them; each keeps its connection, so there are never more than clients.
+/// All pending waits. Each blocks its connection, so there is at most one per client.
 #[derive(Debug, Default)]
 pub struct ReplicaWaits(Vec<ReplicaWait>);
 
 impl ReplicaWaits {
-    /// The nearest deadline, on the monotonic clock in microseconds.
+    /// Returns the earliest deadline, in microseconds on the monotonic clock.
     #[inline]
     pub fn next_deadline_us(&self) -> Option<u64> {
         if self.0.is_empty() { None } else { self.0.iter().filter_map(|wait| wait.deadline_us).min() }
     }
 
-    /// Number of clients that wait, and of those that do not for ever.
+    /// Returns the number of blocked clients.
     pub fn len(&self) -> usize {
         self.0.len()
     }
@@ -47,13 +47,12 @@ impl ReplicaWaits {
         self.0.iter().filter(|wait| wait.deadline_us.is_some()).count()
     }
 
-    /// Whether no client waits.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Forget a client; whether it waited.
+    /// Removes a client's wait. Returns whether it had one.
     pub fn remove(&mut self, client: ClientKey) -> bool {
         let before = self.0.len();
         self.0.retain(|wait| wait.client != client);
@@ -61,7 +60,8 @@ impl ReplicaWaits {
     }
 }
 
-/// How far a wait has come: whether this node's file lasts up to the offset, and how many replicas have it.
+/// The progress of a wait: whether the local AOF is durable up to its offset, and how many replicas have
+/// reached it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reached {
     pub here: bool,
@@ -69,7 +69,7 @@ pub struct Reached {
 }
 
 impl ReplicaWait {
-    /// A wait of the client whose command is running, for its last write.
+    /// Creates a wait for the last write of the client whose command is running.
     pub fn new(session: &Session, wanted: i64, on_disk: Option<bool>, deadline_us: Option<u64>) -> Self {
         Self { client: session.key, wanted, offset: session.written_to, on_disk, deadline_us, released: None }
     }
@@ -78,14 +78,14 @@ impl ReplicaWait {
         reached.replicas as i64 >= self.wanted && (self.on_disk != Some(true) || reached.here)
     }
 
-    /// Record that replicas have the client's writes, if that is how the wait ends.
+    /// Records that the client's writes are replicated, if the wait was satisfied by at least one replica.
     pub fn finish(&self, session: &mut Session, reached: Reached) {
         if reached.replicas > 0 && self.is_met(reached) {
             session.unwaited_writes = UnwaitedWrites::None;
         }
     }
 
-    /// Write what a client is answered that has waited so long.
+    /// Writes the reply of a finished wait.
     pub fn answer(&self, reply: &mut Reply, reached: Reached) {
         match self.released {
             Some(Release::Error) => return reply.error(UNBLOCKED),
@@ -101,7 +101,8 @@ impl ReplicaWait {
 }
 
 impl Replication {
-    /// Answer the client whose command is running if it need not, or may not, wait; let it wait otherwise.
+    /// Replies to the running client immediately if the wait is satisfied or blocking is not allowed.
+    /// Otherwise blocks the client.
     pub fn wait_for_replicas(
         &mut self,
         clients: &Clients,
@@ -125,7 +126,8 @@ impl Replication {
         self.acknowledgement_wanted = true;
     }
 
-    /// How far a wait has come; `synced`: up to where the append-only file lasts, if it can be loaded.
+    /// Returns the progress of a wait. `synced` is the offset up to which the AOF is durable, or `None` if
+    /// the AOF is not loadable.
     fn reached(&self, clients: &Clients, wait: &ReplicaWait, synced: Option<u64>) -> Reached {
         if wait.on_disk.is_some() {
             let here = synced.is_some_and(|synced| synced >= wait.offset);
@@ -135,7 +137,7 @@ impl Replication {
         }
     }
 
-    /// Take the waits that are over, with how far they have come.
+    /// Takes the finished waits, each with its progress.
     pub fn take_ended_waits(
         &mut self,
         clients: &Clients,
@@ -158,7 +160,8 @@ impl Replication {
         ended
     }
 
-    /// Have the wait of the client with this id ended (CLIENT UNBLOCK); whether it waits for replicas, or for a disk.
+    /// Ends the wait of the client with this id (CLIENT UNBLOCK). Returns whether it was blocked in WAIT or
+    /// WAITAOF.
     pub fn release_wait(&mut self, clients: &Clients, id: u64, release: Release) -> bool {
         let is_client = |key: ClientKey| clients.get(key).is_some_and(|client| client.session.id == id);
         let mut waits = self.waits.0.iter_mut();
@@ -170,7 +173,7 @@ impl Replication {
         true
     }
 
-    /// The append-only file has been switched off: end the waits for it.
+    /// Ends the waits for a local fsync, because the AOF has been disabled.
     pub fn release_aof_waits(&mut self) {
         for wait in self.waits.0.iter_mut().filter(|wait| wait.on_disk == Some(true)) {
             wait.released = Some(Release::AofOff);
@@ -178,7 +181,7 @@ impl Replication {
         self.acknowledged = true;
     }
 
-    /// Take all clients that wait.
+    /// Removes all waits and returns their clients.
     pub fn take_waits(&mut self) -> Vec<ClientKey> {
         std::mem::take(&mut self.waits.0).into_iter().map(|wait| wait.client).collect()
     }

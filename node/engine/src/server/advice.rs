@@ -1,17 +1,17 @@
-//! Time for the shadow caches that tell what another policy or size would bring.
+//! Schedules the eviction advisor, whose shadow caches estimate the hit rate of other policies and sizes.
 
 use super::Core;
 use crate::clock::monotonic_us;
 use crate::evict::{Conditions, Policy};
 
-/// Microseconds of a slice, and uses that are followed between two looks at the clock.
+/// The length of a time slice and, below, the number of accesses replayed between clock checks.
 const SLICE_US: u64 = 250;
 const USES_PER_CHECK: usize = 16;
-/// With less memory than this, the shadows would take too much of it.
+/// Below this `maxmemory`, the shadow caches would use too large a share of the memory.
 const MAXMEMORY_MIN: u64 = 256 << 20;
 
 impl Core {
-    /// Let the shadows do some of what clients have done; true when there is more.
+    /// Replays recorded accesses in the shadow caches for one time slice. Returns true if more remain.
     pub(super) fn advise_slice(&mut self) -> bool {
         let Self { keyspace, server, .. } = self;
         let config = &server.config;

@@ -1,7 +1,6 @@
-//! Who hears of changed keys: clients that watch them, clients that wait for them in BLPOP and the like, clients that
-//! have cached them, subscribers of keyspace notifications.
+//! Dispatches key changes to WATCH, blocked clients, client-side caching and keyspace notifications.
 //!
-//! Whatever has changed a key, a command, its expiry or an eviction, ends in [`Server::key_changed`].
+//! Every change to a key, whether by a command, expiry or eviction, ends up in [`Server::key_changed`].
 
 use super::Server;
 use crate::changes::Change;
@@ -9,7 +8,7 @@ use crate::config::EventClass;
 use crate::keyspace::{Effect, HashedKey, Keyspace};
 
 impl Server {
-    /// Pass on everything that has changed since the last time; `keyspace` is as the changes left it.
+    /// Dispatches all changes recorded since the last call. `keyspace` must already reflect them.
     #[inline]
     pub fn settle(&mut self, keyspace: &mut Keyspace) {
         if !self.changes.is_empty() || !keyspace.effects.is_empty() {
@@ -23,7 +22,7 @@ impl Server {
         let mut changes = self.changes.take();
         let mut is_invalidated = false;
         for change in changes.drain(..) {
-            // Databases that are emptied together are one message.
+            // Send a single invalidation for consecutive database flushes.
             let is_whole = matches!(change, Change::Flushed { .. } | Change::Swapped { .. });
             if is_whole && !is_invalidated {
                 self.invalidate_all();
@@ -48,7 +47,7 @@ impl Server {
         self.set_effects_recorded(keyspace);
     }
 
-    /// Take what has happened by itself, so that it comes before the changes of the next command.
+    /// Collects side effects such as expiries, so that they are ordered before the next command's changes.
     pub fn take_effects(&mut self, keyspace: &mut Keyspace) {
         if !keyspace.effects.is_empty() {
             self.replicate_effects(keyspace);
@@ -77,7 +76,7 @@ impl Server {
         }
     }
 
-    /// Any key may be another now: clients that wait for keys or watch them have to look again.
+    /// Signals that any key may have changed, so that watching, blocked and tracking clients are updated.
     pub fn all_changed(&mut self, keyspace: &mut Keyspace) {
         self.settle(keyspace);
         self.fail_export(keyspace, "the keys were replaced by others meanwhile");
@@ -96,7 +95,7 @@ impl Server {
         self.notify(db, class, event, key.bytes);
     }
 
-    /// A database was emptied or exchanged for another.
+    /// Signals that a database was flushed or swapped.
     fn database_changed(&mut self, keyspace: &Keyspace, db: usize) {
         let now_ms = self.now.unix_ms();
         self.watches.touch_all(db, |name| {
@@ -105,7 +104,7 @@ impl Server {
         self.blocking.touch_all(db);
     }
 
-    /// Have the keyspace record what no command reports, while that is needed.
+    /// Configures which side effects the keyspace records, depending on the current consumers.
     pub(super) fn set_effects_recorded(&self, keyspace: &mut Keyspace) {
         keyspace.effects.removals_wanted = self.changes.are_wanted() || self.stream.is_wanted();
         keyspace.effects.replacements_wanted =

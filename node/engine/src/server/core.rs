@@ -1,4 +1,4 @@
-//! The server together with its keys.
+//! `Core`: the server state together with the keyspace.
 
 use super::Server;
 use crate::clock::Now;
@@ -6,7 +6,7 @@ use crate::evict::Evictor;
 use crate::keyspace::Keyspace;
 use crate::ownership::Topology;
 
-/// All that a command can reach.
+/// All state that commands operate on.
 pub struct Core {
     pub keyspace: Keyspace,
     pub server: Server,
@@ -14,7 +14,7 @@ pub struct Core {
 }
 
 impl Core {
-    /// Read the time again if a command has taken long since that was done.
+    /// Re-reads the clock if a slow command has made the cached time stale.
     #[inline]
     pub fn renew_time(&mut self) {
         if self.server.is_time_old {
@@ -22,19 +22,19 @@ impl Core {
         }
     }
 
-    /// Take over who serves which slot, and what that means for the keys and for clients that wait.
+    /// Installs a new topology and applies it to the keys and to paused clients.
     pub fn take_topology(&mut self, topology: Topology) {
         let Self { keyspace, server, .. } = self;
         server.take_topology(topology);
         server.end_export_of_lost_slots(keyspace);
         server.sort_out_slots(keyspace);
         if server.pauses.are_slots_paused() {
-            // Clients of slots that are another shard's now are sent there.
+            // Wake paused clients, so that those whose slots have moved are redirected.
             server.pauses.wake_clients(&mut server.clients, keyspace);
         }
     }
 
-    /// Take over the time that the next batch of requests sees.
+    /// Sets the cached time for the next batch of requests.
     #[inline]
     pub fn set_now(&mut self, now: Now) {
         self.server.now = now;

@@ -1,26 +1,26 @@
-//! Time for moving keys out of nearly empty slabs.
+//! Schedules active defragmentation, which moves keys out of nearly empty slabs.
 
 use super::Core;
 use crate::clock::monotonic_us;
 use crate::memory::Choice;
 use crate::observe::LatencyEvent;
 
-/// How defragmentation has gone so far.
+/// The pacing state of active defragmentation.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DefragmentationPace {
-    /// Microseconds that it took, and when the present round began.
+    /// Total time spent, in microseconds. `begun_us` is the start of the current round.
     pub used_us: u64,
     pub begun_us: Option<u64>,
-    /// Percent of the time that it may take now.
+    /// The current CPU budget, in percent.
     pub percent: u64,
-    /// When it may go on.
+    /// The earliest start of the next slice.
     next_us: u64,
-    /// MEMORY PURGE has asked for the round: it needs no reason.
+    /// Whether MEMORY PURGE requested this round, which then runs regardless of the settings.
     was_asked_for: bool,
 }
 
 impl Core {
-    /// Move some of what lies in nearly empty slabs; true when there is more.
+    /// Defragments for one time slice. Returns true if more work remains.
     pub(super) fn defragment_slice(&mut self, is_quiet: bool) -> bool {
         let Self { keyspace, server, .. } = self;
         let (settings, pace) = (server.config.defragmentation, &mut server.defragmentation);
@@ -58,7 +58,7 @@ impl Core {
 }
 
 impl DefragmentationPace {
-    /// Have a round that has begun go on whatever the settings say.
+    /// Makes the current round run to completion regardless of the settings.
     pub fn ask(&mut self) {
         self.was_asked_for = true;
     }
@@ -70,7 +70,7 @@ mod tests {
     use crate::server::Pace;
     use crate::testing::Node;
 
-    /// Store keys with values of a length.
+    /// Stores keys with values of `size` bytes.
     fn fill(node: &mut Node, keys: std::ops::Range<usize>, size: usize) {
         let value = "v".repeat(size);
         keys.for_each(|index| drop(node.run(&format!("SET key:{index} {value}"))));

@@ -1,4 +1,4 @@
-//! Sending slots to another node: beginning, pausing and ending it, and giving it time.
+//! Starts, pauses, ends and schedules the export of slots to another node.
 
 use super::{Core, Server};
 use crate::clients::WritePause;
@@ -7,12 +7,12 @@ use crate::export::{Export, ExportState};
 use crate::keyspace::{HashedKey, Keyspace};
 use crate::replication::{ReplicationEvent, Tap};
 
-/// Bytes written between two looks at the clock.
+/// Bytes written between clock checks.
 const STEP_BYTES: usize = 16 << 10;
 
 impl Core {
-    /// Work on the export that is under way, for as long as it may; true when there is more that could be done at once.
-    /// `traffic`: clients were served just now.
+    /// Advances the running export for one time slice. Returns true if more work is ready immediately.
+    /// `traffic` is whether clients were just served.
     #[inline]
     pub fn export_turn(&mut self, traffic: bool) -> bool {
         self.server.export.is_some() && self.export_slice(traffic)
@@ -21,7 +21,7 @@ impl Core {
     #[cold]
     fn export_slice(&mut self, traffic: bool) -> bool {
         let Self { keyspace, server, .. } = self;
-        // What has expired is told before keys that came later are sent.
+        // Replicate pending expiries before sending keys that were written later.
         server.settle(keyspace);
         let more = server.write_for_a_while(keyspace, traffic);
         if let Err(problem) = server.hand_over_exported() {
@@ -39,13 +39,13 @@ impl Core {
 }
 
 impl Server {
-    /// Begin to send slots to another node.
+    /// Starts exporting slots to another node.
     pub fn begin_export(&mut self, keyspace: &mut Keyspace, export: Export) {
         self.settle(keyspace);
         let mut tap = Tap::new(self.commands);
         tap.write(&[b"CLUSTER", b"IMPORTLINK", b"SLOTS", &export.slots().to_bitmap()]);
         for library in self.libraries.iter() {
-            // The other node keeps its own of that name.
+            // If the target already has a library of this name, it keeps its own.
             tap.write(&[b"FUNCTION", b"LOAD", &library.code]);
         }
         self.stream.open_tap(tap);
@@ -53,20 +53,20 @@ impl Server {
         self.update_stream(keyspace);
     }
 
-    /// How far the export is, if there is one.
+    /// Returns the progress of the export, if there is one.
     pub fn export_state(&self) -> Option<ExportState> {
         let is_paused = self.pauses.are_slots_paused() && !self.scripts.are_busy();
         let taken = self.stream.tap().map(Tap::taken_bytes);
         self.export.as_deref().map(|export| export.state(taken, is_paused))
     }
 
-    /// Bytes that were written and that the other node's socket has not taken yet.
+    /// Returns the number of exported bytes that have not been written to the socket yet.
     pub fn exported_bytes_waiting(&self) -> u64 {
         self.export.as_deref().map_or(0, Export::waiting_bytes)
             + self.stream.tap().map_or(0, Tap::waiting_bytes)
     }
 
-    /// Pause writes to the slots that are sent.
+    /// Pauses writes to the exported slots.
     pub fn pause_exported_slots(&mut self, keyspace: &mut Keyspace) {
         if let Some(export) = self.export.as_deref_mut() {
             export.note_pause();
@@ -74,19 +74,19 @@ impl Server {
         }
     }
 
-    /// Let writes to the slots that are sent go on.
+    /// Resumes writes to the exported slots.
     pub fn resume_exported_slots(&mut self, keyspace: &mut Keyspace) {
         self.pauses.resume_writes(WritePause::SLOTS, &mut self.clients, keyspace);
     }
 
-    /// Send no more, and let paused clients go on.
+    /// Ends the export and resumes paused clients.
     pub fn end_export(&mut self, keyspace: &mut Keyspace) {
         self.close_export(keyspace, None);
         self.export = None;
         self.resume_exported_slots(keyspace);
     }
 
-    /// Send no more, as something has happened: what is paused stays paused.
+    /// Stops the export because of an error. A write pause stays in effect.
     pub fn fail_export(&mut self, keyspace: &mut Keyspace, problem: &str) {
         self.close_export(keyspace, Some(problem));
     }
@@ -103,8 +103,8 @@ impl Server {
         self.images.release_waiting(&mut self.clients);
     }
 
-    /// The charter gives exported slots to another shard: from now on what happens to their keys here is no longer the
-    /// other node's business.
+    /// Stops the export if the cluster map has moved any of its slots to another shard. Later changes to the
+    /// local keys must not reach the target.
     pub(crate) fn end_export_of_lost_slots(&mut self, keyspace: &mut Keyspace) {
         let Some(export) = self.export.as_deref() else { return };
         if export.slots().iter().any(|slot| !self.topology.owns(slot)) {
@@ -112,7 +112,7 @@ impl Server {
         }
     }
 
-    /// See that the other node has a key before a command uses it; see [`Export::bring_forward`].
+    /// Sends a key to the target before a command uses it. See [`Export::bring_forward`].
     #[cold]
     pub fn bring_forward(
         &mut self,
@@ -127,7 +127,7 @@ impl Server {
         }
     }
 
-    /// Write more keys, if it is time to; whether more could be written at once.
+    /// Serializes keys for as long as the pacer allows. Returns whether more could be written immediately.
     fn write_for_a_while(&mut self, keyspace: &Keyspace, traffic: bool) -> bool {
         let Some(export) = self.export.as_deref_mut().filter(|export| export.has_keys()) else {
             return false;
@@ -151,7 +151,7 @@ impl Server {
         more
     }
 
-    /// Write about `bytes_max` bytes of the keys that are on their way; true when all are out.
+    /// Serializes about `bytes_max` bytes of the exported keys. Returns true when all have been written.
     pub fn write_exported(&mut self, keyspace: &Keyspace, bytes_max: usize) -> bool {
         let (Some(export), Some(tap)) = (self.export.as_deref_mut(), self.stream.tap_mut()) else {
             return true;

@@ -1,12 +1,12 @@
-//! Databases that are emptied later, as memcached's clients may ask for.
+//! Delayed database flushes (memcached's `flush_all <delay>`).
 
 use super::Core;
 use crate::changes::Change;
 use crate::keyspace::flush_record;
 
 impl Core {
-    /// Empty the databases whose time has come. To be called before clients are served: what they store afterwards is to stay, also
-    /// where the time came while the data had no owner.
+    /// Runs the delayed flushes that are due. Must be called before clients are served, so that their later
+    /// writes survive even if the flush fell due while the shard had no primary.
     #[inline]
     pub fn flush_due(&mut self) {
         while let Some(db) = self.keyspace.flushes.due(self.server.now.unix_ms()) {

@@ -1,4 +1,4 @@
-//! What the node does for its hot and big keys: by the clock, and after commands while HOTKEYS counts.
+//! Hot-key and big-key tracking: periodic work, and per-command accounting during a HOTKEYS session.
 
 use super::observe::Finished;
 use super::{Core, Server};
@@ -8,12 +8,12 @@ use crate::command_table::{Flags, KeyFlags, for_each_key};
 use crate::hot_keys::Ran;
 use crate::slot::key_slot;
 
-/// Microseconds of each tenth of a second in which keys are measured, while clients are served and while they are not.
+/// Microseconds spent measuring keys every 100 ms, under load and when idle.
 const WALK_US: u64 = 100;
 const WALK_QUIET_US: u64 = 1_000;
 
 impl Core {
-    /// Let what was counted fade, and measure some keys.
+    /// Decays the hot-key counters and measures some keys.
     pub(super) fn hot_keys_slice(&mut self, is_quiet: bool) {
         let Self { keyspace, server, .. } = self;
         if !server.hot_keys.tick(server.now.monotonic_us) {
@@ -27,13 +27,13 @@ impl Core {
 }
 
 impl Server {
-    /// See whether each command has to be looked at when it has run.
+    /// Updates whether every command must be inspected after it has run.
     pub fn choose_what_is_noted(&mut self) {
         let counts = self.hot_keys.tally.as_ref().is_some_and(|tally| tally.is_active(self.now));
         self.notes_all = counts || self.config.latency_monitor_threshold > 0;
     }
 
-    /// Note the keys of a command that stands out, or has to be counted.
+    /// Records the keys of a command that wrote a large value or ran during a HOTKEYS session.
     pub(super) fn note_keys(&mut self, session: &Session, command: &Finished<'_>) {
         let Finished { spec, args, .. } = *command;
         if spec.key_specs.is_empty() {
@@ -41,7 +41,7 @@ impl Server {
         }
         let is_large =
             spec.flags.contains(Flags::WRITE) && (0..args.len()).any(|at| args.large(at).is_some());
-        // A script stands for its commands, as in Redis.
+        // As in Redis, a script is counted instead of the commands that it runs.
         let is_counted = !session.is_of_script
             && self.hot_keys.tally.as_ref().is_some_and(|tally| tally.is_active(self.now));
         if !is_large && !is_counted {

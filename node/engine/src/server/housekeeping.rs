@@ -1,8 +1,8 @@
-//! What the engine does by the clock: removing expired keys, freeing what was removed, keeping the memory limit,
-//! taking samples.
+//! Periodic background work: active expiry, lazy freeing, eviction and statistics sampling.
 //!
-//! Everything is done in slices of well under a millisecond, so that clients hardly notice. While there is more to do,
-//! slices follow each other at [`BUSY_INTERVAL_MS`], otherwise at the timer's `hz`: a node with nothing to do is idle.
+//! All work runs in time slices well under a millisecond, to keep client latency low. While work remains,
+//! slices run every [`BUSY_INTERVAL_MS`]. Otherwise they run `hz` times per second, so an idle node uses
+//! almost no CPU.
 
 use super::Core;
 use crate::clock::monotonic_us;
@@ -10,36 +10,38 @@ use crate::keyspace::ExpiryMode;
 use crate::memory_limit::{self, Room};
 use crate::observe::LatencyEvent;
 
-/// Milliseconds between slices while there is more to do.
+/// Milliseconds between slices while work remains.
 pub const BUSY_INTERVAL_MS: u64 = 1;
-/// Microseconds of a slice of freeing while clients are served, and while they are not.
+/// The length of a lazy-free slice in microseconds, under load and when idle.
 const FREE_SLICE_US: u64 = 250;
 const FREE_SLICE_QUIET_US: u64 = 500;
-/// Keys or members freed between two looks at the clock.
+/// Keys or members freed between clock checks.
 const FREED_PER_CHECK: usize = 64;
-/// Microseconds between two slices of expiry, unless it is behind: keys that expire in between go together.
+/// Minimum interval between expiry slices, unless expiry is behind. Keys that expire in between are removed
+/// together.
 const EXPIRE_INTERVAL_US: u64 = 4_000;
-/// Share of the time that expiry may take, with the least effort and with each further step of it.
+/// The share of time for expiry at the lowest `active-expire-effort` and, below, its increase per level.
 const EXPIRE_SHARE: f64 = 0.25;
 const EXPIRE_SHARE_STEP: f64 = 0.02;
 
-/// When there is something to do again.
+/// When housekeeping must run next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pace {
-    /// At the next tick of the timer.
+    /// At the next regular timer tick.
     Regular,
-    /// In [`BUSY_INTERVAL_MS`].
+    /// After [`BUSY_INTERVAL_MS`].
     Busy,
 }
 
-/// What is kept from one tick to the next.
+/// The state kept between ticks.
 #[derive(Clone, Copy, Debug)]
 pub struct Housekeeping {
-    /// DEBUG SET-ACTIVE-EXPIRE: whether expired keys are removed by themselves.
+    /// Whether active expiry is enabled (DEBUG SET-ACTIVE-EXPIRE).
     pub active_expiry: bool,
-    /// Commands that had been processed at the last tick.
+    /// The number of processed commands at the last tick.
     commands_seen: u64,
-    /// When a slice of expiry last found something, on the monotonic clock; and whether it left something.
+    /// When the last expiry slice ran, on the monotonic clock. `expiry_is_behind` is whether it left work
+    /// unfinished.
     expired_us: u64,
     expiry_is_behind: bool,
 }
@@ -51,15 +53,15 @@ impl Default for Housekeeping {
 }
 
 impl Core {
-    /// One tick of the timer.
+    /// Runs one timer tick.
     pub fn tick(&mut self) -> Pace {
         self.take_samples();
         if self.server.scripts.are_busy() {
-            // Half of what a script does is neither saved nor seen.
+            // A running script's partial changes must not be saved or exposed.
             return Pace::Regular;
         }
         if self.server.imports.are_any() {
-            // A script may have kept them waiting.
+            // Import links may have been blocked by a script.
             self.server.images.release_waiting(&mut self.server.clients);
         }
         if !self.server.loading.is_active() {
@@ -101,7 +103,7 @@ impl Core {
         stats.memory_peak_bytes = stats.memory_peak_bytes.max(self.keyspace.used_bytes());
     }
 
-    /// Remove keys, and fields of hashes, whose time is over; true when the slice was too short for that.
+    /// Removes expired keys and hash fields. Returns true if the slice ran out of time.
     pub(crate) fn expire_slice(&mut self) -> bool {
         let now = self.server.now;
         let is_due =
@@ -129,8 +131,9 @@ impl Core {
         unfinished
     }
 
-    /// When [`expire_slice`](Self::expire_slice) has something to do next, on the monotonic clock in microseconds. Ticks
-    /// are too far apart for that, unless it is behind: then they follow each other at once, and it needs no other time.
+    /// Returns when [`expire_slice`](Self::expire_slice) must run next, in microseconds on the monotonic
+    /// clock. Regular ticks are too far apart for timely expiry. While expiry is behind, busy ticks drive it,
+    /// and no extra timer is needed.
     #[inline]
     pub(crate) fn next_expiry_us(&self) -> Option<u64> {
         let expiry_ms = self.keyspace.earliest_expiry_ms()?;
@@ -144,7 +147,8 @@ impl Core {
         Some(due_us.max(expired_us + EXPIRE_INTERVAL_US))
     }
 
-    /// On a replica, remove what its own clients have written and is over; true when time was up before and some was found.
+    /// On a writable replica, removes expired keys written by its own clients. Returns true if the slice
+    /// removed keys and ran out of time.
     fn expire_local_slice(&mut self) -> bool {
         if !self.may_change() || !self.server.replication.is_replica() {
             return false;
@@ -157,19 +161,20 @@ impl Core {
         unfinished && self.keyspace.stats.expired > before
     }
 
-    /// Whether active expiry may remove keys.
+    /// Returns whether active expiry may remove keys.
     pub(super) fn may_expire(&self) -> bool {
         self.may_change() && self.keyspace.expiry_mode == ExpiryMode::Remove
     }
 
     fn may_change(&self) -> bool {
         let server = &self.server;
-        // Half of what a script does is neither saved nor seen, and what is being loaded is not there yet.
+        // A running script's partial changes must not be exposed, and data that is being loaded is
+        // incomplete.
         let settled = !server.scripts.are_busy() && !server.loading.is_active();
         settled && server.housekeeping.active_expiry && !server.pauses.are_any()
     }
 
-    /// Free some of what was removed; true when there is more.
+    /// Lazily frees deleted data for one time slice. Returns true if more remains.
     fn free_slice(&mut self, is_quiet: bool) -> bool {
         if !self.keyspace.has_garbage() {
             return false;
@@ -184,7 +189,7 @@ impl Core {
         false
     }
 
-    /// Forget some of what other nodes want no more; true when there is more.
+    /// Frees stale peer subscriptions for one time slice. Returns true if more remain.
     fn forget_peers_slice(&mut self) -> bool {
         let start_us = monotonic_us();
         while self.server.peers.tidy() {
@@ -195,7 +200,7 @@ impl Core {
         false
     }
 
-    /// Go on with the evicting that commands had no time for; true when there is more.
+    /// Continues the eviction that commands did not have time to finish. Returns true if more remains.
     fn evict_slice(&mut self) -> bool {
         let Self { keyspace, server, evictor } = self;
         memory_limit::measure_lasting(keyspace, server);
@@ -216,7 +221,7 @@ mod tests {
     use super::*;
     use crate::testing::Node;
 
-    /// Tick until there is nothing to do at once; the number of ticks.
+    /// Ticks until no work remains, and returns the number of ticks.
     fn run_down(node: &mut Node) -> usize {
         (1..).find(|_| node.core.tick() == Pace::Regular).unwrap_or_default()
     }
@@ -256,7 +261,7 @@ mod tests {
         run_down(&mut node);
         assert_eq!(node.core.keyspace.total_len(), 3);
         node.wait_ms(10);
-        // A walk that ran out of time goes on behind where it was, and the next one begins at the beginning.
+        // A scan that ran out of time resumes at its cursor, and only the next one starts from the beginning.
         for _ in 0..2 {
             run_down(&mut node);
         }

@@ -1,18 +1,18 @@
-//! Keys of slots that are another shard's: they are hidden, and removed some at a time.
+//! Hides and incrementally deletes the keys of slots that belong to another shard.
 
 use super::{Core, Server};
 use crate::clock::monotonic_us;
 use crate::keyspace::Keyspace;
 use crate::slot::SlotIndex;
 
-/// How long keys are removed before the clients come.
+/// The length of a deletion slice, after which clients are served again.
 const REMOVE_SLICE_US: u64 = 250;
 
-/// Keys removed between two looks at the clock, which replicas are told of together.
+/// Keys deleted between clock checks. They are replicated as one UNLINK.
 const REMOVED_TOGETHER_MAX: usize = 64;
 
 impl Server {
-    /// See to what the topology says of slots that are another shard's: see [`crate::ownership::Imports::sort_out`].
+    /// Applies the topology to the slots of other shards. See [`crate::ownership::Imports::sort_out`].
     pub(crate) fn sort_out_slots(&mut self, keyspace: &mut Keyspace) {
         self.imports.sort_out(&mut self.clients, &self.topology, keyspace);
         self.images.release_waiting(&mut self.clients);
@@ -20,7 +20,7 @@ impl Server {
 }
 
 impl Core {
-    /// Remove some of the keys that are to be; true when there are more.
+    /// Deletes keys of foreign slots for one time slice. Returns true if more remain.
     pub(crate) fn remove_foreign_slice(&mut self) -> bool {
         let server = &self.server;
         if !server.imports.has_removed()
@@ -42,13 +42,13 @@ impl Core {
         if self.server.imports.has_removed() {
             return true;
         }
-        // Who is to send these slots again may begin.
+        // Wake the import links that were waiting for these slots to be empty.
         self.server.images.release_waiting(&mut self.server.clients);
         false
     }
 
-    /// Remove some keys of a slot; whether none are left. As in Valkey, they are not deleted but elsewhere: clients that
-    /// watch them notice, and no event is published.
+    /// Deletes one batch of a slot's keys, and returns whether the slot is now empty. The keys have moved, so
+    /// as in Valkey, WATCH is triggered but no keyspace event is published.
     fn remove_some(&mut self, slot: SlotIndex) -> bool {
         let Self { keyspace, server, .. } = self;
         let mut keys: Vec<Box<[u8]>> = Vec::new();

@@ -1,4 +1,4 @@
-//! Loading data from a file into the keyspace, in slices, while clients are shown to wait.
+//! Loads files into the keyspace in time slices, while clients get LOADING errors.
 
 use std::path::PathBuf;
 use std::{fmt, io};
@@ -8,24 +8,24 @@ use crate::aof::StartError;
 use crate::clock::{Now, monotonic_us};
 use crate::rdb::read::RdbError;
 
-/// Microseconds of a slice. Clients who ask meanwhile wait that long to hear that data is being loaded.
+/// The length of a slice. Clients wait up to this long for their LOADING error.
 const SLICE_US: u64 = 4_000;
 
-/// Why a file could not be loaded.
+/// An error from loading a file.
 #[derive(Debug)]
 pub struct LoadError {
     pub path: PathBuf,
     pub cause: LoadCause,
 }
 
-/// What was wrong.
+/// The cause of a [`LoadError`].
 #[derive(Debug)]
 pub enum LoadCause {
-    /// The system refused to read it.
+    /// The file could not be read.
     Io(io::Error),
-    /// It is no RDB file, or a damaged one.
+    /// The file is not an RDB file, or is corrupt.
     Rdb(RdbError),
-    /// What the append-only file is made of can't be loaded, or not be gone on with.
+    /// The AOF's files can't be loaded or reopened for appending.
     Aof(StartError),
 }
 
@@ -42,39 +42,39 @@ impl fmt::Display for LoadError {
 
 impl std::error::Error for LoadError {}
 
-/// What a job of loading has done.
+/// The progress of a loading job.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Bytes that there are to be loaded, as far as is known.
+    /// The total number of bytes to load, as far as it is known.
     pub total_bytes: u64,
     pub loaded_bytes: u64,
     pub keys_loaded: u64,
-    /// Keys that were left out because their time was over.
+    /// Keys skipped because they had expired.
     pub keys_expired: u64,
-    /// Bytes of memory that the server used which wrote the file, if the file says so.
+    /// The memory usage of the server that wrote the file, if the file records it.
     pub writer_used_bytes: u64,
     /// Function libraries that were skipped because they are invalid.
     pub ignored: u64,
 }
 
-/// A file, or several, being loaded.
+/// A job that loads one or more files incrementally.
 pub trait Job: Send {
-    /// Load a piece of it that takes no more than a millisecond or two; true when that was the last one.
+    /// Loads the next chunk, taking at most a millisecond or two. Returns true when loading is complete.
     ///
     /// # Errors
-    /// The file can't be read, or is damaged. What was loaded so far is of no use.
+    /// The file is unreadable or corrupt. The data loaded so far must not be used.
     fn step(&mut self, core: &mut Core) -> Result<bool, LoadError>;
 
-    /// What has been done so far.
+    /// Returns the progress so far.
     fn progress(&self) -> Progress;
 }
 
-/// Loading, as the server knows of it.
+/// The server's loading state.
 #[derive(Default)]
 pub struct Loading {
     job: Option<Box<dyn Job>>,
     started: Option<Now>,
-    /// Of the job that runs, or else of the last one.
+    /// The progress of the current or most recent job.
     pub progress: Progress,
     failure: Option<LoadError>,
 }
@@ -86,32 +86,32 @@ impl fmt::Debug for Loading {
 }
 
 impl Loading {
-    /// Whether data is being loaded, so that it is not to be seen yet.
+    /// Returns whether data is being loaded, and so must not be served yet.
     #[inline]
     pub fn is_active(&self) -> bool {
         self.started.is_some()
     }
 
-    /// When loading has begun, if it goes on.
+    /// Returns when loading started, if it is in progress.
     pub fn started(&self) -> Option<Now> {
         self.started
     }
 
-    /// Begin with a job.
+    /// Starts a job.
     pub fn begin(&mut self, job: Box<dyn Job>, now: Now) {
         self.progress = job.progress();
         self.job = Some(job);
         self.started = Some(now);
     }
 
-    /// Why loading has ended before its end. The data is not to be seen even so: loading stays active.
+    /// Takes the error that aborted loading. Loading stays active, so that the partial data is never served.
     pub fn take_failure(&mut self) -> Option<LoadError> {
         self.failure.take()
     }
 }
 
 impl Core {
-    /// Go on loading for a slice; true when there is more to load.
+    /// Continues loading for one time slice. Returns true if more remains.
     pub fn load_slice(&mut self) -> bool {
         let Some(mut job) = self.server.loading.job.take() else { return false };
         let start_us = monotonic_us();
@@ -141,7 +141,7 @@ mod tests {
     use crate::keyspace::{NewExpiry, NewValue};
     use crate::testing::Node;
 
-    /// Stores a key in each of so many steps.
+    /// A job that stores one key per step, for the given number of steps.
     struct Steps(u64);
 
     impl Job for Steps {

@@ -1,6 +1,7 @@
-//! The node: [`Server`] has all that it holds beside its keys, [`Core`] has both.
+//! The node: [`Server`] holds all state except the keyspace, and [`Core`] holds both.
 //!
-//! Each mechanism has a module of its own, which knows nothing of this one. Here is what concerns several of them.
+//! Each subsystem has its own module, which does not depend on this one. This module contains the logic that
+//! spans several subsystems.
 
 mod advice;
 pub mod aof;
@@ -55,35 +56,36 @@ use defragmentation::DefragmentationPace;
 use housekeeping::Housekeeping;
 use loading::Loading;
 
-/// Identity of a node, as INFO and CLUSTER show it.
+/// The identity of a node, as reported by INFO and CLUSTER.
 #[derive(Clone, Debug)]
 pub struct Identity {
-    /// Forty hexadecimal digits.
+    /// 40 hex digits.
     pub node_id: String,
-    /// Forty hexadecimal digits, new at every start.
+    /// 40 hex digits, regenerated at every start.
     pub run_id: String,
-    /// True for a member of a cluster, false for a node alone.
+    /// Whether the node runs in cluster mode, with hash slots.
     pub cluster: bool,
 }
 
-/// Everything of a node that is not a key.
+/// All state of a node except the keyspace.
 #[derive(Debug)]
 pub struct Server {
     pub identity: Identity,
-    /// Whether a cluster's charter says what this node owns. It may have no slots, and not speak of clusters at all.
+    /// Whether a cluster map decides what this node owns. This can be true without cluster mode and hash
+    /// slots.
     pub is_member: bool,
-    /// Whether this node is the one that accepts clients at its plain port.
+    /// Whether this node currently accepts the clients of its plain port.
     pub serves_plain_port: bool,
     pub config: Config,
-    /// The commands that there are.
+    /// The command table.
     pub commands: &'static Registry,
-    /// Other names that clients have to use; `None`: there are none.
+    /// Renamed commands, or `None` if there are none.
     pub renamed: Option<Box<RenamedCommands>>,
-    /// The file that the settings are from, as INFO names it; empty: there is none.
+    /// The config file path reported by INFO, or empty if there is none.
     pub config_file: String,
-    /// What TLS connections are accepted and made with.
+    /// The TLS configuration for incoming and outgoing connections.
     pub tls: TlsSetup,
-    /// When its files were looked at last, on the monotonic clock.
+    /// When the certificate files were last checked for changes, on the monotonic clock.
     tls_seen_us: u64,
     pub access: AccessControl,
     pub clients: Clients,
@@ -92,14 +94,14 @@ pub struct Server {
     pub command_logs: CommandLogs,
     pub latency: LatencyMonitor,
     pub hot_keys: HotKeys,
-    /// Whether each command is looked at when it has run, not only those that stand out.
+    /// Whether every command is inspected after it has run, not only slow or large ones.
     pub notes_all: bool,
     pub housekeeping: Housekeeping,
     pub defragmentation: DefragmentationPace,
     pub advisor: Advisor,
     pub pressure: Pressure,
     pub stream: Stream,
-    /// How many of the keyspace's effects are in the stream already.
+    /// The number of the keyspace's pending effects that are already in the stream.
     effects_replicated: usize,
     pub replication: Replication,
     pub aof: Aof,
@@ -116,47 +118,48 @@ pub struct Server {
     pub control: ControlQueue,
     pub images: Images,
     pub migrations: Migrations,
-    /// Slots on their way to another node.
+    /// The export of slots to another node, if any.
     pub export: Option<Box<Export>>,
-    /// Slots on their way here.
+    /// Slots being imported from other nodes.
     pub imports: Imports,
-    /// The claim to the directory that its files are in.
+    /// The lock on the data directory.
     pub owner: Owner,
     pub saves: SaveState,
     pub libraries: Libraries,
     pub scripts: Scripts,
     pub functions: Functions,
     pub rng: Rng,
-    /// The time as of this batch of requests, or of its last command that took long.
+    /// The cached time. It is refreshed for each batch of requests and after a slow command.
     pub now: Now,
-    /// A command has taken so long that the time has to be read again before the next client is served.
+    /// Whether a slow command has made `now` stale, so that it must be refreshed before the next client is
+    /// served.
     pub is_time_old: bool,
     pub started: Now,
-    /// Bytes of memory that were in use when the node started.
+    /// Memory usage at startup, in bytes.
     pub startup_bytes: u64,
-    /// Ports listened on; the first is the one INFO names.
+    /// The listening ports. INFO reports the first.
     pub ports: Vec<u16>,
-    /// Other ports, at which clients speak memcached's protocol, each with the database that they use.
+    /// The memcached ports, each with the database that it serves.
     pub memcached_ports: Vec<(u16, usize)>,
-    /// The Unix socket beside the plain port; empty: there is none.
+    /// The path of the plain port's Unix socket, or empty if there is none.
     pub plain_unix_socket: String,
-    /// Clients that watch every command (MONITOR).
+    /// Clients in MONITOR mode.
     pub monitors: Vec<ClientKey>,
-    /// What commands of clients wait for.
+    /// The active client and write pauses.
     pub pauses: Pauses,
-    /// Until then a node that is to end waits for its replicas; on the monotonic clock.
+    /// The deadline until which a node that is shutting down waits for its replicas, on the monotonic clock.
     pub ends_at_us: Option<u64>,
-    /// Who wants the append-only file to be loaded again, which the reactor does.
+    /// The client that has requested an AOF reload, which the reactor performs.
     pub aof_reload: Option<ClientKey>,
     pub life: LifePage,
     pub lease: Lease,
-    /// Where in the stream each slot was changed last; maintained by a primary in acknowledged mode.
+    /// The stream offset of each slot's latest change. Maintained by a primary in acknowledged mode.
     change_offsets: ChangeOffsets,
     pub loading: Loading,
 }
 
 impl Server {
-    /// A server with default statistics and no clients.
+    /// Creates a server with zeroed statistics and no clients.
     pub fn new(
         identity: Identity,
         config: Config,
@@ -231,21 +234,22 @@ impl Server {
         }
     }
 
-    /// What was counted of each command.
+    /// Iterates over all commands with their statistics.
     pub fn command_stats(&self) -> impl Iterator<Item = (&'static CommandSpec, &CommandStats)> {
         self.commands.all().zip(&self.stats.commands)
     }
 
-    /// Where this node stands among those of its host, from 0 to 1: what all of them do now and then, they do one after
-    /// the other. A node alone is at 0, members of a cluster are spread by their ports, which follow each other.
+    /// Returns a phase between 0 and 1 that staggers periodic work, such as saves, among the nodes of a host.
+    /// It is 0 for a standalone node, and derived from the port for cluster members, whose ports are
+    /// consecutive.
     pub fn place_on_host(&self) -> f64 {
-        /// Multiples of it lie far apart between two whole numbers, however many there are.
+        /// The fractional parts of consecutive multiples of this are evenly spread, however many there are.
         const GOLDEN_RATIO: f64 = 0.618_033_988_749_895;
         let port = self.ports.first().filter(|_| self.is_member);
         port.map_or(0.0, |port| (f64::from(*port) * GOLDEN_RATIO).fract())
     }
 
-    /// Note how long something took, if that was long.
+    /// Records an event in the latency monitor if it reaches the threshold.
     #[inline]
     pub fn note_latency(&mut self, event: LatencyEvent, elapsed_us: u64) {
         let threshold_ms = self.config.latency_monitor_threshold;
@@ -254,8 +258,8 @@ impl Server {
 }
 
 impl Server {
-    /// Forget some of what a client that is being closed leaves behind, for about `work_max` as
-    /// [`Client::closing_work`] counts it; how much that was.
+    /// Incrementally frees the state of a closing client. Does about `work_max` units of
+    /// [`Client::closing_work`], and returns the amount done.
     pub fn forget_some(&mut self, client: &mut Client, work_max: usize) -> usize {
         let mut work = 0;
         while work < work_max && client.backlog.pop().is_some() {
@@ -267,7 +271,7 @@ impl Server {
         work + self.pubsub.unsubscribe_some(&mut client.session, work_max.saturating_sub(work))
     }
 
-    /// Drop what is kept about a client that is being closed.
+    /// Removes all remaining state of a closing client.
     pub fn forget(&mut self, client: &mut Client) {
         if client.session.flags.contains(SessionFlags::MONITOR) {
             self.monitors.retain(|key| *key != client.key);

@@ -1,10 +1,10 @@
-//! Keyspace notifications: events of keys, published to subscribers of this node.
+//! Keyspace notifications, published to this node's subscribers.
 
 use super::Server;
 use crate::config::EventClass;
 
 impl Server {
-    /// Publish an event, if its class is wanted.
+    /// Publishes a keyspace event if its class is enabled.
     #[inline]
     pub(super) fn notify(&mut self, db: usize, class: EventClass, event: &str, key: &[u8]) {
         if self.changes.are_published(class) {
@@ -29,7 +29,7 @@ impl Server {
 mod tests {
     use crate::testing::{Host, Wire};
 
-    /// The words of the messages that came, without their framing.
+    /// Returns the channels and payloads of the received messages, without framing.
     fn messages(wire: &mut Wire) -> String {
         let received = wire.received();
         let words =

@@ -1,4 +1,4 @@
-//! Changing settings, and what follows from that in the rest of the node.
+//! Changes settings at runtime and applies them to the subsystems.
 
 use super::Server;
 use crate::config::{ConfigError, Consistency, EventClass};
@@ -6,18 +6,18 @@ use crate::keyspace::{ExpiryMode, Keyspace};
 use crate::memory::use_huge_pages;
 use crate::memory_limit::note_limit_changed;
 
-/// What the settings about TLS begin with.
+/// The name prefix of the TLS settings.
 const PREFIX: &[u8] = b"tls-";
 
-/// Where events are published: under the key's name, under the event's, or under both.
+/// The `K` and `E` flags, which select the keyspace and keyevent channels.
 const PLACES: EventClass = EventClass::KEYSPACE.union(EventClass::KEYEVENT);
 
 impl Server {
-    /// Change settings while serving, all or none. When one is about TLS, all certificates are read again: that is how new
-    /// ones are taken in.
+    /// Changes settings atomically. Changing any TLS setting reloads all certificates, which is how they are
+    /// rotated.
     ///
     /// # Errors
-    /// The first setting that can't be changed; nothing is changed then.
+    /// The first setting that can't be changed. Nothing is changed in that case.
     pub fn change_settings<T: AsRef<[u8]>>(
         &mut self,
         changes: impl IntoIterator<Item = (T, T)>,
@@ -39,7 +39,7 @@ impl Server {
         Ok(())
     }
 
-    /// Put settings into effect that others than the configuration keep.
+    /// Propagates the settings to the subsystems that keep their own copy.
     pub fn apply_settings(&mut self, keyspace: &mut Keyspace) {
         self.config.apply_to(&mut keyspace.access_clock);
         keyspace.protect(&self.config.eviction_protect);
@@ -56,7 +56,7 @@ impl Server {
         self.client_memory.limit(&mut self.clients, limit_bytes);
         self.stats.clients_evicted += self.client_memory.evict(&mut self.clients);
         self.peers.limit_queues(self.config.cluster_link_sendbuf_limit);
-        // While a file is loaded nothing expires by the clock; then this is asked again.
+        // Expiry is disabled while a file is loading. The mode is set again when loading ends.
         if keyspace.expiry_mode != ExpiryMode::Ignore {
             keyspace.expiry_mode = self.expiry_mode();
         }

@@ -1,4 +1,4 @@
-//! The certificates that the settings name, and whom those of clients name.
+//! Loads and reloads TLS certificates, and authenticates clients by certificate.
 
 use super::Server;
 use crate::acl::LogNote;
@@ -7,7 +7,8 @@ use crate::log_lines;
 use crate::tls::{ClientUser, LinkSecurity, TlsSetup, Transport};
 
 impl Server {
-    /// Take a client whose handshake is over for the user that its certificate names, where that counts.
+    /// After the handshake, authenticates a client as the user named in its certificate, if
+    /// `tls-auth-clients-user` is enabled.
     pub fn greet_by_certificate(&mut self, client: &mut Client) {
         let by = self.config.tls.auth_clients_user;
         let Transport::Tls(stream) = &client.transport else { return };
@@ -25,13 +26,13 @@ impl Server {
         }
     }
 
-    /// How this node speaks with others of its cluster.
+    /// Returns the TLS configuration for connections to other nodes.
     pub fn link_security(&self) -> LinkSecurity {
         let connector = self.tls.connector.clone().filter(|_| self.config.tls.secures_links());
         LinkSecurity { connector, spares_own_host: self.is_member }
     }
 
-    /// Read the certificates again if that is due and a file has changed.
+    /// Reloads the certificates if the check interval has elapsed and a file has changed.
     pub fn follow_tls_files(&mut self) {
         let interval_us = self.config.tls.auto_reload_interval as u64 * 1_000_000;
         let now_us = self.now.monotonic_us;
@@ -43,7 +44,8 @@ impl Server {
         if files == self.tls.files || (self.tls.acceptor.is_none() && self.tls.connector.is_none()) {
             return;
         }
-        // What is wrong now is said once, and tried again when a file changes.
+        // Record the new file state first, so that an error is logged once and retried only after another
+        // change.
         self.tls.files = files;
         log_lines::add(&match self.set_up_tls() {
             Ok(()) => "certificates have changed and were read again".to_owned(),
@@ -51,10 +53,10 @@ impl Server {
         });
     }
 
-    /// Read the certificates that the settings name. Connections that there are go on with theirs.
+    /// Loads the configured certificates. Existing connections keep using the old ones.
     ///
     /// # Errors
-    /// What is missing or wrong; the former ones stay.
+    /// A description of what is missing or invalid. The previous certificates stay in use.
     pub fn set_up_tls(&mut self) -> Result<(), String> {
         let setup = TlsSetup::new(&self.config.tls)?;
         for warning in &setup.warnings {

@@ -1,4 +1,4 @@
-//! From the settings to a running append-only file: at the start, and when it is switched on or off.
+//! Starts and stops the AOF according to the settings, and feeds it the replication stream.
 
 mod rewrite;
 
@@ -13,10 +13,10 @@ use crate::keyspace::Keyspace;
 use crate::log_lines;
 
 impl Server {
-    /// Follow the settings: begin to append, or stop, or sync by another rule.
+    /// Applies the AOF settings: enables or disables the AOF, and updates its fsync policy.
     ///
     /// # Errors
-    /// The files can't be opened; nothing is appended then, and the setting shows it.
+    /// The files can't be opened. `appendonly` is then reset to `no`.
     pub fn apply_aof_settings(&mut self, keyspace: &mut Keyspace) -> Result<(), ConfigError> {
         self.aof.set_fsync(self.config.aof.fsync);
         if !self.config.aof.timestamps {
@@ -36,7 +36,8 @@ impl Server {
     }
 
     fn switch_aof_on(&mut self, keyspace: &mut Keyspace) -> Result<(), ConfigError> {
-        // A base that was begun while nothing was appended lacks what has changed since.
+        // Abort any rewrite that started while the AOF was off, because its base would miss the changes
+        // since.
         abandon(keyspace, self);
         let directory = Directory::fresh(place(&self.config));
         self.pass_unrecorded(keyspace);
@@ -56,7 +57,7 @@ impl Server {
         Ok(())
     }
 
-    /// Have the append-only file say when what comes next was done, if the settings ask for that.
+    /// Timestamps the next commands in the AOF, if `aof-timestamp-enabled` is on.
     #[inline]
     pub fn set_timestamp(&mut self) {
         if self.config.aof.timestamps {
@@ -64,7 +65,7 @@ impl Server {
         }
     }
 
-    /// Give the append-only file what the stream has gained, if it is time to.
+    /// Passes new stream data to the AOF writer if a flush is due.
     #[inline]
     pub fn append_if_due(&mut self) {
         if self.aof.is_on() && self.aof.is_hand_over_due(&self.stream.log, self.now.monotonic_us) {
@@ -72,20 +73,20 @@ impl Server {
         }
     }
 
-    /// Give the append-only file what the stream has gained.
+    /// Passes new stream data to the AOF writer.
     #[inline]
     pub fn append(&mut self) {
         if self.aof.is_on() {
             self.aof.spare_disk(self.config.aof.spare_disk && self.images.running.is_some());
             self.aof.hand_over(&self.stream.log);
-            // With a backlog what is kept is its to say.
+            // If there is a replication backlog, it decides how much of the log is retained.
             if !self.replication.backlog {
                 self.stream.log.keep_from(self.stream.log.end());
             }
         }
     }
 
-    /// All keys are about to be replaced by those of a primary: what was appended is of no use after that.
+    /// Stops the AOF before a full sync replaces the keyspace, which makes its contents obsolete.
     pub fn pause_aof(&mut self, keyspace: &mut Keyspace) {
         if self.aof.is_on() {
             abandon(keyspace, self);
@@ -93,10 +94,10 @@ impl Server {
         }
     }
 
-    /// They have been: begin anew.
+    /// Restarts the AOF after a full sync has replaced the keyspace.
     pub fn resume_aof(&mut self, keyspace: &mut Keyspace) {
         if self.config.aof.on && !self.aof.is_on() {
-            // The error has been logged, and the setting shows it.
+            // On error, the cause has been logged and `appendonly` has been reset.
             let _ = self.switch_aof_on(keyspace);
         }
     }

@@ -1,4 +1,4 @@
-//! BGREWRITEAOF: an image becomes the new base.
+//! BGREWRITEAOF: writes a snapshot as the new AOF base.
 
 use std::io;
 
@@ -12,8 +12,8 @@ use crate::server::images;
 use crate::server::{Core, Server};
 
 impl Core {
-    /// Begin a rewrite if one is scheduled and nothing is in its way. To be called between commands: the image and the
-    /// new file begin at the same place of the stream.
+    /// Starts a scheduled rewrite unless a snapshot or script is running. Must be called between commands, so
+    /// that the snapshot and the new incremental file start at the same stream offset.
     #[inline]
     pub fn rewrite_if_scheduled(&mut self) {
         let can_begin = self.server.images.running.is_none() && !self.server.scripts.are_busy();
@@ -22,7 +22,8 @@ impl Core {
         }
     }
 
-    /// Schedule a rewrite if the file has grown enough, or has to be made anew.
+    /// Schedules a rewrite if the AOF has grown enough, lacks a base, or may have lost data in a failed
+    /// fsync.
     pub fn schedule_rewrite_if_due(&mut self) {
         let Server { aof, config, now, .. } = &mut self.server;
         if !aof.is_on() || aof.rewrites.scheduled || aof.rewrites.is_running() || aof.failure().is_some() {
@@ -39,10 +40,10 @@ impl Core {
         aof.rewrites.scheduled = wanted && aof.rewrites.may_try(*now);
     }
 
-    /// Handle what the thread has reported.
+    /// Handles events from the AOF writer thread.
     pub fn aof_reported(&mut self) {
         let Self { keyspace, server, .. } = self;
-        // Somebody may wait for what lasts by now, here or at the primary.
+        // Local clients or the primary may be waiting for the data that has become durable.
         server.replication.acknowledged = true;
         server.acknowledge();
         for event in server.aof.take_events() {
@@ -50,7 +51,7 @@ impl Core {
                 Event::Switched(Ok(())) => {}
                 Event::Switched(Err(error)) => {
                     log_lines::add(&format!("cannot begin a new append only file: {error}"));
-                    // The image's end is the rewrite's.
+                    // Cancelling the snapshot also fails the rewrite.
                     images::cancel(keyspace, server, Purpose::Rewrite);
                 }
                 Event::Translated(result) => {
@@ -84,7 +85,7 @@ fn begin(keyspace: &mut Keyspace, server: &mut Server) {
     }
 }
 
-/// Go on when the image is whole and has its name, or has come to nothing.
+/// Continues the rewrite after its snapshot has been written and renamed, or has failed.
 pub fn image_ended(server: &mut Server, result: Result<(), String>) {
     let begun = result.and_then(|()| {
         let next = if server.config.aof.image_as_base {
@@ -107,7 +108,7 @@ fn install(server: &mut Server, format: BaseFormat) -> io::Result<()> {
 fn translate(server: &mut Server) -> io::Result<()> {
     let fresh = || Directory::fresh(place(&server.config)).temporary_base();
     let path = server.aof.temporary_base().unwrap_or_else(fresh);
-    // The image is of one moment: what was there then is there, also if its time is over by now.
+    // The snapshot is a point-in-time view, so keep the keys that have expired since.
     let options = LoadOptions::of(&server.config, i64::MIN);
     server.aof.translate(path, options, server.config.databases as usize)
 }
@@ -126,7 +127,7 @@ fn installed(server: &mut Server, result: io::Result<u64>) {
     }
 }
 
-/// Give up the rewrite that is being made: the file is no longer written.
+/// Aborts a running rewrite because the AOF is being stopped or restarted.
 pub fn abandon(keyspace: &mut Keyspace, server: &mut Server) {
     images::cancel(keyspace, server, Purpose::Rewrite);
     server.aof.stop_task();

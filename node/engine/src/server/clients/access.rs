@@ -1,4 +1,4 @@
-//! Who may connect, and noting who was refused.
+//! Protected mode, and logging of failed authentication.
 
 use crate::access::Origin;
 use crate::acl::{Basis, LogNote};
@@ -8,17 +8,17 @@ use crate::resp::{Args, Reply};
 use crate::server::Server;
 
 impl Server {
-    /// What rules about users are read against.
+    /// Returns the context needed to parse ACL rules.
     pub fn acl_basis(&self) -> Basis {
         Basis { commands: self.commands, all_channels: self.config.acl_all_channels }
     }
 
-    /// Whether clients of other hosts are refused.
+    /// Returns whether protected mode rejects clients from other hosts.
     pub fn protects_from_others(&self) -> bool {
         self.config.protected_mode && self.access.users.default_user().needs_no_password()
     }
 
-    /// Note that a client could not log in by this name.
+    /// Records a failed authentication as user `name` in the ACL log.
     pub fn note_refusal(
         &mut self,
         session: &Session,

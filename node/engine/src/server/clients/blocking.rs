@@ -1,11 +1,11 @@
-//! Ending the waits of clients as others wish.
+//! Unblocks clients on request (CLIENT UNBLOCK) or on disconnect.
 
 use crate::changes::Release;
 use crate::clients::{Client, Waiting};
 use crate::server::Server;
 
 impl Server {
-    /// Have the wait of the client with this id ended; false if it does not wait, or not any more.
+    /// Schedules the client with this id to be unblocked. Returns false if it is not blocked.
     pub fn release(&mut self, id: u64, release: Release) -> bool {
         let Some(key) = self.blocking.client(id) else {
             return self.replication.release_wait(&self.clients, id, release);
@@ -25,7 +25,7 @@ impl Server {
         waits
     }
 
-    /// End the wait of a client that has hung up while others were to end it.
+    /// Cancels the wait of a client that has disconnected while blocked.
     pub fn give_up_wait(&mut self, client: &mut Client) {
         self.replication.waits.remove(client.key);
         self.blocking.end(&mut self.changes, &mut client.session);

@@ -1,11 +1,12 @@
-//! Which command is meant by a name.
+//! Command lookup that honours renamed commands.
 
 use crate::clients::{Session, SessionFlags};
 use crate::command_table::Entry;
 use crate::server::Server;
 
 impl Server {
-    /// The command that a client gets by a name. The primary knows nothing of names that were given here.
+    /// Looks up a command sent by `session`. Primaries and slot imports don't know this node's renames, so
+    /// they may use the original names.
     #[inline]
     pub fn command(&self, session: &Session, name: &[u8]) -> Option<Entry> {
         match &self.renamed {
@@ -17,7 +18,7 @@ impl Server {
         }
     }
 
-    /// The command that a name means in a file.
+    /// Looks up a command read from a file, by its original or new name.
     pub fn stored_command(&self, name: &[u8]) -> Option<Entry> {
         match &self.renamed {
             None => self.commands.find(name),

@@ -16,22 +16,22 @@ use crate::resp::memcached_binary::RequestId;
 use crate::server::Server;
 use crate::slot::{SlotIndex, key_slot};
 
-/// Deadlines are multiples of this many microseconds, so that writes that follow each other closely time out together.
+/// Deadlines are rounded up to a multiple of this, so that writes made close together time out together.
 const DEADLINE_STEP_US: u64 = 1_000;
 
-/// A command that has run.
+/// A command that has been executed.
 #[derive(Clone, Copy)]
 pub struct Executed<'a> {
     pub spec: &'a CommandSpec,
     pub args: Args<'a>,
     pub first_key: Option<FirstKey>,
-    /// It has added something to the replication stream.
+    /// Whether the command added something to the replication stream.
     pub has_written: bool,
 }
 
 impl Server {
-    /// Defer a reply until every change that it reveals is confirmed. `reply` is its range in the client's unsent output; it is
-    /// empty where the absence of a reply is the answer.
+    /// Defers a reply until every change that it reveals is confirmed. `reply` is its range in the client's
+    /// unsent output, and is empty if the absence of a reply is the answer.
     #[inline]
     pub fn defer_reply(
         &mut self,
@@ -79,7 +79,7 @@ impl Server {
         self.replication.acknowledgement_wanted |= durability.replicas > 0;
     }
 
-    /// Keep the dependencies of a request that has to wait, for the reply that it gets later.
+    /// Keeps the dependencies of a request that has to wait, for the reply that it gets later.
     #[cold]
     pub fn postpone_reply(&self, session: &mut Session) {
         if self.stream.is_between_commands() {
@@ -87,18 +87,20 @@ impl Server {
         }
     }
 
-    /// Whether replies to reads wait for the changes that they reveal. A replica serves the data that it has.
+    /// Returns whether replies to reads wait for the changes that they reveal. Never true on a replica, which
+    /// serves the data that it has.
     #[inline]
     pub fn confirms_reads(&self) -> bool {
         self.config.replication.consistency == Consistency::Acknowledged && !self.replication.is_replica()
     }
 
-    /// Whether the replies to a client's writes wait for replicas or for the disk.
+    /// Returns whether the replies to a client's writes wait for replicas or for an fsync.
     pub fn defers_writes(&self, session: &Session) -> bool {
         !self.durability_of(session).is_none()
     }
 
-    /// Record which data a command has changed, and which changes its reply reveals. Call it if [`Self::confirms_reads`].
+    /// Records which data a command has changed, and which changes its reply reveals. Call only if
+    /// [`Self::confirms_reads`].
     #[inline(never)]
     pub fn record_access(&mut self, session: &mut Session, command: Executed<'_>) {
         let Executed { spec, args, first_key, has_written } = command;
@@ -128,8 +130,8 @@ impl Server {
         self.note_appended();
     }
 
-    /// Record a change that no command has made, such as an expiry, after adding it to the stream. `slot` is `None` if the
-    /// change may concern any key.
+    /// Records a change that no command made, such as an expiry, after it was added to the stream. `slot` is
+    /// `None` if the change may affect any key.
     pub fn record_change(&mut self, slot: impl FnOnce() -> Option<SlotIndex>) {
         if self.confirms_reads() {
             self.change_offsets.record(slot());
@@ -137,14 +139,16 @@ impl Server {
         }
     }
 
-    /// Treat data that a primary has loaded from its files as unconfirmed: the files may have writes that no replica has.
+    /// Marks data that a primary has loaded from its files as unconfirmed, because the files may contain
+    /// writes that no replica has.
     pub fn record_loaded_data(&mut self) {
         if self.confirms_reads() && std::mem::take(&mut self.replication.is_from_files) {
             self.record_change(|| None);
         }
     }
 
-    /// Make the reply to the running request depend on the latest change to `slot`, or to any key if that is `None`.
+    /// Makes the reply to the running request depend on the latest change to `slot`, or to any key if `slot`
+    /// is `None`.
     pub fn reveal(&self, session: &mut Session, slot: Option<SlotIndex>) {
         if self.confirms_reads() {
             session.reveals = session.reveals.max(self.change_offsets.latest(slot));
@@ -158,7 +162,8 @@ impl Server {
         }
     }
 
-    /// Follow the setting `consistency`. Changes from before acknowledged mode began are unconfirmed until replicas have them.
+    /// Applies the `consistency` setting. Changes made before acknowledged mode was enabled are unconfirmed
+    /// until replicas have them.
     pub fn follow_consistency(&mut self) {
         let is_acknowledged = self.config.replication.consistency == Consistency::Acknowledged;
         let was_acknowledged = std::mem::replace(&mut self.deferred_clients.is_acknowledged, is_acknowledged);
@@ -171,24 +176,26 @@ impl Server {
         }
     }
 
-    /// The offset up to which the stream contains no unconfirmed change.
+    /// Returns the offset up to which the stream contains no unconfirmed change.
     pub fn confirmed_offset(&self) -> u64 {
         if self.has_unconfirmed_changes() { self.deferred_clients.confirmed.0 } else { self.stream.log.end() }
     }
 
-    /// Whether this primary or former primary has made changes that are not confirmed.
+    /// Returns whether this primary or former primary has made changes that are not confirmed.
     pub fn has_unconfirmed_changes(&self) -> bool {
         self.change_offsets.latest(None) > self.deferred_clients.confirmed.0
     }
 
-    /// Forget this node's own changes: its data is a prefix of another primary's history from now on.
+    /// Discards the tracking of this node's own changes, because its data is now a prefix of another
+    /// primary's history.
     pub fn forget_changes(&mut self) {
         self.change_offsets = ChangeOffsets::default();
         self.replication.is_from_files = false;
         self.deferred_clients.confirmed = Default::default();
     }
 
-    /// End everything that refers to an offset of the current history, before a full sync replaces it by one at `offset`.
+    /// Invalidates all state that refers to offsets of the current history, before a full sync starts a new
+    /// one at `offset`.
     pub fn end_history(&mut self, offset: u64) {
         self.fail_deferred(|_| true);
         self.forget_changes();
@@ -201,14 +208,14 @@ impl Server {
         }
     }
 
-    /// The durability that the settings ask for.
+    /// Returns the durability required by the settings.
     #[inline]
     pub(super) fn configured_durability(&self) -> Durability {
         let replicas = if self.confirms_reads() { self.config.replication.ack_replicas as u8 } else { 0 };
         Durability { replicas, on_disk: self.aof.defers_replies() }
     }
 
-    /// The durability that the settings or the client (`CLIENT CONSISTENCY`) ask for.
+    /// Returns the durability required by the settings or by the client (`CLIENT CONSISTENCY`).
     #[inline]
     fn durability_of(&self, session: &Session) -> Durability {
         let configured = self.configured_durability();

@@ -1,7 +1,9 @@
-//! Deferred replies: to writes that are not durable yet, to subscriptions that other nodes do not know of, and to FLUSHALL.
+//! Deferred replies: to writes that are not durable yet, to subscriptions that have not reached other nodes,
+//! and to FLUSHALL.
 //!
-//! A client's replies leave in order. So what stands behind a deferred reply waits with it, and a client needs no more
-//! than a queue of marks: from which byte of its output on what has to be acknowledged, on the disk, or heard.
+//! A client's replies are sent in order, so a deferred reply also holds back all later ones. Each client
+//! therefore needs only a queue of marks. A mark is a position in the output and the condition for sending
+//! past it.
 
 #[cfg(test)]
 mod tests;
@@ -14,26 +16,29 @@ use crate::pubsub::Announcements;
 use crate::resp::Reply;
 use crate::server::Server;
 
-/// How long the confirmation of a subscription waits for other nodes to hear of it: one that hangs stops no subscriber.
+/// How long a subscription's confirmation waits for other nodes to receive it. The limit keeps a hung node
+/// from blocking subscribers.
 const HEARD_WITHIN_US: u64 = 1_000_000;
 
-/// How long FLUSHALL waits for a dump without the keys: a disk that hangs, or another image that is on its way, takes longer.
+/// How long FLUSHALL waits for a dump without the flushed keys. A hung disk or another running snapshot can
+/// take longer.
 const SAVED_WITHIN_US: u64 = 5_000_000;
 
-/// Replies whose time is over that are seen to between the requests of others.
+/// Maximum number of timed-out replies handled before other clients are served again.
 const ENDED_AT_ONCE_MAX: usize = 1_000;
 
-/// The clients whose replies are deferred.
+/// The clients that have deferred replies.
 #[derive(Debug, Default)]
 pub struct DeferredClients {
     clients: Vec<ClientKey>,
-    /// No reply that is the first of its client has a deadline before this; on the monotonic clock in microseconds.
+    /// A lower bound on the deadlines of each client's first deferred reply, in microseconds on the monotonic
+    /// clock.
     next_deadline_us: Option<u64>,
-    /// Up to where the stream was on the disk when they were last looked at.
+    /// The durable AOF offset at the last check.
     on_disk: u64,
-    /// What other nodes had heard of then.
+    /// The last subscription batch that all other nodes had received at the last check.
     heard: u64,
-    /// The last save that had ended then.
+    /// The number of finished saves at the last check.
     saved: u64,
     /// The highest offset of this history that has reached the configured durability, and that durability. A confirmed change
     /// stays confirmed when its replicas disconnect: failover never promotes a node that lacks it.
@@ -43,10 +48,10 @@ pub struct DeferredClients {
 }
 
 impl DeferredClients {
-    /// When somebody is to be looked at next, on the monotonic clock in microseconds.
+    /// Returns the time of the next timeout check, in microseconds on the monotonic clock.
     #[inline]
     pub fn next_deadline_us(&self) -> Option<u64> {
-        // A deadline that its client has left behind would wake the node again and again.
+        // Without clients the deadline is stale, and would wake the node repeatedly.
         if self.clients.is_empty() { None } else { self.next_deadline_us }
     }
 
@@ -56,8 +61,8 @@ impl DeferredClients {
 }
 
 impl Client {
-    /// Let what is durable be sent, answer writes that could not be confirmed in time with an error, and let
-    /// subscriptions be confirmed; how many of the latter two there were, `ended_max` at most.
+    /// Handles up to `ended_max` timed-out replies, and returns their number. Unconfirmed replies are
+    /// replaced by NOACK errors, and replies to subscriptions and FLUSHALL are released.
     fn end_overdue(
         &mut self,
         now_us: u64,
@@ -68,7 +73,7 @@ impl Client {
         announcements: &mut Announcements,
     ) -> usize {
         let deferred = &mut self.session.deferred;
-        // Where bytes that wait lay before any reply was exchanged.
+        // Translates a mark's position to an index in the queue, as it is before the edits below.
         let before = deferred.shift.wrapping_sub(self.session.bytes_out);
         let (mut ended, mut edits) = (0, Vec::new());
         while ended < ended_max
@@ -122,7 +127,7 @@ impl Client {
 }
 
 impl Server {
-    /// Whether the stream has `durability` up to `offset`.
+    /// Returns whether the stream has reached `durability` up to `offset`.
     pub(super) fn is_confirmed(&mut self, offset: u64, durability: Durability) -> bool {
         let (confirmed, how) = self.deferred_clients.confirmed;
         if offset <= confirmed && durability.replicas <= how.replicas && durability.on_disk <= how.on_disk {
@@ -131,7 +136,8 @@ impl Server {
         self.reached_offsets().cover(offset, Until::Durable(durability))
     }
 
-    /// Collect how far replicas, the disk and other nodes are, and advance the confirmed offset.
+    /// Collects the progress of replicas, the AOF, subscriptions and saves, and advances the confirmed
+    /// offset.
     fn reached_offsets(&mut self) -> ReachedOffsets {
         let acknowledged = self.replication.acknowledged_by_copies(&self.clients);
         let (on_disk, heard) = (self.aof.durable_offset(), self.pubsub.announcements.heard());
@@ -146,8 +152,8 @@ impl Server {
         reached
     }
 
-    /// Fail the deferred replies whose durability `is_unreachable`, unless they are confirmed by now. Their errors are sent in
-    /// order, like those of a timeout.
+    /// Fails the deferred replies whose durability `is_unreachable`, unless they are already confirmed. Their
+    /// errors are sent in order, as for a timeout.
     pub fn fail_deferred(&mut self, is_unreachable: impl Fn(Durability) -> bool) {
         let (reached, now_us) = (self.reached_offsets(), self.now.monotonic_us);
         for key in &self.deferred_clients.clients {
@@ -165,8 +171,8 @@ impl Server {
         self.deferred_clients.note_deadline(Some(now_us));
     }
 
-    /// Defer what a client is sent behind its first `from_bytes` waiting bytes until other nodes have heard of what
-    /// has subscribers here: what they publish from then on arrives.
+    /// Defers the client's output after the first `from_bytes` pending bytes until all other nodes know this
+    /// node's subscriptions. The subscriber then receives everything published after the confirmation.
     pub fn defer_confirmation(&mut self, session: &mut Session, from_bytes: usize) {
         let Some(offset) = self.pubsub.announcements.unheard() else { return };
         let start = session.bytes_out + from_bytes as u64;
@@ -174,7 +180,8 @@ impl Server {
         self.push_deferred(session, DeferredReply::delay(start, offset, Until::Heard, deadline_us));
     }
 
-    /// Defer what a client is sent behind its first `from_bytes` waiting bytes until the next save has ended.
+    /// Defers the client's output after the first `from_bytes` pending bytes until the next save has
+    /// finished.
     pub fn defer_until_saved(&mut self, session: &mut Session, from_bytes: usize) {
         let (start, offset) = (session.bytes_out + from_bytes as u64, self.saves.count + 1);
         let deadline_us = self.now.monotonic_us + SAVED_WITHIN_US;
@@ -190,7 +197,7 @@ impl Server {
         self.deferred_clients.note_deadline(mark.deadline_us);
     }
 
-    /// Send what has been confirmed, and answer what was not in time.
+    /// Releases the confirmed replies and handles those that have timed out.
     pub fn release_deferred(&mut self) {
         // An acknowledgement also confirms changes that no reply waits for yet, such as expiries.
         if self.deferred_clients.clients.is_empty()
@@ -216,7 +223,7 @@ impl Server {
         for key in std::mem::take(&mut self.deferred_clients.clients) {
             let Some(client) = self.clients.get_mut(key) else { continue };
             let mut changed = client.session.deferred.release(&reached);
-            // What stood before a reply may have kept it beyond its time.
+            // An earlier deferred reply may have held the next one past its deadline.
             let ended = client.end_overdue(
                 now_us,
                 &reached,

@@ -1,4 +1,5 @@
-//! What clients may do and hear, where that depends on more than one part of the node.
+//! Client operations that involve several subsystems: permissions, deferred replies, pub/sub, tracking and
+//! limits.
 
 mod access;
 mod blocking;

@@ -1,10 +1,10 @@
-//! How much a client may leave unread before it is closed.
+//! Enforces `client-output-buffer-limit`.
 
 use crate::clients::{Client, ClientKey, SessionFlags};
 use crate::server::Server;
 
 impl Server {
-    /// Send a client what it did not just ask for; one that is over its limit is closed instead.
+    /// Sends an unsolicited message to a client, and disconnects the client if that exceeds its output limit.
     pub fn send_unasked(&mut self, key: ClientKey, message: &[u8]) {
         let now_us = self.now.monotonic_us;
         let Some(client) = self.clients.get_mut(key) else {
@@ -22,7 +22,7 @@ impl Server {
         }
     }
 
-    /// Close the clients that have been over their limits for too long.
+    /// Disconnects the clients that have exceeded their output limit for too long.
     pub fn kill_overdue_readers(&mut self) {
         let now_us = self.now.monotonic_us;
         let config = &self.config;
@@ -37,7 +37,7 @@ impl Server {
         }
     }
 
-    /// Close a client and give back at once what it has not read.
+    /// Disconnects a client and frees its output buffer immediately.
     pub(super) fn kill_for_output(&mut self, key: ClientKey) {
         if let Some(mut client) = self.clients.take(key) {
             self.give_up_reader(&client);
@@ -47,8 +47,8 @@ impl Server {
         self.clients.kill(key);
     }
 
-    /// A client is closed as it has left too much unread. A replica is sent all data when it comes back: of what it lacks it
-    /// would leave too much unread again.
+    /// Records a disconnect for exceeding the output limit. A replica must then do a full sync, because a
+    /// partial resync would exceed the limit again.
     pub fn give_up_reader(&mut self, client: &Client) {
         self.stats.output_buffer_limit_disconnections += 1;
         if let Some(link) = client.session.replica.as_deref().filter(|link| link.reads_log()) {

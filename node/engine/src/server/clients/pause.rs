@@ -1,4 +1,4 @@
-//! Which commands wait for a pause to end.
+//! Decides which commands are blocked by a pause.
 
 use crate::clients::WritePause;
 use crate::command_table::Flags;
@@ -7,7 +7,7 @@ use crate::server::Server;
 use crate::slot::SlotIndex;
 
 impl Server {
-    /// Whether a command of this kind, whose keys are in this slot, has to wait now.
+    /// Returns whether a command with these flags and keys in `slot` must wait for a pause to end.
     #[inline(never)]
     pub fn is_paused_for(&self, flags: Flags, slot: Option<SlotIndex>) -> bool {
         let writes = flags.intersects(Flags::WRITE.union(Flags::MAY_REPLICATE));
@@ -22,12 +22,12 @@ impl Server {
             || client.is_some_and(|pause| writes || pause.all)
     }
 
-    /// Whether a command may use a key of a slot that is paused.
+    /// Returns whether a command may access a key in a paused slot.
     fn may_use_paused_slot(&self, flags: Flags, slot: Option<SlotIndex>) -> bool {
         match (&self.export, slot) {
             (None, _) => false,
             (Some(export), Some(slot)) => export.includes(slot),
-            // It is about all keys, or a script that does not say which it uses.
+            // A command on all keys, or a script that does not declare its keys.
             (Some(_), None) => flags.intersects(Flags::USES_DATA),
         }
     }

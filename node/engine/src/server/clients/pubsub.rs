@@ -1,4 +1,4 @@
-//! Sending messages to subscribers.
+//! Delivers pub/sub messages to local subscribers.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::server::Server;
 use crate::slot::key_slot;
 
 impl Server {
-    /// End the subscriptions to shard channels whose slots are served elsewhere now, and notify the clients.
+    /// Unsubscribes clients from shard channels whose slots have moved to another shard, and notifies them.
     pub fn unsubscribe_lost_shards(&mut self) {
         let lost = |name: &&Arc<[u8]>| !self.topology.is_of_shard(key_slot(name));
         let lost: Vec<Arc<[u8]>> = self.pubsub.names(Topic::Shard).filter(lost).cloned().collect();
@@ -27,7 +27,8 @@ impl Server {
         }
     }
 
-    /// Send a message to the subscribers of a channel, and of patterns that match it; how many there are.
+    /// Sends a message to the subscribers of a channel and of matching patterns. Returns the number of
+    /// receivers.
     pub fn publish(&mut self, channel: &[u8], message: &[u8]) -> usize {
         if !self.pubsub.has_listeners() {
             return 0;
@@ -45,7 +46,8 @@ impl Server {
         count
     }
 
-    /// Publish something of this node's own, for its replicas' subscribers too.
+    /// Publishes a message that originates from the node itself. Outside cluster mode, it is also replicated
+    /// to the replicas' subscribers.
     pub fn announce(&mut self, channel: &[u8], message: &[u8]) {
         self.publish(channel, message);
         if self.stream.are_messages_wanted() && !self.identity.cluster && !self.replication.is_replica() {
@@ -55,7 +57,7 @@ impl Server {
         }
     }
 
-    /// Send a message to the subscribers of a shard channel; how many there are.
+    /// Sends a message to the subscribers of a shard channel. Returns the number of receivers.
     pub fn publish_in_shard(&mut self, channel: &[u8], message: &[u8]) -> usize {
         let Some(clients) = self.pubsub.subscribers(Topic::Shard, channel) else { return 0 };
         let push = Push::of_bulks(&[b"smessage", channel, message]);
@@ -70,7 +72,8 @@ impl Server {
         clients.len()
     }
 
-    /// Send a client a push, also one that has said CLIENT REPLY OFF. One that leaves too much unread is closed.
+    /// Sends a push message, even under CLIENT REPLY OFF. Disconnects the client if that exceeds its output
+    /// limit.
     pub fn send_push(&mut self, key: ClientKey, push: &Push) {
         let now_us = self.now.monotonic_us;
         let Some(client) = self.clients.get_mut(key) else {
@@ -88,10 +91,10 @@ impl Server {
         }
     }
 
-    /// Give all clients what was sent to them while they were taken out of their places.
+    /// Delivers the pushes that were queued while their clients were checked out of the client table.
     pub fn deliver_all_pending(&mut self) {
         for (key, push) in self.pubsub.take_pending() {
-            // One that is in no place now has been closed.
+            // A client that is still missing from the table has been closed.
             if self.clients.get_mut(key).is_some() {
                 self.send_push(key, &push);
             }

@@ -1,4 +1,4 @@
-//! Disconnecting clients that hold buffers without making progress (`client-stall-timeout`).
+//! Disconnects clients that hold buffers without making progress (`client-stall-timeout`).
 
 use crate::clients::{Client, SessionFlags, Waiting};
 use crate::log_lines;
@@ -8,7 +8,7 @@ use crate::server::Server;
 const BUDGET_DIVISOR: u64 = 4;
 
 impl Server {
-    /// Disconnect the largest stalled clients until the remaining ones fit into their budget.
+    /// Disconnects the largest stalled clients until the remaining ones fit into their budget.
     pub fn disconnect_stalled_clients(&mut self) {
         let timeout_us = self.config.client_stall_timeout as u64 * 1_000_000;
         if self.config.maxmemory == 0 || timeout_us == 0 {
@@ -45,7 +45,8 @@ impl Server {
     }
 }
 
-/// Whether the node is waiting for the client to read its replies or to send the rest of a request or transaction.
+/// Returns whether the node is waiting for the client to read its replies or to send the rest of a request or
+/// transaction.
 fn is_awaited(client: &Client) -> bool {
     let has_partial_request = client.input_bytes() + client.parser.received_bytes() > 0
         || client.session.flags.contains(SessionFlags::MULTI);

@@ -1,4 +1,4 @@
-//! Client-side caching: telling clients that what they have read has changed.
+//! Client-side caching: sends invalidation messages for keys that clients have read.
 
 use crate::clients::{ClientTracking, Session, SessionFlags, TrackingId};
 use crate::keyspace::{HashedKey, Keyspace};
@@ -9,7 +9,7 @@ use crate::slot::SlotIndex;
 use crate::tracking::{FORGOTTEN_AT_ONCE_MAX, Message, News, Readers, Recipient};
 
 impl Server {
-    /// Begin to track for a client, or change what it has asked for.
+    /// Enables tracking for a client, or updates its options.
     pub fn track(&mut self, session: &mut Session, asked: ClientTracking, keyspace: &mut Keyspace) {
         let redirection = asked.redirection;
         self.tracking.begin(session, asked);
@@ -20,13 +20,13 @@ impl Server {
         self.set_effects_recorded(keyspace);
     }
 
-    /// Track nothing for a client any more.
+    /// Disables tracking for a client.
     pub fn end_tracking(&mut self, session: &mut Session) {
         self.tracking.end(session);
         self.changes.want_tracked(self.tracking.is_on());
     }
 
-    /// Forget keys while there are more than the setting allows, as if they had changed.
+    /// Invalidates random keys while the tracking table exceeds `tracking-table-max-keys`.
     pub fn limit_tracked_keys(&mut self) {
         let max = usize::try_from(self.config.tracking_table_max_keys).unwrap_or(usize::MAX);
         let count = self.tracking.keys_len();
@@ -35,12 +35,12 @@ impl Server {
         }
         for _ in 0..FORGOTTEN_AT_ONCE_MAX.min(count - max) {
             let Some((name, readers)) = self.tracking.forget_any(self.rng.next_u64()) else { return };
-            // Whoever reads just now has to hear of it too, whatever it says of its own changes.
+            // The running client must be notified too, even with NOLOOP.
             self.tell_readers(&name, &readers, None);
         }
     }
 
-    /// Tell those who have read a key, or want to hear of it, that it was changed.
+    /// Invalidates a key for the clients that have read it or track a matching prefix.
     #[inline]
     pub fn invalidate(&mut self, key: &HashedKey<'_>) {
         if self.tracking.is_on() {
@@ -55,7 +55,7 @@ impl Server {
         }
     }
 
-    /// Tell clients of the changes to keys with their prefixes.
+    /// Sends the pending invalidations to BCAST clients.
     #[inline]
     pub fn broadcast_invalidations(&mut self) {
         if self.tracking.prefixes.has_news {
@@ -82,7 +82,7 @@ impl Server {
         }
     }
 
-    /// Tell all clients that whatever they have read may have changed.
+    /// Invalidates all keys for all tracking clients.
     pub fn invalidate_all(&mut self) {
         if !self.tracking.is_on() {
             return;
@@ -94,7 +94,8 @@ impl Server {
         }
     }
 
-    /// Take over who serves which slot. Of a slot that this node no longer follows, clients would hear nothing more.
+    /// Installs a new topology. If the node loses a slot or is demoted, all keys are invalidated, because
+    /// clients could miss later changes.
     pub fn take_topology(&mut self, topology: Topology) {
         let old = std::mem::replace(&mut self.topology, topology);
         let is_lost = |slot| old.is_of_shard(slot) && !self.topology.is_of_shard(slot);
@@ -111,7 +112,7 @@ impl Server {
         }
     }
 
-    /// Send a client an invalidation, or the one that gets them for it.
+    /// Sends an invalidation to a client, or to its REDIRECT target.
     fn tell(&mut self, id: TrackingId, message: &mut Message<'_>, author: Option<TrackingId>) {
         match self.tracking.recipient(&mut self.clients, id, author) {
             Recipient::Nobody => {}

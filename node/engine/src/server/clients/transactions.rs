@@ -1,16 +1,16 @@
-//! Transactions of clients, and the keys that they watch.
+//! The MULTI and WATCH state of clients.
 
 use crate::clients::{Session, SessionFlags, Transaction, Watch};
 use crate::keyspace::HashedKey;
 use crate::server::Server;
 
 impl Server {
-    /// The client's transaction, which is made if it has none.
+    /// Returns the client's transaction, creating it if necessary.
     pub fn transaction<'s>(&mut self, session: &'s mut Session) -> &'s mut Transaction {
         session.transaction.get_or_insert_with(|| self.spare_transaction.take())
     }
 
-    /// Watch a key, which is there or not, for a client.
+    /// Watches a key for a client. `existed` is whether the key currently exists.
     pub fn watch(&mut self, session: &mut Session, db: usize, key: &HashedKey<'_>, existed: bool) {
         let transaction = session.transaction.get_or_insert_with(|| self.spare_transaction.take());
         if transaction.watch(db, key, || self.watches.add(db, key, existed)) {
@@ -19,24 +19,24 @@ impl Server {
         }
     }
 
-    /// Watch a key that is there, for the node's own sake, until [`Server::end_watch`].
+    /// Watches an existing key on behalf of the node itself, until [`Server::end_watch`].
     pub fn watch_for_node(&mut self, db: usize, key: &HashedKey<'_>) -> Watch {
         self.changes.want_key(key.hash);
         self.watches.add(db, key, true)
     }
 
-    /// The end of [`Server::watch_for_node`].
+    /// Removes a watch created by [`Server::watch_for_node`].
     pub fn end_watch(&mut self, watch: &Watch) {
         self.watches.remove(watch);
         self.changes.unwant_key(watch.name.hash);
     }
 
-    /// Watch nothing for this transaction any more.
+    /// Removes all watches of a transaction.
     pub fn unwatch(&mut self, transaction: &mut Transaction) {
         self.unwatch_some(transaction, usize::MAX);
     }
 
-    /// No longer watch some keys, `count_max` at most; how many these are.
+    /// Removes up to `count_max` watches of a transaction, and returns how many were removed.
     pub fn unwatch_some(&mut self, transaction: &mut Transaction, count_max: usize) -> usize {
         let mut count = 0;
         while count < count_max
@@ -50,7 +50,7 @@ impl Server {
         count
     }
 
-    /// Forget what a client has queued and watches.
+    /// Discards a client's queued commands and watches.
     pub fn discard_transaction(&mut self, session: &mut Session) {
         session.flags.remove(SessionFlags::MULTI);
         if let Some(mut transaction) = session.transaction.take() {

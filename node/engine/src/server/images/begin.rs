@@ -1,4 +1,4 @@
-//! Beginning an image that goes to a file.
+//! Starts a snapshot that is written to a file.
 
 use std::io;
 use std::path::PathBuf;
@@ -10,10 +10,11 @@ use crate::rdb::write::{FileInfo, write_aux, write_header, write_library};
 use crate::rdb::{Encoder, Format};
 use crate::server::Server;
 
-/// Begin an image of the keyspace as it is, which will be at `path` when it is whole. No other is on its way.
+/// Starts a snapshot of the keyspace, which appears at `path` once complete. No other snapshot may be
+/// running.
 ///
 /// # Errors
-/// The system refused a thread; what it refuses later is reported at the image's end.
+/// The disk thread can't be spawned. Later I/O errors are reported when the snapshot ends.
 pub fn begin_file(
     keyspace: &mut Keyspace,
     server: &mut Server,
@@ -36,12 +37,13 @@ pub fn begin_file(
     Ok(())
 }
 
-/// Whether hashes have fields that expire: older servers can't read how that is written, so they get it only then.
+/// Returns whether any hash has fields with a TTL. Older servers can't read that RDB format, so it is used
+/// only when needed.
 pub fn fields_expire(keyspace: &Keyspace) -> bool {
     keyspace.database_numbers().any(|index| keyspace.database(index).field_expiries_len() > 0)
 }
 
-/// The beginning of a file with everything.
+/// Encodes the header of a full snapshot, including memcached state and function libraries.
 pub(super) fn header(keyspace: &Keyspace, server: &Server, purpose: Purpose, format: Format) -> Encoder {
     let mut encoder = bare_header(keyspace, server, purpose, format);
     for (name, text) in keyspace.promises() {
@@ -51,7 +53,7 @@ pub(super) fn header(keyspace: &Keyspace, server: &Server, purpose: Purpose, for
     encoder
 }
 
-/// What every file begins with.
+/// Encodes the RDB header that every snapshot starts with.
 pub(super) fn bare_header(keyspace: &Keyspace, server: &Server, purpose: Purpose, format: Format) -> Encoder {
     let mut encoder = Encoder::new(format);
     let info = FileInfo {
@@ -64,7 +66,7 @@ pub(super) fn bare_header(keyspace: &Keyspace, server: &Server, purpose: Purpose
     encoder
 }
 
-/// The libraries of functions, which stand before the keys.
+/// Encodes the function libraries, which precede the keys.
 pub(super) fn write_libraries(server: &Server, encoder: &mut Encoder) {
     server.libraries.iter().for_each(|library| write_library(&library.code, encoder));
 }

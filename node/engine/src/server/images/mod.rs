@@ -1,4 +1,4 @@
-//! Giving images of the keyspace time, and taking them to files and replicas.
+//! Schedules snapshots of the keyspace and sends their output to files and replicas.
 
 mod begin;
 mod reload;

@@ -1,4 +1,4 @@
-//! Saving and loading while everybody waits (DEBUG RELOAD).
+//! Synchronous save and load for DEBUG RELOAD, which block all clients.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -10,17 +10,17 @@ use crate::keyspace::Keyspace;
 use crate::rdb::read::{LoadOptions, Loader};
 use crate::server::Server;
 
-/// Bytes written between two waits for the disk, and bytes read at once.
+/// The chunk size for reading, and for writing between fsyncs.
 const PORTION_BYTES: usize = 4 << 20;
 
-/// Save the keyspace now.
+/// Saves the keyspace synchronously.
 ///
 /// # Errors
-/// What went wrong, in words.
+/// A message that describes the failure.
 pub fn save_now(keyspace: &mut Keyspace, server: &mut Server) -> Result<(), String> {
     super::begin(keyspace, server).map_err(|error| error.to_string())?;
     let Some(running) = server.images.running.take() else { return Ok(()) };
-    // A save's sink is a file.
+    // A save always writes to a file.
     let Sink::File(file) = &running.sink else { return Ok(()) };
     let result = write_whole(keyspace, &mut server.images.disk, file).map_err(|error| error.to_string());
     if result.is_err() {
@@ -41,7 +41,7 @@ fn write_whole(keyspace: &mut Keyspace, disk: &mut Disk, file: &FileSink) -> io:
     wait_for(disk, file.file)
 }
 
-/// Wait for the next report of a file.
+/// Waits for the disk thread's next report about `file`.
 fn wait_for(disk: &mut Disk, file: FileId) -> io::Result<()> {
     while let Some(report) = disk.wait() {
         if report.file == file {
@@ -54,10 +54,10 @@ fn wait_for(disk: &mut Disk, file: FileId) -> io::Result<()> {
     Err(io::Error::other("the thread that writes files has ended"))
 }
 
-/// Load the dump file into the keyspace now.
+/// Loads the dump file into the keyspace synchronously.
 ///
 /// # Errors
-/// What went wrong, in words; what was loaded before stays.
+/// A message that describes the failure. Keys loaded before it are kept.
 pub fn load_now(keyspace: &mut Keyspace, server: &mut Server) -> Result<(), String> {
     let path = server.config.directory().join(&server.config.dbfilename);
     let mut file = File::open(&path).map_err(|error| format!("{}: {error}", path.display()))?;

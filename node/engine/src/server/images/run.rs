@@ -1,4 +1,4 @@
-//! Giving an image time, and taking its output on.
+//! Advances the running snapshot in time slices and passes its output to the sink.
 
 use std::io;
 
@@ -11,18 +11,18 @@ use crate::log_lines;
 use crate::server::aof;
 use crate::server::{Core, Server};
 
-/// Bytes written between two looks at the clock.
+/// Bytes written between clock checks.
 const STEP_BYTES: usize = 16 << 10;
-/// Bytes that are worth being handed to a sink.
+/// Output is passed to the sink once this many bytes are pending.
 const PORTION_BYTES: usize = 256 << 10;
 
 impl Core {
-    /// Begin to save the keyspace if it is time to.
+    /// Starts a save if one is due.
     pub fn save_if_due(&mut self) {
         save::begin_if_due(&mut self.keyspace, &mut self.server);
     }
 
-    /// Begin a save that was asked for at once, and not at the next tick: a client may wait for it.
+    /// Starts a scheduled save without waiting for the next tick, because a client may be waiting for it.
     #[inline]
     pub fn save_if_asked(&mut self) {
         let server = &self.server;
@@ -31,8 +31,8 @@ impl Core {
         }
     }
 
-    /// Work on the image that is on its way, for as long as it may; true when there is more that could be done at once.
-    /// `traffic`: clients were served just now.
+    /// Advances the running snapshot for one time slice. Returns true if more work is ready immediately.
+    /// `traffic` is whether clients were just served.
     #[inline]
     pub fn image_turn(&mut self, traffic: bool) -> bool {
         self.server.images.running.is_some() && self.image_slice(traffic)
@@ -43,7 +43,8 @@ impl Core {
         let Some(mut running) = self.server.images.running.take() else { return false };
         let more = self.advance(&mut running, traffic);
         match more {
-            // The disk reports when it is through; to replicas there is nothing more to do.
+            // A full sync is finished at this point. A file stays pending until the disk thread reports
+            // completion.
             Ok(_) if running.complete && running.purpose == Purpose::Sync => false,
             Ok(more) => {
                 self.server.images.running = Some(running);
@@ -97,12 +98,12 @@ impl Core {
             now_us = monotonic_us();
         }
         self.server.images.pacer.used(now_us - start_us);
-        // What changes is written even while nothing else may be.
+        // Entries that are about to change produce output even while the walk is paused.
         self.hand_over(&mut running.sink)?;
         Ok(!full)
     }
 
-    /// Whether the next key has to wait for its time, as `rdb-key-save-delay` has it.
+    /// Returns whether `rdb-key-save-delay` holds back the next key.
     fn is_delayed(&self, running: &Running, now_us: u64) -> bool {
         let delay = self.server.config.rdb_key_save_delay;
         if delay == 0 {
@@ -114,7 +115,7 @@ impl Core {
         now_us.saturating_sub(running.begun_us) < needed_us
     }
 
-    /// Hand the output to the sink, if there is enough of it.
+    /// Passes the pending output to the sink, if there is enough of it.
     fn hand_over(&mut self, sink: &mut Sink) -> io::Result<()> {
         if self.keyspace.image_pending_bytes() < PORTION_BYTES {
             return Ok(());
@@ -126,7 +127,7 @@ impl Core {
         }
     }
 
-    /// See to what the disk has reported.
+    /// Handles reports from the disk thread.
     pub fn disk_reported(&mut self) {
         for report in self.server.images.disk.reports() {
             let of_image = self.server.images.running.as_ref().is_some_and(|running| match &running.sink {
@@ -147,7 +148,7 @@ impl Core {
                         Purpose::Sync => {}
                     }
                 }
-                // Of a file that was given up: it may not have been possible to remove it.
+                // The error concerns an aborted file, which perhaps could not be removed.
                 Outcome::Failed(error) => log_lines::add(&error.to_string()),
                 Outcome::Published(_) | Outcome::Synced(_) => {}
             }
@@ -164,7 +165,7 @@ impl Core {
     }
 }
 
-/// Give the image up that is on its way, if it is for this.
+/// Cancels the running snapshot if it has this purpose. Returns whether it did.
 pub fn cancel(keyspace: &mut Keyspace, server: &mut Server, purpose: Purpose) -> bool {
     let Some(running) = server.images.running.take_if(|running| running.purpose == purpose) else {
         return false;

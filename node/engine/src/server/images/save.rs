@@ -1,4 +1,4 @@
-//! Saving the keyspace to the dump file: when, and what comes of it.
+//! Starts saves to the dump file and records their results.
 
 use std::{fmt, io};
 
@@ -9,19 +9,19 @@ use crate::keyspace::Keyspace;
 use crate::log_lines;
 use crate::server::Server;
 
-/// Begin to save the keyspace as it is, to the dump.
+/// Starts a background save to the dump file.
 ///
 /// # Errors
-/// See [`SaveError`]; nothing has changed then, except that one that the system refused counts as one that failed.
+/// See [`SaveError`]. Nothing has changed, except that an I/O error counts as a failed save.
 pub fn begin(keyspace: &mut Keyspace, server: &mut Server) -> Result<(), SaveError> {
     let name = server.config.dbfilename.clone();
     begin_as(keyspace, server, &name, PageCache::Release)
 }
 
-/// The same to a file of this name in the node's directory.
+/// Like [`begin`], but saves to the file `name` in the node's directory.
 ///
 /// # Errors
-/// As [`begin`].
+/// Same as [`begin`].
 pub fn begin_as(
     keyspace: &mut Keyspace,
     server: &mut Server,
@@ -43,7 +43,7 @@ pub fn begin_as(
     Ok(())
 }
 
-/// Begin to save the keyspace if that was scheduled, or if a save point is reached.
+/// Starts a save if one is scheduled or a save point has been reached.
 pub(super) fn begin_if_due(keyspace: &mut Keyspace, server: &mut Server) {
     let saves = &server.saves;
     if server.images.running.is_some() || !saves.may_try(server.now) {
@@ -64,7 +64,7 @@ pub(super) fn begin_if_due(keyspace: &mut Keyspace, server: &mut Server) {
     }
 }
 
-/// Let a full sync begin where a save is on its way that nobody asked for.
+/// Cancels a running automatic save, so that a full sync can start.
 pub(super) fn give_way(keyspace: &mut Keyspace, server: &mut Server) {
     if server.saves.gives_way() {
         cancel(keyspace, server, Purpose::Save);
@@ -72,7 +72,7 @@ pub(super) fn give_way(keyspace: &mut Keyspace, server: &mut Server) {
     }
 }
 
-/// Note what has come of a save, and answer clients that wait for it.
+/// Records the result of a save and replies to the clients that wait for it.
 pub(super) fn ended(server: &mut Server, result: Result<(), String>) {
     if let Err(error) = &result
         && server.saves.is_running()

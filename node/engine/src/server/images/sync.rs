@@ -1,4 +1,4 @@
-//! Images for replicas: a full sync.
+//! The primary's side of a full sync: sends a snapshot to replicas.
 
 use super::save;
 use crate::clients::{Client, ClientKey, ReplicaLink, ReplicaState};
@@ -10,8 +10,8 @@ use crate::replication::new_history_id;
 use crate::server::{Core, Server};
 
 impl Core {
-    /// Begin an image for the replicas that wait for one, if none is on its way that somebody has asked for and no more
-    /// are expected.
+    /// Starts a snapshot for the waiting replicas, once the diskless sync delay allows it. Only an automatic
+    /// save is preempted for that.
     #[inline]
     pub fn sync_if_due(&mut self) {
         if self.server.replication.waiting
@@ -30,7 +30,8 @@ fn begin_if_due(keyspace: &mut Keyspace, server: &mut Server) {
     let without_keys = waiting_replicas(server).filter(|(_, link)| link.without_keys);
     let wishes = without_keys.map(|(client, link)| (client.key, link.reads_to_mark, link.without_functions));
     for (key, reads_to_mark, without_functions) in wishes.collect::<Vec<_>>() {
-        // Who can read to a mark says when it has, and otherwise does not: the stream would wait for that.
+        // A replica that supports EOF markers acknowledges only a snapshot that ends with one, and the stream
+        // waits for that acknowledgement.
         let framing = if reads_to_mark {
             Framing::Mark(new_history_id(&mut server.rng))
         } else {
@@ -38,7 +39,7 @@ fn begin_if_due(keyspace: &mut Keyspace, server: &mut Server) {
         };
         send_without_keys(keyspace, server, key, framing, !without_functions);
     }
-    // Tools do not wait for others that may come.
+    // Tools without EOF marker support are served immediately, without waiting for more replicas.
     let counting = waiting_replicas(server).filter(|(_, link)| !link.reads_to_mark);
     let keys: Vec<ClientKey> = counting.map(|(client, _)| client.key).collect();
     if !keys.is_empty() {
@@ -48,7 +49,7 @@ fn begin_if_due(keyspace: &mut Keyspace, server: &mut Server) {
     let waiting = waiting_replicas(server).map(|(client, link)| (client.key, link.waiting_since_us));
     let (keys, since): (Vec<ClientKey>, Vec<u64>) = waiting.unzip();
     let Some(first_us) = since.into_iter().min() else {
-        // Some may have been put off.
+        // Some replicas may still be in backoff.
         let any =
             server.replication.replicas(&server.clients).any(|(_, link)| link.state == ReplicaState::Waiting);
         server.replication.waiting = any;
@@ -62,14 +63,14 @@ fn begin_if_due(keyspace: &mut Keyspace, server: &mut Server) {
     }
 }
 
-/// Those that wait for an image and are not put off.
+/// Iterates over the replicas that wait for a snapshot and are not in backoff.
 fn waiting_replicas(server: &Server) -> impl Iterator<Item = (&Client, &ReplicaLink)> {
     let now_us = server.now.monotonic_us;
     let replicas = server.replication.replicas(&server.clients);
     replicas.filter(move |(_, link)| link.state == ReplicaState::Waiting && link.waits_until_us <= now_us)
 }
 
-/// Send an image of everything but the keys, whole.
+/// Sends a complete snapshot without keys in one step.
 fn send_without_keys(
     keyspace: &mut Keyspace,
     server: &mut Server,
@@ -93,7 +94,8 @@ fn begin(keyspace: &mut Keyspace, server: &mut Server, mut replicas: Vec<ClientK
     save::give_way(keyspace, server);
     let mut format = Format::Redis10;
     if super::fields_expire(keyspace) {
-        // Redis and Valkey write that in forms of their own. Who needs the other one gets the next image.
+        // Redis and Valkey encode field TTLs differently. Replicas that need the other format wait for the
+        // next snapshot.
         let form_of = |key: &ClientKey| {
             let link = server.clients.get(*key).and_then(|client| client.session.replica.as_ref());
             link.map_or(Format::Valkey80, |link| link.expiries_format())
@@ -109,9 +111,9 @@ fn begin(keyspace: &mut Keyspace, server: &mut Server, mut replicas: Vec<ClientK
     server.images.pacer.restart(server.now.monotonic_us);
 }
 
-/// Tell replicas of an image that comes, which is of this moment.
+/// Announces a snapshot at the current offset to the replicas (`+FULLRESYNC`).
 fn announce(keyspace: &mut Keyspace, server: &mut Server, sink: &ReplicaSink) {
-    // The image has what has happened by now, and the stream goes on from here.
+    // The snapshot includes all changes so far, and the stream continues from this offset.
     server.settle(keyspace);
     if !server.replication.is_replica() {
         server.stream.forget_selected();
@@ -147,7 +149,7 @@ mod tests {
         let mut host = Host::alone();
         let [mut client, mut tool, mut replica] = [(); 3].map(|()| host.connect());
         host.run(&mut client, "CONFIG SET repl-diskless-sync-delay 60\nSET key value");
-        // One that may be joined by others waits for them, a tool does not.
+        // A replica waits for others to join the sync, but a tool does not.
         assert_eq!(host.run(&mut replica, "REPLCONF capa eof"), "+OK\r\n");
         assert_eq!(host.run(&mut replica, "PSYNC ? -1"), "");
         let mut sent = Vec::new();
@@ -178,7 +180,7 @@ mod tests {
     fn who_only_wants_to_see_commands_is_sent_them_behind_an_empty_image() {
         let mut host = Host::alone();
         let (mut client, mut tool) = (host.connect(), host.connect());
-        // As `redis-cli --replica` begins.
+        // This is the handshake of `redis-cli --replica`.
         host.run(&mut client, "SET somekey value");
         assert_eq!(host.run(&mut tool, "REPLCONF capa eof\nREPLCONF rdb-filter-only \"\""), "+OK\r\n+OK\r\n");
         tool.send("SYNC");

@@ -1,4 +1,4 @@
-//! Saving, as clients see it.
+//! Tests of SAVE and BGSAVE from a client's point of view.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use crate::image::{Images, Purpose, remove_stale_files};
 use crate::testing::{Host, Wire};
 
-/// A directory for one test.
+/// A temporary directory for one test.
 struct Directory(PathBuf);
 
 impl Directory {
@@ -44,14 +44,14 @@ fn host(directory: &Path) -> (Host, Wire) {
     (host, wire)
 }
 
-/// Turn until the save is over.
+/// Runs the event loop until the save has finished.
 fn finish(host: &mut Host) {
     while host.core.server.saves.is_running() {
         host.wait();
     }
 }
 
-/// Lines that store a list which is written in slices.
+/// Returns commands that create a list large enough to be saved in slices.
 fn large_list() -> String {
     format!("RPUSH large {}\n", "element ".repeat(500)).repeat(2_000)
 }
@@ -122,7 +122,7 @@ fn a_large_value_can_be_removed_while_it_is_written() {
     host.turn();
     assert_eq!(wire.received(), "+Background saving started\r\n:1\r\n+PONG\r\n");
     finish(&mut host);
-    // Compressed, as it is.
+    // The bound is low because the dump is compressed.
     assert!(directory.dump().len() > 20_000);
     while host.core.keyspace.free_step(1_000) {}
     assert_eq!(host.core.keyspace.slab_bytes(), 0);
@@ -209,7 +209,7 @@ fn flushall_is_answered_when_the_dump_is_without_the_keys() {
         assert_eq!(host.run(&mut wire, "SET key value\nCONFIG SET rdb-key-save-delay 0"), "+OK\r\n+OK\r\n");
         wire.send("SAVE");
         assert_eq!((host.wait_for(&mut wire).as_str(), has_key()), ("+OK\r\n", true));
-        // It takes the key, and until then nobody has an answer.
+        // Slow down snapshots, so that the one started next is still running at FLUSHALL.
         host.run(&mut wire, "CONFIG SET rdb-key-save-delay 50000");
         host.run(&mut others[0], "REPLCONF capa eof");
         host.run(&mut others[0], meanwhile);
@@ -228,7 +228,7 @@ fn flushall_is_answered_when_the_dump_is_without_the_keys() {
 fn a_save_that_nobody_asked_for_gives_way_to_a_full_sync_once() {
     let directory = Directory::new();
     let (mut host, mut wire) = host(&directory.0);
-    // Keys take so long that only what is given up ends.
+    // The delay is so long that a snapshot only ends if it is cancelled.
     host.run(&mut wire, "SET a 1\nSET b 2\nCONFIG SET save \"1 1\" rdb-key-save-delay 100000000");
     let begin_save = |host: &mut Host| {
         host.core.server.now.monotonic_us += 2_000_000;
@@ -254,7 +254,7 @@ fn a_save_that_nobody_asked_for_gives_way_to_a_full_sync_once() {
 #[test]
 fn temporary_files_of_processes_that_are_gone_are_removed() {
     let directory = Directory::new();
-    // Numbers of processes end far below.
+    // 4000000000 is far above the highest possible pid.
     let names =
         ["temp-4000000000.rdb", &format!("temp-{}.rdb", std::process::id()), "temp-1.rdb", "temp-x.rdb"];
     names.iter().for_each(|name| std::fs::write(directory.0.join(name), b"half").unwrap());

@@ -1,4 +1,4 @@
-//! What is noted of a command when it has run.
+//! Updates statistics and logs after a command has run.
 
 use crate::clients::{Session, Waiting};
 use crate::clock::ticks_to_us;
@@ -7,23 +7,23 @@ use crate::observe::{LatencyEvent, LogKind};
 use crate::resp::Args;
 use crate::server::Server;
 
-/// From this duration on, the clients that follow are shown a new time instead of that of their batch.
+/// After a command that took at least this long, the cached time is refreshed for the next client.
 const LONG_US: f64 = 1_000.0;
 
-/// A command that has run.
+/// A command that has finished executing.
 #[derive(Clone, Copy)]
 pub struct Finished<'a> {
     pub spec: &'static CommandSpec,
-    /// The place of its row in the registry.
+    /// The command's index in the registry.
     pub id: usize,
     pub args: Args<'a>,
     pub failed: bool,
-    /// Time it took, in the clock's ticks.
+    /// The execution time in clock ticks.
     pub ticks: u64,
     pub reply_bytes: u64,
 }
 
-/// Count a command, and note it where it stood out.
+/// Updates the statistics for a command, and logs it if it exceeds a threshold.
 #[inline(always)]
 pub fn command_finished(server: &mut Server, session: &mut Session, command: &Finished<'_>) {
     session.last_command = Some(command.spec);
@@ -37,7 +37,7 @@ pub fn command_finished(server: &mut Server, session: &mut Session, command: &Fi
         server.is_time_old = true;
     }
     if let Waiting::Until(until_us) = session.waiting {
-        // It takes as long as its client waits.
+        // Count the time for which the client sleeps as execution time.
         us += until_us.saturating_sub(server.now.monotonic_us) as f64;
     }
     let stats = server.stats.command(command.id);
@@ -48,7 +48,7 @@ pub fn command_finished(server: &mut Server, session: &mut Session, command: &Fi
         stats.latency.get_or_insert_default().record((us * 1_000.0) as u64);
     }
     let (us, config) = (us as u64, &server.config);
-    // A negative threshold is larger than every number when it is read as one without a sign.
+    // Cast to unsigned, a negative threshold is larger than any real value, which disables the log.
     if us >= config.slow_log.threshold as u64
         || command.reply_bytes >= config.large_reply_log.threshold as u64
         || command.args.may_take(config.large_request_log.threshold as u64)

@@ -1,38 +1,38 @@
-//! What memory is used for.
+//! A breakdown of memory usage.
 
 use crate::clients::Client;
 use crate::keyspace::Keyspace;
 use crate::observe::process;
 use crate::server::Server;
 
-/// Memory in use, in bytes.
+/// Memory usage by category, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MemoryUse {
-    /// Allocated by the engine: what `maxmemory` is held against. As in Redis, what clients have sent and not yet got
-    /// counts.
+    /// Memory allocated by the engine, including client buffers as in Redis. This is the basis for the
+    /// `maxmemory` check.
     pub used: u64,
-    /// The most that was seen in use.
+    /// Peak usage.
     pub peak: u64,
-    /// In use when the node started.
+    /// Usage at startup.
     pub startup: u64,
-    /// Clients with their buffers.
+    /// Clients and their buffers.
     pub clients: u64,
-    /// The stream of changes that is kept for replicas: the backlog, and what some of them have yet to be sent beyond it.
+    /// The replication backlog. `replicas` is the part of the stream retained beyond it for slow replicas.
     pub backlog: u64,
     pub replicas: u64,
-    /// Tables of keys, without the entries.
+    /// The keyspace's hash tables, excluding the entries.
     pub tables: u64,
-    /// Taken from the system: what is used and what lies between.
+    /// Memory obtained from the OS: `used` plus free space inside slabs.
     pub active: u64,
-    /// Resident for the whole process, Python's included.
+    /// The RSS of the process, including Python's memory.
     pub resident: u64,
 }
 
 impl MemoryUse {
-    /// The present use. Asks the system, so not for every command.
+    /// Measures the current usage. Makes system calls, so it is too slow to call for every command.
     pub fn read(keyspace: &Keyspace, server: &Server) -> Self {
         let used = keyspace.used_bytes();
-        // Without a backlog the append-only file alone reads the stream.
+        // Without a backlog, only the AOF reads the stream.
         let replication = &server.replication;
         let stream = if replication.backlog { server.stream.log.memory_bytes() as u64 } else { 0 };
         let is_shared = !replication.replicas.is_empty();
@@ -51,12 +51,12 @@ impl MemoryUse {
         }
     }
 
-    /// Memory that holds no data.
+    /// Returns the memory that does not hold data.
     pub fn overhead(&self) -> u64 {
         (self.startup + self.clients + self.backlog + self.replicas + self.tables).min(self.used)
     }
 
-    /// Memory that does.
+    /// Returns the memory that holds data.
     pub fn dataset(&self) -> u64 {
         self.used - self.overhead()
     }

@@ -1,4 +1,4 @@
-//! Reports on memory for people.
+//! Human-readable reports for MEMORY DOCTOR and MEMORY MALLOC-STATS.
 
 use std::fmt::Write;
 
@@ -8,15 +8,15 @@ use crate::keyspace::Keyspace;
 use crate::memory::heap_bytes;
 use crate::server::Server;
 
-/// With less data than this, shares say nothing.
+/// Below this dataset size, the ratios are meaningless.
 const DATASET_BYTES_MIN: u64 = 5 << 20;
 const PEAK_RATIO_MAX: f64 = 1.5;
 const ACTIVE_RATIO_MAX: f64 = 1.4;
 const CLIENT_BYTES_MAX: u64 = 200 << 10;
-/// Share of the limit from which on eviction is near.
+/// Above this fraction of `maxmemory`, eviction is imminent.
 const LIMIT_SHARE_MAX: f64 = 0.95;
 
-/// What is wrong about the use of memory.
+/// Builds the MEMORY DOCTOR report.
 pub fn advice(memory: &MemoryUse, server: &Server) -> String {
     if memory.dataset() < DATASET_BYTES_MIN {
         return "There is so little data that nothing can be said about its memory.\n".to_owned();
@@ -60,7 +60,7 @@ pub fn advice(memory: &MemoryUse, server: &Server) -> String {
     if text.is_empty() { "There is nothing wrong about the use of memory.\n".to_owned() } else { text }
 }
 
-/// What the allocator has taken and handed out.
+/// Builds the MEMORY MALLOC-STATS report.
 pub fn allocator(keyspace: &Keyspace) -> String {
     let mut text = String::new();
     for (what, bytes) in [

@@ -1,4 +1,4 @@
-//! What a node says of itself as a whole: INFO, MONITOR, the use of memory.
+//! Node-wide observability: INFO, MONITOR and memory reports.
 
 mod finished;
 pub mod info;

@@ -1,4 +1,4 @@
-//! MONITOR: every command, a line each, to the clients that asked for it.
+//! MONITOR: streams one line per executed command to monitoring clients.
 
 use std::io::Write;
 
@@ -9,8 +9,8 @@ use crate::observe::secrets;
 use crate::resp::{Args, Reply};
 use crate::server::Server;
 
-/// Show a script's command to the clients that said MONITOR before it runs, so that it stands before what it calls; the
-/// arguments are as for [`feed_monitors`].
+/// Sends a script invocation to the monitors before it runs, so that it precedes the commands that it calls.
+/// Takes the same arguments as [`feed_monitors`].
 #[cold]
 pub fn feed_monitors_before(
     server: &mut Server,
@@ -19,13 +19,13 @@ pub fn feed_monitors_before(
     spec: &CommandSpec,
     args: Args<'_>,
 ) {
-    // One that was left goes on, and was shown when it began.
+    // A suspended script that resumes was already reported when it started.
     if spec.flags.contains(Flags::SKIP_MONITOR) && !server.scripts.are_busy() {
         feed(server, session, reply, spec, args);
     }
 }
 
-/// Show a command that has run to the clients that said MONITOR; `session` and `reply` are those of its own client.
+/// Sends an executed command to the monitors. `session` and `reply` belong to the client that ran it.
 pub fn feed_monitors(
     server: &mut Server,
     session: &Session,
@@ -50,7 +50,8 @@ fn feed(server: &mut Server, session: &Session, reply: &mut Reply, spec: &Comman
     server.monitors = monitors;
 }
 
-/// `+<Unix time> [<database> <address>] "<word>" ...`; a script's commands have `lua` for an address.
+/// Formats `+<Unix time> [<database> <address>] "<arg>"
+/// ...`. Commands run by a script have the address `lua`.
 fn line(now: Now, session: &Session, spec: &CommandSpec, args: Args<'_>) -> Vec<u8> {
     let (seconds, microseconds) = (now.unix_us / 1_000_000, now.unix_us % 1_000_000);
     let mut line = Vec::with_capacity(128);
@@ -65,7 +66,7 @@ fn line(now: Now, session: &Session, spec: &CommandSpec, args: Args<'_>) -> Vec<
     line
 }
 
-/// A word in quotes, with escapes for all that is not printable ASCII.
+/// Appends an argument in quotes, escaping everything except printable ASCII.
 fn quote(out: &mut Vec<u8>, word: &[u8]) {
     out.push(b'"');
     for byte in word {
@@ -90,7 +91,7 @@ mod tests {
     use crate::clients::SessionFlags;
     use crate::testing::Node;
 
-    /// A node whose second client watches, and what that one was sent.
+    /// Returns a node whose second client is a monitor, and a function that drains the monitor's output.
     fn watched() -> (Node, Vec<std::os::unix::net::UnixStream>, impl Fn(&mut Node) -> String) {
         let mut node = Node::alone();
         let sockets = node.connect_others(1);

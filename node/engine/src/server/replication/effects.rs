@@ -1,21 +1,21 @@
-//! Replicating what happened without a command: expiry and eviction.
+//! Replicates side effects that no command requested: expiry and eviction.
 
 use crate::keyspace::{Effect, Keyspace};
 use crate::server::Server;
 use crate::slot::key_slot;
 
 impl Server {
-    /// Begin or stop writing changes to the replication stream.
+    /// Enables or disables writing changes to the replication stream.
     pub fn set_stream_wanted(&mut self, keyspace: &mut Keyspace, wanted: bool) {
-        // What has happened up to now still belongs under the old setting.
+        // Dispatch the pending changes under the old setting first.
         self.settle(keyspace);
         self.note_recording(keyspace, wanted);
         self.stream.set_wanted(wanted);
         self.set_effects_recorded(keyspace);
     }
 
-    /// Replicate keys and fields that were removed by expiry or eviction since the last call. To be called before anything
-    /// that came later is replicated.
+    /// Replicates the keys and fields removed by expiry or eviction since the last call. Must be called
+    /// before any later change is replicated.
     #[inline]
     pub fn replicate_effects(&mut self, keyspace: &Keyspace) {
         if self.stream.is_wanted() && keyspace.effects.as_slice().len() > self.effects_replicated {
@@ -52,18 +52,18 @@ impl Server {
         self.effects_replicated = effects.len();
     }
 
-    /// The command that removes a key in place of a command of another name.
+    /// Returns the command (DEL or UNLINK) that replicates a key's deletion by some other command.
     pub fn removal_by_server(&self) -> &'static [u8] {
         removal(self.config.lazyfree_lazy_server_del)
     }
 
-    /// The command that removes a key whose time is over.
+    /// Returns the command (DEL or UNLINK) that replicates a key's expiry.
     pub fn removal_of_expired(&self) -> &'static [u8] {
         removal(self.config.lazyfree_lazy_expire)
     }
 }
 
-/// The command that removes a key, freeing it at once or later.
+/// Returns UNLINK for lazy freeing, and DEL otherwise.
 fn removal(lazily: bool) -> &'static [u8] {
     if lazily { b"UNLINK" } else { b"DEL" }
 }

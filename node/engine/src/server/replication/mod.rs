@@ -1,4 +1,5 @@
-//! The node's part in replication, with all that this changes in the rest of it.
+//! Replication logic that spans subsystems: role changes, the backlog, heartbeats and the replication
+//! position.
 
 mod effects;
 mod not_run;

@@ -1,4 +1,4 @@
-//! Noting commands of the primary that can't be run here.
+//! Records commands from the primary that this node cannot apply.
 
 use crate::clients::{Session, SessionFlags};
 use crate::command_table::CommandError;
@@ -7,15 +7,15 @@ use crate::resp::Args;
 use crate::server::Server;
 
 impl Server {
-    /// A command that was answered with this error.
+    /// Describes a command that failed with `error`.
     pub fn not_run(&self, args: Args<'_>, error: &CommandError) -> NotRun {
         NotRun::new(self.stored_command(args.get(0)), args, error, self.config.databases as usize)
     }
 
-    /// Note that a command was answered with an error, if it is one of the primary's.
+    /// Records a failed command if it came from the primary.
     #[cold]
     pub fn note_not_run(&mut self, session: &Session, args: Args<'_>, error: &CommandError) {
-        // What a script tries and how it ends is its own affair: it has done the same at the primary.
+        // Ignore errors inside a script, which ran the same way on the primary.
         if !session.flags.contains(SessionFlags::PRIMARY) || session.is_of_script {
             return;
         }

@@ -1,7 +1,7 @@
-//! Where the data stands among the copies of its shard's data: what `cluster/copies.py` calls a place.
+//! The replication position of this node's data, by which `cluster/copies.py` orders the replicas of a shard.
 //!
-//! While nobody reads the stream, a primary has none, and its offset would stay where it is. So changes count instead of
-//! bytes, which the keyspace counts anyway: who has more is still later.
+//! A primary keeps no stream while there is no reader, so its offset would not advance. It then counts
+//! keyspace changes instead of bytes, so that newer data still has a higher position.
 
 use crate::keyspace::Keyspace;
 use crate::rdb::write::ReplicationInfo;
@@ -9,13 +9,14 @@ use crate::replication::{DataVersion, Log};
 use crate::server::{Core, Server};
 
 impl Server {
-    /// Where the data stands, for who loads it from a file.
+    /// Returns the replication position to store in a snapshot or the AOF.
     pub fn replication_info(&self, keyspace: &Keyspace) -> ReplicationInfo {
         let replication = &self.replication;
         ReplicationInfo {
-            // A primary selects the database again for who comes new.
+            // Only a replica needs this, because a primary emits SELECT for every new reader.
             db: replication.upstream.as_ref().map(|_| self.replication.stream_db(&self.clients)),
-            // A node alone has no charter: it counts its starts, so that what it wrote last is known among its files.
+            // A standalone node has no cluster map. It counts its starts as versions, so that its newest file
+            // can be identified.
             version: replication.version.at(self.stream.log.end()).max(u64::from(!self.is_member)),
             shard: replication.data_shard.clone(),
             id: replication.history.id.clone(),
@@ -24,13 +25,13 @@ impl Server {
         }
     }
 
-    /// How far the data is.
+    /// Returns the stream offset plus the number of changes that were made without a stream.
     pub fn place_offset(&self, keyspace: &Keyspace) -> u64 {
         let since = self.replication.unrecorded_since;
         self.stream.log.end() + since.map_or(0, |since| keyspace.stats.dirty.saturating_sub(since))
     }
 
-    /// Have the stream go on behind the changes that are in none.
+    /// Advances the stream offset past the changes that were made without a stream.
     pub fn pass_unrecorded(&mut self, keyspace: &Keyspace) {
         let offset = self.place_offset(keyspace);
         if offset > self.stream.log.end() {
@@ -42,7 +43,8 @@ impl Server {
         }
     }
 
-    /// Note whether changes are in the stream from now on.
+    /// Switches between counting stream bytes and counting changes, depending on whether the stream is
+    /// `wanted`.
     pub(crate) fn note_recording(&mut self, keyspace: &Keyspace, wanted: bool) {
         let is_unrecorded = !wanted && !self.replication.is_replica();
         if is_unrecorded != self.replication.unrecorded_since.is_some() {
@@ -51,7 +53,7 @@ impl Server {
         }
     }
 
-    /// Have the append-only file say where the data stands: its history or its version is another one.
+    /// Writes the replication position to the AOF after the replication id or data version has changed.
     pub fn place_changed(&mut self, keyspace: &mut Keyspace) {
         if self.aof.is_on() {
             self.settle(keyspace);
@@ -62,7 +64,7 @@ impl Server {
 }
 
 impl Core {
-    /// Note that the data was the owner's in this version of this shard's entry.
+    /// Records that the data is that of the primary in this version of the shard's cluster map entry.
     pub fn set_data_version(&mut self, version: u64, shard: &str) {
         let replication = &mut self.server.replication;
         let known = replication.version;

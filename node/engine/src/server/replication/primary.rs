@@ -1,4 +1,4 @@
-//! What of the stream is kept, and sent to those who follow.
+//! Manages the backlog and sends the stream and heartbeats to replicas.
 
 use crate::clients::{ReplicaState, WritePause};
 use crate::keyspace::Keyspace;
@@ -6,13 +6,13 @@ use crate::replication::{History, measure_unsent, new_history_id};
 use crate::server::Server;
 
 impl Server {
-    /// Number of replicas that get on and have acknowledged lately (`min-replicas-max-lag`).
+    /// Counts the replicas that are up to date and have acknowledged within `min-replicas-max-lag`.
     pub fn good_replicas(&self) -> usize {
         let lag_max_s = self.config.replication.min_replicas_max_lag as u64;
         self.replication.good_replicas(&self.clients, lag_max_s, self.now.monotonic_us)
     }
 
-    /// Keep the end of the stream from now on, for replicas.
+    /// Starts keeping a replication backlog.
     pub fn begin_backlog(&mut self, keyspace: &mut Keyspace) {
         if self.replication.backlog {
             return;
@@ -20,15 +20,16 @@ impl Server {
         self.replication.backlog = true;
         self.replication.alone_since_us = self.now.monotonic_us;
         if !self.replication.is_replica() && !self.stream.is_wanted() {
-            // What was changed without a backlog is in no stream: the offsets until now mean nothing.
+            // Changes made without a stream can't be replayed, so earlier offsets are invalid. Start a new
+            // history.
             self.replication.history = History::new(new_history_id(&mut self.rng));
         }
         self.update_stream(keyspace);
         self.place_changed(keyspace);
     }
 
-    /// Replicate changes if there is a replica, a backlog or an append-only file; those of a replica's primary are in
-    /// its stream already.
+    /// Enables the stream if there is a backlog, an AOF or a slot export. A replica does not generate one,
+    /// because it copies its primary's.
     pub fn update_stream(&mut self, keyspace: &mut Keyspace) {
         let replicas = self.replication.backlog && !self.replication.is_replica();
         let others = self.aof.is_on() || self.stream.tap().is_some();
@@ -40,8 +41,8 @@ impl Server {
         self.stream.set_messages_wanted(replicas);
     }
 
-    /// Have what is new in the stream sent, and drop what is no longer needed; returns whether there was something new.
-    /// To be called at the end of a turn.
+    /// Schedules new stream data for sending and trims the log. Returns whether there was anything new. Call
+    /// at the end of each event-loop iteration.
     #[inline]
     pub fn stream_turn(&mut self) -> bool {
         let grew =
@@ -72,7 +73,7 @@ impl Server {
             if link.reads_log() {
                 needed = needed.min(link.position);
             }
-            // The socket says when it takes more.
+            // A replica with unsent data is woken when its socket becomes writable.
             if link.unsent_bytes > 0 || link.state != ReplicaState::Online {
                 measure_unsent(link, &self.stream.log);
             } else {
@@ -82,18 +83,18 @@ impl Server {
         self.keep_backlog_from(needed);
     }
 
-    /// Drop what of the stream lies before `offset`, where it is no longer needed.
+    /// Trims the log before `offset`, except for data that the AOF still needs.
     fn keep_backlog_from(&mut self, offset: u64) {
         if self.replication.backlog {
             let needed = self.aof.position().map_or(offset, |position| offset.min(position));
             self.stream.log.keep_from(needed);
         } else if self.stream.tap().is_some() && !self.aof.is_on() {
-            // Nobody else reads it, and the tap has taken what it wants.
+            // The tap is the only consumer, and it has already copied what it needs.
             self.stream.log.keep_from(self.stream.log.end());
         }
     }
 
-    /// Put a command for replicas into the stream that changes no data.
+    /// Appends a command that carries no data, such as a heartbeat, to the stream.
     pub fn send_to_replicas(&mut self, words: &[&[u8]]) {
         if self.may_extend_stream() {
             self.replication.progress.append_idle(&mut self.stream.log, words);
@@ -101,13 +102,13 @@ impl Server {
     }
 
     fn may_extend_stream(&self) -> bool {
-        // On a replica the stream is its primary's. In a hand-over it stands still: the next owner takes no more once it
-        // has reached the end, and would be behind.
+        // A replica's stream must match its primary's. During a switchover the stream is frozen, because the
+        // new primary stops reading once it has caught up and would then appear to be behind.
         let stands_still = self.replication.ended || self.pauses.writes.contains(WritePause::HANDOVER);
         !self.replication.is_replica() && !stands_still
     }
 
-    /// Have the plain port's settings sent at the end of this turn, if they are due.
+    /// Schedules the plain port's settings to be sent at the end of this iteration, if they are due.
     pub fn schedule_port_settings(&mut self) {
         self.replication.acknowledgement_wanted |= self.replication.port_settings.is_unsent();
     }
@@ -120,14 +121,14 @@ impl Server {
         }
     }
 
-    /// What a second brings: signs of life, and an end for replicas that give none.
+    /// Runs once per second: sends heartbeats, disconnects timed-out replicas and expires the backlog.
     pub(super) fn replicas_second(&mut self, keyspace: &mut Keyspace) {
         let now_us = self.now.monotonic_us;
         let settings = self.config.replication;
         if self.replication.replicas.is_empty() {
-            // What the last one has left unread goes, although nothing new comes.
+            // Free what the last replica left unread, even if there are no new writes.
             self.keep_backlog_from(self.stream.log.end().saturating_sub(self.config.backlog_bytes()));
-            // The first sign of life is due a period after the first replica came.
+            // The first heartbeat is due one period after the first replica connects.
             self.replication.pinged_us = now_us;
             let alone_us = now_us.saturating_sub(self.replication.alone_since_us);
             let ttl_s = settings.backlog_ttl_s as u64;
@@ -148,11 +149,11 @@ impl Server {
             let silent_us = match link.state {
                 ReplicaState::Introduced | ReplicaState::Waiting => 0,
                 ReplicaState::Receiving => now_us.saturating_sub(client.session.last_used_us),
-                // Who comes with SYNC knows no way to say how far it is.
+                // A replica that connected with SYNC never sends acknowledgements.
                 ReplicaState::Loading | ReplicaState::Online if !link.uses_psync => 0,
                 ReplicaState::Loading | ReplicaState::Online => now_us.saturating_sub(link.heard_us),
             };
-            // Until the length of an image is known nothing of it is sent.
+            // A length-prefixed snapshot is not sent until it is complete, so send keepalives until then.
             let counts = link.state == ReplicaState::Receiving && !link.reads_to_mark;
             if silent_us > timeout_us {
                 self.clients.kill(key);
@@ -166,7 +167,7 @@ impl Server {
     fn end_backlog(&mut self, keyspace: &mut Keyspace) {
         self.replication.backlog = false;
         self.replication.history = History::new(new_history_id(&mut self.rng));
-        // What the append-only file has not been given yet is still to be read.
+        // Keep the data that has not been passed to the AOF writer yet.
         let needed = self.aof.position().unwrap_or(self.stream.log.end());
         self.stream.log.keep_from(needed);
         self.update_stream(keyspace);

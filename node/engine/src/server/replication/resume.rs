@@ -1,20 +1,20 @@
-//! After a restart: going on where the files stand that were loaded.
+//! Restores the replication state from the loaded files after a restart.
 
 use crate::rdb::write::ReplicationInfo;
 use crate::replication::{DataVersion, History, Log, new_history_id};
 use crate::server::Core;
 
-/// Bytes that are put into the log at once: it lets go of whole pieces.
+/// The tail is appended in chunks of this size, because the log only frees whole blocks.
 const PIECE_BYTES: usize = 64 << 10;
 
 impl Core {
-    /// Take up the history that the loaded data is of, so that nodes that have followed it too can go on with a partial
+    /// Adopts the replication history of the loaded data, so that nodes that share it can use a partial
     /// resync.
     ///
-    /// `place` is exactly what the data has, and `tail` the end of the stream up to there, as far as it is known. A
-    /// replica asks its primary for what follows. A primary gives what follows a name of its own: others may have more
-    /// of the old history than was in the files, and must not go on with it. If nobody has followed the data, it keeps
-    /// no stream for others either.
+    /// `place` is the exact position of the data, and `tail` is the known end of the stream up to that
+    /// position. A replica requests the rest from its primary. A primary switches to a new replication id,
+    /// because other nodes may have more of the old history than the files had and must not continue from
+    /// there. If the data never had a replica, no backlog is kept.
     pub fn resume(&mut self, place: ReplicationInfo, tail: &[u8]) {
         let Self { keyspace, server, .. } = self;
         let Ok(offset) = u64::try_from(place.offset) else { return };
@@ -31,7 +31,7 @@ impl Core {
         replication.version = DataVersion::new(place.version + u64::from(begins_anew));
         replication.data_shard = place.shard;
         replication.unrecorded_since = replication.unrecorded_since.map(|_| keyspace.stats.dirty);
-        // The stream goes on in a database that is not here any more: it can't be followed from there.
+        // The stream can't be resumed if its selected database no longer exists.
         let is_lost = place.db.is_some_and(|db| db >= keyspace.database_count());
         if is_lost || (!place.is_followed && !replication.is_replica()) {
             replication.history = History::new(new_history_id(&mut server.rng));
@@ -95,7 +95,7 @@ mod tests {
         node.run("MSET a 2 b 3");
         let place = node.core.server.replication_info(&node.core.keyspace);
         assert_eq!((place.version, place.offset > 1_000), (8, true));
-        // Whoever follows now counts on from there.
+        // The stream for a new replica starts at that offset.
         node.run("SYNC");
         assert_eq!(node.core.server.stream.log.end(), place.offset as u64);
         let followed = node.core.server.replication_info(&node.core.keyspace);

@@ -1,4 +1,4 @@
-//! Becoming a replica and becoming a primary.
+//! Role changes between primary and replica, and the replica's handling of its link.
 
 use crate::acl::superuser;
 use crate::changes::Release;
@@ -12,7 +12,7 @@ use crate::replication::{
 use crate::server::{Core, Server};
 
 impl Server {
-    /// What happens to keys whose time is over when clients look them up: only who decides about the data removes them.
+    /// Returns how lookups treat expired keys. Only the node that is authoritative for the data deletes them.
     pub fn expiry_mode(&self) -> ExpiryMode {
         if self.replication.is_replica() || self.config.import_mode {
             ExpiryMode::Hide
@@ -23,7 +23,7 @@ impl Server {
 }
 
 impl Core {
-    /// Follow the primary at this address from now on; the link is yet to be made.
+    /// Makes this node a replica of the primary at this address. The link is established later.
     pub fn set_primary(&mut self, host: &str, port: u16) {
         let server = &mut self.server;
         let now_us = server.now.monotonic_us;
@@ -38,7 +38,8 @@ impl Core {
             server.settle(&mut self.keyspace);
             server.replication.upstream_db = 0;
             if !server.replication.backlog {
-                // Changes went unrecorded: the name of the history that was is no promise to anybody.
+                // Changes were made without a stream, so the old replication id no longer identifies this
+                // data.
                 server.replication.history = History::new(new_history_id(&mut server.rng));
             }
             server.end_waits_of_primary();
@@ -49,19 +50,20 @@ impl Core {
         upstream.down_since_us = down_since_us;
         server.replication.upstream = Some(upstream);
         server.replication.backlog = true;
-        // Keys that are over are the primary's to remove: a replica whose clock runs ahead would lose what others have.
+        // Only the primary deletes expired keys. A replica with a fast clock would otherwise lose keys that
+        // other nodes still have.
         self.keyspace.expiry_mode = ExpiryMode::Hide;
         server.update_stream(&mut self.keyspace);
         server.place_changed(&mut self.keyspace);
     }
 
-    /// Become a primary. The data gets a replication id of its own, and nodes that followed the same primary, or this
-    /// node, can go on with it from where it is now.
+    /// Promotes this node to primary. It switches to a new replication id, and its own replicas and those of
+    /// the old primary can continue with a partial resync.
     pub fn become_primary(&mut self) {
         self.server.lead(&mut self.keyspace);
     }
 
-    /// Follow the primary over this client's connection.
+    /// Turns this client's connection into the link to the primary.
     pub fn begin_following(&mut self, session: &mut Session, handshake: Handshake) {
         let Handshake { replication_id, offset, full, data_version, version_since } = handshake;
         let options = LoadOptions::of(&self.server.config, i64::MIN);
@@ -70,7 +72,7 @@ impl Core {
         let server = &mut self.server;
         session.flags.remove(SessionFlags::UNAUTHENTICATED);
         session.become_user(superuser());
-        // It is sent this node's offset and nothing else.
+        // The primary is sent acknowledgements only, never replies.
         session.flags.insert(SessionFlags::PRIMARY | SessionFlags::REPLY_OFF);
         session.db = server.replication.upstream_db;
         if !full {
@@ -99,7 +101,7 @@ impl Core {
         }
     }
 
-    /// Serve what a full sync has brought, and nothing else any more.
+    /// Replaces the keyspace with the data received in a full sync.
     pub fn complete_sync(&mut self, session: &mut Session, mut sync: FullSync) {
         self.server.libraries = sync.take_libraries();
         let FullSync { keyspace, history, offset, .. } = sync;
@@ -128,7 +130,7 @@ impl Core {
 }
 
 impl Server {
-    /// As [`Core::become_primary`].
+    /// Implements [`Core::become_primary`].
     pub fn lead(&mut self, keyspace: &mut Keyspace) {
         if !self.replication.is_replica() {
             return;
@@ -138,7 +140,7 @@ impl Server {
         let (id, end) = (new_history_id(&mut self.rng), self.stream.log.end());
         self.replication.history.shift(id, end);
         self.replication.version = DataVersion::new(self.replication.version.at(end));
-        // They have to hear the new name, and go on from where they are.
+        // Disconnect the replicas, so that they learn the new id in a partial resync.
         self.replication.close_replicas(&mut self.clients);
         self.replication.alone_since_us = self.now.monotonic_us;
         self.record_loaded_data();
@@ -147,7 +149,7 @@ impl Server {
         self.place_changed(keyspace);
     }
 
-    /// The address of the primary whose data this node has; `None`: it is a primary itself.
+    /// Returns the address of this node's primary, or `None` if this node is a primary.
     pub fn primary_address(&self) -> Option<(&str, u16)> {
         match &self.replication.upstream {
             Some(upstream) => Some((&upstream.host, upstream.port)),
@@ -155,7 +157,7 @@ impl Server {
         }
     }
 
-    /// The database that a reader of the whole stream is in; `None` if the next command selects one in any case.
+    /// Returns the database selected in the stream, or `None` if the next command will emit SELECT.
     pub fn stream_db(&self) -> Option<usize> {
         if self.replication.is_replica() {
             Some(self.replication.stream_db(&self.clients))
@@ -164,7 +166,7 @@ impl Server {
         }
     }
 
-    /// Once a second: say how far this node is; give up a primary that is not heard of.
+    /// Runs once per second: acknowledges the offset to the primary, and closes the link if it has timed out.
     pub(super) fn upstream_second(&mut self) {
         let now_us = self.now.monotonic_us;
         let timeout_us = self.config.replication.timeout_s as u64 * 1_000_000;
@@ -177,13 +179,13 @@ impl Server {
         if upstream.link == LinkState::Up {
             self.acknowledge();
         } else if let Some(client) = self.clients.get_mut(key) {
-            // While it sends its data an empty line is all that it wants to hear.
+            // During a full sync, the primary expects only newlines as keepalives.
             client.reply.raw(b"\n");
             self.clients.touch(key);
         }
     }
 
-    /// Clients that wait for what only a primary can give get an error.
+    /// Unblocks all blocked clients with an error, because only a primary can serve them.
     fn end_waits_of_primary(&mut self) {
         for key in self.replication.take_waits() {
             if let Some(client) = self.clients.get_mut(key) {
@@ -202,7 +204,7 @@ impl Server {
 }
 
 impl Server {
-    /// What a replica says of how far it is, and up to where that lasts on its disk.
+    /// Encodes `REPLCONF ACK` with this replica's offset and, if it has a loadable AOF, its fsynced offset.
     pub fn acknowledgement(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         let (mut digits, mut synced_digits) = Default::default();
@@ -214,7 +216,7 @@ impl Server {
         bytes
     }
 
-    /// Tell the primary how far this node is, if there is a link.
+    /// Sends an acknowledgement to the primary, if the link is up.
     pub fn acknowledge(&mut self) {
         let upstream = self.replication.upstream.as_ref().filter(|upstream| upstream.link == LinkState::Up);
         let Some(key) = upstream.and_then(|upstream| upstream.client) else { return };

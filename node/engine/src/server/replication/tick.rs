@@ -1,11 +1,11 @@
-//! What replication does by the clock.
+//! Periodic replication work.
 
 use crate::server::{Core, Server};
 
 const SECOND_US: u64 = 1_000_000;
 
 impl Core {
-    /// One tick of the timer.
+    /// Runs replication's part of a timer tick.
     pub fn replication_tick(&mut self) {
         let Server { replication, clients, stream, life, config, now, .. } = &mut self.server;
         let now_us = now.monotonic_us;
@@ -20,7 +20,7 @@ impl Core {
         self.server.replication.second_us = now_us;
         self.server.upstream_second();
         self.server.replicas_second(&mut self.keyspace);
-        // Who has died and not been noticed must not be counted for ever.
+        // Force a re-check, so that a replica that died unnoticed is not counted forever.
         self.server.replication.acknowledged = true;
     }
 }

@@ -1,4 +1,5 @@
-//! The parts of the rule that need a reactor. `tests/acknowledged_replies.rs` covers every command of the table.
+//! Tests of acknowledged mode that need a reactor. `tests/acknowledged_replies.rs` covers every command in
+//! the table.
 
 use crate::clients::WritePause;
 use crate::rdb::write::ReplicationInfo;
@@ -12,7 +13,7 @@ const WRITE_LOST: &str =
 const READ_LOST: &str = "-NOACK the reply depends on a write that was not confirmed before this node stopped being the \
                          primary; try again\r\n";
 
-/// A primary in acknowledged mode, and the link of a replica that acknowledges only when the test says so.
+/// A primary in acknowledged mode, with a replica link that acknowledges only when the test calls `confirm`.
 struct Primary {
     host: Host,
     replica: Wire,
@@ -31,7 +32,7 @@ impl Primary {
         Self::of(Host::alone())
     }
 
-    /// Send commands on a new connection, and assert what it receives immediately.
+    /// Sends commands on a new connection, and asserts which replies arrive immediately.
     fn send(&mut self, lines: &str, immediately: &str) -> Wire {
         let mut wire = self.host.connect();
         assert_eq!(self.host.run(&mut wire, lines), immediately, "{lines}");
@@ -290,7 +291,7 @@ fn full_sync_fails_replies_that_wait_for_the_fsync() {
     let mut client = host.connect();
     host.core.server.config.dir = directory.path().to_string_lossy().into_owned();
     assert_eq!(host.run(&mut client, "CONFIG SET appendonly yes appendfsync always"), "+OK\r\n");
-    // The stream is handed to the writer thread only after the batch, so nothing is durable yet.
+    // The stream is flushed to the writer thread only after the batch, so nothing is durable yet.
     let key = host.core.server.clients.keys()[0];
     let mut taken = host.core.server.clients.take(key).unwrap();
     for _ in 0..2 {

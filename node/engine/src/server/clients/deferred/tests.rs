@@ -65,7 +65,7 @@ fn a_write_that_nobody_confirms_is_answered_with_an_error_and_the_rest_in_order(
     assert_eq!(host.run(&mut wire, "GET k\nSET k v\nGET k\nINCR n\nPING"), "$-1\r\n");
     let error = "-NOACK the write is confirmed by 0 of 2 replicas within 5 ms; it may still happen\r\n";
     let expected = format!("{error}$1\r\nv\r\n{error}+PONG\r\n");
-    // The two errors are due at moments of their own.
+    // The two errors may have different deadlines.
     let mut received = host.wait_for(&mut wire);
     if received.len() < expected.len() {
         received += &host.wait_for(&mut wire);

@@ -1,5 +1,5 @@
-//! What forbids a client a command: who the client is, then what the node as a whole can't do at the moment, in Redis's
-//! order.
+//! The checks that can reject a command, in Redis's order: first the client's identity, then the state of the
+//! node.
 
 mod replication;
 mod user;
@@ -13,10 +13,11 @@ use crate::resp::Protocol;
 use crate::server::Server;
 
 impl Server {
-    /// See that the client may use this command, if there is one of the name that it sent.
+    /// Checks that the client is authenticated, unless the command is allowed without that. `entry` is `None`
+    /// for an unknown command.
     ///
     /// # Errors
-    /// It has yet to say the password.
+    /// NOAUTH if the client must authenticate first.
     #[inline]
     pub fn permit_client(&self, session: &Session, entry: Option<Entry>) -> Result<(), CommandError> {
         if session.flags.contains(SessionFlags::UNAUTHENTICATED) {
@@ -28,11 +29,11 @@ impl Server {
         Ok(())
     }
 
-    /// See that the node can run the command now; `flags` are its own, or for EXEC those of all that is queued. Without
-    /// `SPECIAL` the client has none of the flags of that name.
+    /// Checks that the node's state allows the command. `flags` are the command's, or for EXEC those of all
+    /// queued commands. `SPECIAL` is false if the session has none of the `SPECIAL` flags.
     ///
     /// # Errors
-    /// The client gets this instead of an answer.
+    /// The error to send to the client.
     #[inline]
     pub fn permit_now<const SPECIAL: bool>(
         &self,
@@ -66,7 +67,7 @@ impl Server {
         Ok(())
     }
 
-    /// True for a command that is refused because what it changes might never come to the disk.
+    /// Returns whether `stop-writes-on-bgsave-error` rejects this command after a failed save.
     #[cold]
     fn refuses_to_change(&self, flags: Flags, spec: &CommandSpec) -> bool {
         let config = &self.config;
@@ -76,7 +77,7 @@ impl Server {
             && !self.topology.is_replica()
     }
 
-    /// Refuse what would change something while that can't be written.
+    /// Rejects writes while the AOF can't be written.
     #[inline]
     fn check_disk(&self, spec: &CommandSpec, flags: Flags) -> Result<(), CommandError> {
         if !may_change(flags, spec) {
@@ -91,14 +92,14 @@ impl Server {
     }
 }
 
-/// As in Redis, PING is refused with the writes, so that monitoring notices.
+/// As in Redis, PING is rejected along with writes, so that monitoring notices the problem.
 #[inline]
 fn may_change(flags: Flags, spec: &CommandSpec) -> bool {
     flags.contains(Flags::WRITE) || spec.name == "ping"
 }
 
-/// Commands that a client in RESP2 may say while it has subscriptions: it could not distinguish other replies from
-/// messages.
+/// Returns whether a RESP2 client may run this command while subscribed. It could not distinguish other
+/// replies from messages.
 fn is_for_subscribers(spec: &CommandSpec) -> bool {
     const NAMES: [&str; 9] = [
         "ping",
@@ -114,7 +115,7 @@ fn is_for_subscribers(spec: &CommandSpec) -> bool {
     NAMES.contains(&spec.name)
 }
 
-/// The error for all other commands.
+/// Returns the error for a command that is not allowed while subscribed.
 fn cannot_run_while_subscribed(spec: &CommandSpec) -> CommandError {
     CommandError::new(format!(
         "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",

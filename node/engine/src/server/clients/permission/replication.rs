@@ -1,4 +1,4 @@
-//! What a node's part in replication forbids its clients.
+//! Rejects commands based on the node's replication role and state.
 
 use crate::clients::{Session, SessionFlags};
 use crate::command_table::{CommandError, Flags};
@@ -9,7 +9,7 @@ const UNCONFIRMED_DATA: CommandError = CommandError::text(
     "MASTERDOWN this former primary has unconfirmed writes, and serves no data until it has synced with the new primary",
 );
 
-/// Whether [`check`] may find something.
+/// Returns whether [`check`] could reject any command.
 #[inline]
 pub fn is_guarded(server: &Server) -> bool {
     server.replication.is_replica()
@@ -17,17 +17,17 @@ pub fn is_guarded(server: &Server) -> bool {
         || server.lease.is_over()
 }
 
-/// See that a command with these flags may run.
+/// Checks that the replication state allows a command with these flags.
 ///
 /// # Errors
-/// It would write where only the primary does, or another host's primary may do so by now, or too few replicas would have
-/// it, or the data is too old.
+/// The node is a read-only replica, its lease has expired, it has too few good replicas, or its data is stale
+/// or unconfirmed.
 #[cold]
 pub(super) fn check(server: &Server, session: &Session, flags: Flags) -> Result<(), CommandError> {
     let settings = &server.config.replication;
     let writes = flags.contains(Flags::WRITE);
     let Some(upstream) = &server.replication.upstream else {
-        // In acknowledged mode, what is read may have been changed elsewhere since.
+        // In acknowledged mode, reads need the lease too, because a new primary may have changed the data.
         let shows_old = server.confirms_reads()
             && flags.intersects(Flags::USES_DATA)
             && !session.flags.contains(SessionFlags::READONLY);

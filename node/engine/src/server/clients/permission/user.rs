@@ -1,4 +1,4 @@
-//! What forbids a command to a client's user.
+//! ACL checks of a client's commands.
 
 use crate::access::Origin;
 use crate::acl::{Denial, LogNote, Request};
@@ -7,7 +7,7 @@ use crate::command_table::{CommandError, Entry};
 use crate::resp::{Args, Reply};
 use crate::server::Server;
 
-/// A client's command as the log needs it.
+/// A command to check, with the context that the ACL log needs.
 #[derive(Clone, Copy)]
 pub struct Asked<'a> {
     pub session: &'a Session,
@@ -17,10 +17,10 @@ pub struct Asked<'a> {
 }
 
 impl Server {
-    /// See that the client's user may run a command in a database; what is refused is noted.
+    /// Checks that the client's user may run a command in `db`, and logs a denial.
     ///
     /// # Errors
-    /// What the user may not do.
+    /// The permission that the user lacks.
     #[inline]
     pub fn check_user(&mut self, asked: Asked<'_>, db: usize, origin: Option<Origin>) -> Result<(), Denial> {
         let request = Request::new(asked.entry, asked.args, db, self.config.databases as usize);
@@ -31,10 +31,10 @@ impl Server {
         result
     }
 
-    /// See that the client's user may run the command that the client has sent.
+    /// Checks that the client's user may run the command that it has sent.
     ///
     /// # Errors
-    /// NOPERM, with what it may not do.
+    /// NOPERM, naming the missing permission.
     #[inline]
     pub fn permit_user(&mut self, asked: Asked<'_>) -> Result<(), CommandError> {
         let session = asked.session;
@@ -45,10 +45,10 @@ impl Server {
         })
     }
 
-    /// The same for a command of a transaction that is run now, and was allowed when it was queued.
+    /// Re-checks a queued command at EXEC.
     ///
     /// # Errors
-    /// NOPERM, as the rules have changed since.
+    /// NOPERM if the ACL rules have changed since the command was queued.
     pub fn permit_user_again(&mut self, asked: Asked<'_>) -> Result<(), CommandError> {
         self.check_user(asked, asked.session.db, None).map_err(|denial| {
             CommandError::new(format!(

@@ -1,4 +1,4 @@
-//! INFO advice: what the hit rate would be with another policy, or with a quarter less or more memory.
+//! INFO advice: the estimated hit rate with other eviction policies, and with 25% less or more memory.
 
 use super::Subject;
 use super::fields::Fields;

@@ -19,7 +19,7 @@ pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
         largest(|client| client.input.capacity() + client.backlog.memory_bytes()),
     );
     fields.add("client_recent_max_output_buffer", largest(|client| client.reply.queue.memory_bytes()));
-    // As in Redis, those that a pause holds back are among them.
+    // As in Redis, paused clients count as blocked.
     let paused = server.clients.others().filter(|client| client.session.waiting == Waiting::Pause).count();
     fields.add("blocked_clients", server.blocking.clients_len() + server.replication.waits.len() + paused);
     fields.add("tracking_clients", server.tracking.clients_len());

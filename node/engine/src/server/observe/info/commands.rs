@@ -23,7 +23,7 @@ pub(super) fn write_calls(subject: &Subject<'_>, fields: &mut Fields) {
 
 pub(super) fn write_errors(subject: &Subject<'_>, fields: &mut Fields) {
     for (code, count) in &subject.server.stats.errors_by_code {
-        // What would end the name or the line is shown as in Valkey.
+        // As in Valkey, replace characters that would break the INFO format.
         let shown =
             code.iter().map(|byte| if matches!(byte, b'#' | b':' | b'\n' | b'\r') { b'_' } else { *byte });
         fields.add_raw(b"errorstat_".iter().copied().chain(shown).collect(), format_args!("count={count}"));

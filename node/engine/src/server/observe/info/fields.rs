@@ -1,4 +1,4 @@
-//! Named values in the order in which they were added.
+//! An ordered list of INFO fields.
 
 use std::fmt::Display;
 
@@ -10,12 +10,13 @@ use crate::text::escape_controls;
 pub struct Fields(Vec<(Vec<u8>, String)>);
 
 impl Fields {
-    /// Add a field.
+    /// Adds a field.
     pub fn add(&mut self, name: impl Into<String>, value: impl Display) {
         self.add_raw(name.into().into_bytes(), value);
     }
 
-    /// Add a field whose name may not be UTF-8. Names and values can come from clients, and must not begin another field.
+    /// Adds a field whose name may not be UTF-8. Control characters are escaped, so that client-supplied text
+    /// cannot inject another field.
     pub fn add_raw(&mut self, name: Vec<u8>, value: impl Display) {
         let mut escaped = Vec::with_capacity(name.len());
         for chunk in name.utf8_chunks() {
@@ -26,30 +27,30 @@ impl Fields {
         self.0.push((escaped, escape_controls(value.to_string())));
     }
 
-    /// Add several fields of the same value, for what does not exist here and is a number.
+    /// Adds several fields with the same value, typically Redis metrics that do not apply to pycluster.
     pub fn add_all(&mut self, names: &[&str], value: impl Display) {
         for name in names {
             self.add(*name, &value);
         }
     }
 
-    /// Add a number of bytes, once for programs and once for people.
+    /// Adds a byte count and its `_human` variant.
     pub fn add_bytes(&mut self, name: &str, bytes: u64) {
         self.add(name, bytes);
         self.add(format!("{name}_human"), format_memory(bytes));
     }
 
-    /// Add a number with two digits after the point.
+    /// Adds a number with two decimal places.
     pub fn add_ratio(&mut self, name: &str, ratio: f64) {
         self.add(name, format_args!("{ratio:.2}"));
     }
 
-    /// Add a share as a percentage.
+    /// Adds `part` as a percentage of `whole`.
     pub fn add_percent(&mut self, name: &str, part: u64, whole: u64) {
         self.add(name, format_args!("{:.2}%", 100.0 * part as f64 / whole.max(1) as f64));
     }
 
-    /// The fields.
+    /// Returns the fields as pairs of name and value.
     pub fn into_pairs(self) -> Vec<(Vec<u8>, String)> {
         self.0
     }

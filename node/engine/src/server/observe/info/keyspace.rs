@@ -3,7 +3,7 @@
 use super::Subject;
 use super::fields::Fields;
 
-/// INFO databases: how many commands each has had, which no other server tells.
+/// INFO databases: the number of commands per database. This section is specific to pycluster.
 pub(super) fn write_load(subject: &Subject<'_>, fields: &mut Fields) {
     for (index, count) in subject.server.stats.commands_by_database.iter().enumerate() {
         if *count > 0 {

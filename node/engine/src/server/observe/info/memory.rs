@@ -54,7 +54,7 @@ pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
     fields.add("lazyfreed_objects", subject.keyspace.stats.freed_lazily);
 }
 
-/// What scripts and functions take: the machines that run them, and their texts.
+/// Adds the memory used by scripts and functions: their Lua VMs and their source code.
 fn add_scripts(fields: &mut Fields, server: &Server) {
     let (scripts, functions) = (&server.scripts, &server.functions);
     let machines = [scripts.machine_bytes() as u64, functions.machine_bytes() as u64];

@@ -17,27 +17,27 @@ use crate::keyspace::Keyspace;
 use crate::server::Server;
 use fields::Fields;
 
-/// What the fields are read from.
+/// The state from which INFO fields are read.
 pub struct Subject<'a> {
     pub keyspace: &'a Keyspace,
     pub server: &'a Server,
-    /// The client that asks, which is not among the others while its command runs.
+    /// The client that sent INFO. It is checked out of the client table while its command runs.
     pub session: Option<&'a Session>,
 }
 
-/// Which words ask for a section.
+/// Which INFO arguments select a section, in addition to its own name.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Asked {
-    /// Nothing, `default` and `all`.
+    /// No arguments, `default` and `all`.
     Always,
-    /// `all`.
+    /// Only `all`.
     All,
-    /// Its own name.
+    /// None: the section must be named.
     Named,
 }
 
 struct Section {
-    /// In lower case, as it is asked for.
+    /// The lowercase name that selects the section.
     name: &'static str,
     title: &'static str,
     asked: Asked,
@@ -53,7 +53,7 @@ const fn section(
     Section { name, title, asked, write }
 }
 
-/// In Valkey's order, which is kept whatever order they are asked for in.
+/// All sections in Valkey's order, which is used regardless of the order of the arguments.
 const SECTIONS: &[Section] = &[
     section("Server", "server", Asked::Always, server::write),
     section("Clients", "clients", Asked::Always, clients::write),
@@ -75,7 +75,8 @@ const SECTIONS: &[Section] = &[
     section("Debug", "debug", Asked::Named, stats::write_debug),
 ];
 
-/// The sections of these names, in any case; without names the default ones. Names that mean nothing give nothing.
+/// Returns the sections selected by the case-insensitive `names`, or the default ones if there are none.
+/// Unknown names are ignored.
 fn chosen(names: &[&str]) -> impl Iterator<Item = &'static Section> {
     let named = |name: &str| names.iter().any(|given| given.eq_ignore_ascii_case(name));
     let default = names.is_empty() || named("default");
@@ -93,7 +94,7 @@ fn chosen(names: &[&str]) -> impl Iterator<Item = &'static Section> {
     SECTIONS.iter().zip(wanted).filter(|(_, wanted)| *wanted).map(|(section, _)| section)
 }
 
-/// The fields of the named sections, or of the default ones.
+/// Returns the fields of the named sections, or of the default ones.
 pub fn fields(subject: &Subject<'_>, names: &[&str]) -> Vec<(String, String)> {
     let mut fields = Fields::default();
     for section in chosen(names) {
@@ -103,7 +104,7 @@ pub fn fields(subject: &Subject<'_>, names: &[&str]) -> Vec<(String, String)> {
     pairs.map(|(name, value)| (String::from_utf8_lossy(&name).into_owned(), value)).collect()
 }
 
-/// The same as text, as INFO answers.
+/// Like [`fields`], but formatted as the reply to INFO.
 pub fn text(subject: &Subject<'_>, names: &[&str]) -> Vec<u8> {
     let mut text = Vec::new();
     for section in chosen(names) {

@@ -15,7 +15,7 @@ pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
     fields.add("current_save_keys_total", total);
     let saves = &subject.server.saves;
     fields.add("rdb_changes_since_last_save", saves.changes(subject.keyspace.stats.dirty));
-    // As in Redis, the image of a full sync is one.
+    // As in Redis, the snapshot of a full sync counts as a background save.
     let running = subject.server.images.running.as_ref();
     let sync_s = running.and_then(|image| image.sync_s(subject.server.now));
     let running_s = saves.running_s(subject.server.now).or(sync_s);
@@ -51,7 +51,7 @@ fn append_only(server: &Server, fields: &mut Fields) {
     fields.add("aof_last_cow_size", 0);
 }
 
-/// Fields shown only while there is an append-only file.
+/// Adds the fields that are reported only while the AOF is enabled.
 fn append_only_files(server: &Server, fields: &mut Fields) {
     if server.aof.is_on() {
         let sizes = server.aof.sizes();
@@ -64,7 +64,7 @@ fn append_only_files(server: &Server, fields: &mut Fields) {
     }
 }
 
-/// Fields shown while data is loaded.
+/// Adds the fields that are reported only while loading.
 fn write_loading(subject: &Subject<'_>, fields: &mut Fields, started: Now) {
     let Progress { total_bytes, loaded_bytes, writer_used_bytes, .. } = subject.server.loading.progress;
     let elapsed_s = subject.server.now.monotonic_us.saturating_sub(started.monotonic_us) / 1_000_000;

@@ -6,7 +6,7 @@ use crate::clients::ReplicaState;
 use crate::replication::{LinkState, Upstream};
 use crate::server::Server;
 
-/// No other history is known.
+/// The value of `master_replid2` if there is no previous replication id.
 const NO_REPLICATION_ID: &str = "0000000000000000000000000000000000000000";
 
 pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
@@ -31,7 +31,7 @@ pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
     for (index, (client, link)) in server.replication.replicas(&server.clients).enumerate() {
         let (host, port) = (link.host_or(&client.session.address), link.port);
         let (state, offset) = (link.state.name(), link.acknowledged);
-        // Nobody expects a sign of life of one that loads.
+        // A replica sends no acknowledgements while it loads, so report no lag.
         let lag = if link.state == ReplicaState::Online { link.lag_s(server.now.monotonic_us) } else { 0 };
         fields.add(
             format!("slave{index}"),
@@ -59,7 +59,7 @@ pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
     fields.add("repl_backlog_histlen", if replication.backlog { log.len() } else { 0 });
 }
 
-/// What a replica shows of the link to its primary.
+/// Adds a replica's fields about the link to its primary.
 fn write_link(server: &Server, fields: &mut Fields) {
     let now_us = server.now.monotonic_us;
     let offset = server.stream.log.end();

@@ -6,7 +6,7 @@ use crate::observe::process;
 use crate::version::{SERVER_NAME, VALKEY_VERSION};
 
 const DAY_S: u64 = 86_400;
-/// Bits of the clock that times the use of keys.
+/// The 24 bits of Redis's LRU clock.
 const LRU_CLOCK_MASK: i64 = 0xff_ffff;
 
 pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
@@ -16,14 +16,14 @@ pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
     let port = server.ports.first().copied().unwrap_or_default();
     fields.add("redis_version", server.config.redis_version);
     fields.add("server_name", SERVER_NAME);
-    // Clients of Valkey choose features by its version, and do not start without.
+    // Valkey clients detect features by this version, and fail to start without it.
     fields.add("valkey_version", VALKEY_VERSION);
     fields.add("pycluster_version", env!("CARGO_PKG_VERSION"));
-    // Test suites say which version they try. It is not known from what the program was built.
+    // Test suites print these fields. The build does not record its commit.
     fields.add("redis_git_sha1", "00000000");
     fields.add("redis_git_dirty", 0);
     fields.add("redis_build_id", 0);
-    // Redis's name of the field, and Valkey's.
+    // Report the mode under both the Redis and the Valkey field name.
     fields.add("redis_mode", mode);
     fields.add("server_mode", mode);
     fields.add("os", process::system_name());
@@ -33,7 +33,7 @@ pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
     fields.add("process_supervised", "no");
     fields.add("run_id", &server.identity.run_id);
     if server.is_member && !server.identity.cluster {
-        // There is no CLUSTER MYID to ask for it.
+        // CLUSTER MYID is not available outside cluster mode.
         fields.add("node_id", &server.identity.node_id);
     }
     fields.add("tcp_port", port);

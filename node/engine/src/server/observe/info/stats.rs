@@ -29,7 +29,8 @@ pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
     fields.add("sync_partial_err", replication.partial_syncs_refused);
     fields.add("expired_keys", keys.expired);
     fields.add("expired_fields", keys.expired_fields);
-    // Only here: how many keys were removed how late, each by the least milliseconds of its bucket.
+    // pycluster extension: a histogram of how late expired keys were removed. Buckets are named by their
+    // lower bound in milliseconds.
     fields.add("expired_keys_lag_ms", keys.expiry_lag);
     fields.add_ratio("expired_stale_perc", 100.0 * stale_share(subject));
     fields.add_ratio("expired_keys_with_volatile_items_stale_perc", 0.0);
@@ -100,11 +101,12 @@ pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
     fields.add("acl_access_denied_channel", denied.channels);
     fields.add("acl_access_denied_tls_cert", denied.certificates);
     fields.add("acl_access_denied_db", denied.databases);
-    // Only here: messages for subscribers of other nodes that were too long, or for nodes that did not take them.
+    // pycluster extension: pub/sub messages for other nodes that were dropped because they were too large or
+    // undeliverable.
     fields.add("pubsub_relay_dropped", subject.server.peers.dropped);
 }
 
-/// The share of expired keys among those with an expiry, in 0.0 to 1.0, by some of them.
+/// Estimates by sampling which fraction (0.0 to 1.0) of the keys with a TTL have already expired.
 fn stale_share(subject: &Subject<'_>) -> f64 {
     let now_ms = subject.server.now.unix_ms();
     let databases = subject.keyspace.database_numbers().map(|index| subject.keyspace.database(index));
@@ -113,10 +115,10 @@ fn stale_share(subject: &Subject<'_>) -> f64 {
     expired as f64 / keys.max(1) as f64
 }
 
-/// Fields shown only when asked for by name.
+/// INFO debug, which is only reported when requested by name.
 pub(super) fn write_debug(subject: &Subject<'_>, fields: &mut Fields) {
     let times = &subject.server.stats.batch_times;
-    // The file is written by a thread of its own.
+    // The AOF is written by a separate thread, so it takes no event-loop time.
     fields.add("eventloop_duration_aof_sum", 0);
     fields.add("eventloop_duration_cron_sum", times.ticks_us);
     fields.add("eventloop_duration_max", times.max_us);
