@@ -130,8 +130,9 @@ impl Engine {
     pub fn connect_tls(&mut self, host: &str) -> Result<TlsStream, EngineError> {
         self.open()?;
         let connector = self.core.server.tls.connector.clone();
-        let connector = connector
-            .ok_or_else(|| EngineError::Invalid("there are no certificates for links".to_owned()))?;
+        let connector = connector.ok_or_else(|| {
+            EngineError::Invalid("no TLS certificates are configured for outgoing connections".to_owned())
+        })?;
         TlsStream::connect(connector, host).map_err(EngineError::Invalid)
     }
 
@@ -236,7 +237,7 @@ impl Engine {
     pub fn reply(&mut self, request_id: u64, value: &ReplyValue) -> Result<(), EngineError> {
         self.open()?;
         let asker = self.core.server.control.answer(request_id).ok_or_else(|| {
-            EngineError::Invalid(format!("no control request {request_id} waits for an answer"))
+            EngineError::Invalid(format!("control request {request_id} is unknown or already answered"))
         })?;
         if let ReplyValue::Error(text) = value {
             self.core.server.stats.count_error(error_code(text.as_bytes()));
@@ -354,8 +355,10 @@ impl Engine {
     /// Aborts a busy script before a role change or the final save. Its writes so far remain, as if it had
     /// raised an error.
     fn end_script(&mut self) {
-        self.reactor
-            .end_script(&mut self.core, "ERR The script was ended: this node stops, or another takes over");
+        self.reactor.end_script(
+            &mut self.core,
+            "ERR The script was aborted because this node is shutting down or changing its role",
+        );
     }
 
     fn open(&self) -> Result<(), EngineError> {
@@ -363,7 +366,8 @@ impl Engine {
     }
 }
 
-const USERS_TWICE: &str = "users are given both by settings and by an ACL file: give them in one place";
+const USERS_TWICE: &str =
+    "users are defined both in the settings and in an ACL file: use only one of the two";
 
 #[cfg(test)]
 mod tests {
@@ -373,7 +377,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn exec_answers_when_python_has_answered_its_part() {
+    fn exec_replies_after_python_answers_its_control_requests() {
         let identity = Identity { node_id: "a".repeat(40), run_id: "b".repeat(40), cluster: true };
         let mut engine = Engine::new::<&str>(identity, []).unwrap();
         let port = engine.listen("127.0.0.1", 0).unwrap();
@@ -396,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_is_answered_by_python_before_anybody_sees_what_it_has_done() {
+    fn script_stays_atomic_while_waiting_for_python() {
         let identity = Identity { node_id: "a".repeat(40), run_id: "b".repeat(40), cluster: true };
         let mut engine = Engine::new::<&str>(identity, []).unwrap();
         let port = engine.listen("127.0.0.1", 0).unwrap();
@@ -429,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_that_waits_for_python_ends_with_the_node() {
+    fn script_waiting_for_python_is_aborted_on_shutdown() {
         let identity = Identity { node_id: "a".repeat(40), run_id: "b".repeat(40), cluster: true };
         let mut engine = Engine::new::<&str>(identity, []).unwrap();
         let port = engine.listen("127.0.0.1", 0).unwrap();
@@ -445,11 +449,11 @@ mod tests {
         engine.close();
         let mut received = String::new();
         client.read_to_string(&mut received).unwrap();
-        assert!(received.starts_with("-ERR The script was ended"), "{received}");
+        assert!(received.starts_with("-ERR The script was aborted"), "{received}");
     }
 
     #[test]
-    fn who_sends_no_more_is_still_given_what_python_answers_and_what_comes_behind() {
+    fn half_closed_client_receives_python_reply_and_pipelined_replies() {
         let identity = Identity { node_id: "a".repeat(40), run_id: "b".repeat(40), cluster: true };
         let mut engine = Engine::new::<&str>(identity, []).unwrap();
         let port = engine.listen("127.0.0.1", 0).unwrap();

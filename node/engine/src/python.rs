@@ -260,7 +260,7 @@ impl Engine {
     #[pyo3(signature = (
         *, slot_owners, endpoints, mine, replica, down_reason, importing = None, open_slots = Vec::new()
     ))]
-    #[expect(clippy::too_many_arguments, reason = "Python names them")]
+    #[expect(clippy::too_many_arguments, reason = "these are keyword arguments in Python")]
     fn set_topology(
         &mut self,
         slot_owners: &[u8],
@@ -375,7 +375,7 @@ impl Engine {
         self.core().become_primary().map_err(to_py_err)
     }
 
-    #[expect(clippy::too_many_arguments, reason = "Python names them")]
+    #[expect(clippy::too_many_arguments, reason = "these are keyword arguments in Python")]
     #[pyo3(signature = (fd, *, replication_id, offset, full, received, data_version = None, version_since = 0))]
     fn follow(
         &mut self,

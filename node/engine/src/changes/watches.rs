@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_seen_by_those_who_watched_before_it() {
+    fn change_affects_only_watches_created_before_it() {
         let mut watches = Watches::default();
         let before = watches.add(0, &key(b"a"), true);
         let other = watches.add(0, &key(b"b"), true);
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn emptying_a_database_changes_only_what_was_there() {
+    fn flush_does_not_affect_watch_on_missing_key() {
         let mut watches = Watches::default();
         let there = watches.add(0, &key(b"a"), true);
         let missing = watches.add(0, &key(b"bb"), false);

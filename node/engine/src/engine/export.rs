@@ -23,10 +23,10 @@ impl Engine {
         let tls = self.take_secured(fd);
         let server = &self.core.server;
         if server.export.as_deref().is_some_and(|export| !export.is_over()) {
-            return Err(EngineError::Invalid("slots are being exported already".to_owned()));
+            return Err(EngineError::Invalid("a slot export is already running".to_owned()));
         }
         if server.replication.is_replica() {
-            return Err(EngineError::Invalid("this node does not lead its shard".to_owned()));
+            return Err(EngineError::Invalid("this node is not the primary of its shard".to_owned()));
         }
         if let Some(slot) = slots.iter().find(|slot| !server.topology.owns(*slot)) {
             return Err(EngineError::Invalid(format!("this node does not serve slot {}", slot.get())));

@@ -31,7 +31,7 @@ impl Engine {
     ) -> Result<(), EngineError> {
         self.open()?;
         if !self.core.server.replication.is_replica() {
-            return Err(EngineError::Invalid("this node follows no primary".to_owned()));
+            return Err(EngineError::Invalid("this node is not a replica".to_owned()));
         }
         let (socket, tls) = (fd.try_clone_to_owned()?, self.take_secured(fd));
         self.end_script();

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_read_as_they_were_written_however_they_are_cut() {
+    fn frames_round_trip_and_partial_frames_are_incomplete() {
         let batch = batch_start("abc def", 1 << 30);
         let bytes = [hello("abc"), batch, message(b"news", b"hello"), message(b"", b"")].concat();
         let mut at = 0;
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_frame_is_refused_as_soon_as_it_shows() {
+    fn invalid_frames_are_rejected_early() {
         assert_eq!(parse(b"GET / HTTP/1.1\r\n"), Err(FrameError::UnknownKind(b'G')));
         assert_eq!(parse(b"G"), Err(FrameError::UnknownKind(b'G')));
         let too_long = Err(FrameError::TooLong { declared_bytes: u64::from(u32::MAX) * 2 });

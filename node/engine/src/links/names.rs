@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_found_walked_and_dropped() {
+    fn names_can_be_found_iterated_and_dropped() {
         let (mut table, hasher) = (NameTable::default(), name_hasher());
         let names: Vec<Vec<u8>> = (0..5_000).map(|number| format!("name:{number}").into_bytes()).collect();
         for (number, name) in names.iter().enumerate() {

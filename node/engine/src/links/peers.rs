@@ -90,9 +90,9 @@ impl Peers {
             if self.find(name).is_none() {
                 self.links.push(Link::new(name));
             }
-            self.find(name).expect("it is there now").peers.push(Peer::new(node_id));
+            self.find(name).expect("the link was just inserted").peers.push(Peer::new(node_id));
         }
-        let interest = interest_among(&mut self.links, node_id).expect("it is there now");
+        let interest = interest_among(&mut self.links, node_id).expect("the peer was just inserted");
         for name in removed {
             interest.remove(topic, self.hasher.hash(name), name);
         }
@@ -205,7 +205,7 @@ mod tests {
                     batch_end = at + bytes;
                     [b"for ", node_ids].concat()
                 }
-                Frame::Hello { .. } => panic!("a queue has no hello"),
+                Frame::Hello { .. } => panic!("unexpected hello frame in a send queue"),
             };
             found.push(String::from_utf8_lossy(&words).into_owned());
         }
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_wait_for_the_nodes_that_want_them_once() {
+    fn message_is_queued_once_per_subscribed_peer() {
         let mut peers = Peers::default();
         change(&mut peers, "a", Topic::Channel, &[b"news", b"other"], &[]);
         change(&mut peers, "a", Topic::Pattern, &[b"n*", b"*s"], &[]);
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn what_several_nodes_want_behind_one_link_waits_there_once_with_their_names() {
+    fn peers_on_one_link_share_a_batch_that_lists_its_recipients() {
         let mut peers = Peers::default();
         for (node_id, channel) in [("a", "one"), ("b", "both"), ("c", "both"), ("c", "one"), ("d", "other")] {
             peers.change_interest(node_id, "far", Topic::Channel, &[channel.as_bytes()], &[]);
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_announced_anew_takes_the_place_of_what_was_before_once_it_is_complete() {
+    fn resync_replaces_old_subscriptions_only_when_finished() {
         let mut peers = Peers::default();
         change(&mut peers, "a", Topic::Channel, &[b"old", b"both"], &[]);
         change(&mut peers, "a", Topic::Pattern, &[b"o?d"], &[]);
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_gone_is_forgotten_in_small_steps() {
+    fn removed_peer_is_freed_incrementally() {
         let mut peers = Peers::default();
         let names: Vec<Vec<u8>> = (0..3_000).map(|number| format!("name:{number}").into_bytes()).collect();
         let names: Vec<&[u8]> = names.iter().map(Vec::as_slice).collect();
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_takes_is_lost_at_a_bound_and_so_is_what_is_too_long() {
+    fn messages_are_dropped_on_queue_overflow_or_when_too_large() {
         let mut peers = Peers::default();
         change(&mut peers, "a", Topic::Channel, &[b"x"], &[]);
         let message = vec![0; 10 << 20];

@@ -33,14 +33,16 @@ impl LatencyEvent {
         match self {
             Self::ActiveDefragCycle => "Lower active-defrag-cycle-us, or set activedefrag to no.",
             Self::Command => {
-                "Commands on many or large keys (KEYS, SMEMBERS, SORT) hold up all others: \
-                use SCAN and its kin, or smaller collections."
+                "Commands on many or large keys (KEYS, SMEMBERS, SORT) block all other clients: use \
+                     the SCAN family of commands, or smaller collections."
             }
-            Self::EvictionCycle => "Eviction comes behind: raise maxmemory, or spread keys over more nodes.",
-            Self::ExpireCycle => "Very many keys expire at once: spread their deadlines.",
+            Self::EvictionCycle => {
+                "Eviction cannot keep up: raise maxmemory, or spread the keys over more nodes."
+            }
+            Self::ExpireCycle => "Many keys expire at the same time: add jitter to their TTLs.",
             Self::FastCommand => {
-                "Even commands that take no time were slow: see whether the machine is overloaded, \
-                swaps, or has its processors taken away by neighbours."
+                "Even fast commands were slow: check whether the machine is overloaded, is swapping, \
+                     or loses CPU time to noisy neighbours."
             }
         }
     }
@@ -130,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_has_one_sample_and_old_ones_are_forgotten() {
+    fn keeps_one_sample_per_second_and_drops_the_oldest() {
         let mut monitor = LatencyMonitor::default();
         for second in 0..200 {
             for us in [5_000, 9_999, 7_000, 4_999] {

@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_time_lies_in_the_range_that_ends_soonest_after_it() {
+    fn every_duration_maps_to_the_tightest_bucket() {
         for ns in (0..5_000).chain([1 << 20, (1 << 20) - 1, (1 << 36) - 1]) {
             let range = range_of(ns);
             assert!(last_of(range) >= ns, "{ns}");
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn percentiles_are_exact_to_a_sixteenth() {
+    fn percentiles_are_accurate_to_one_sixteenth() {
         let mut histogram = LatencyHistogram::default();
         (1..=1_000).for_each(|us| histogram.record(us * 1_000));
         for (percentile, us) in [(50.0, 500.0), (99.0, 990.0), (99.9, 999.0), (100.0, 1_000.0), (0.0, 1.0)] {
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn doublings_count_all_calls_up_to_them_and_are_named_as_redis_names_them() {
+    fn cumulative_buckets_use_the_same_bounds_as_redis() {
         let mut histogram = LatencyHistogram::default();
         [500, 900, 3_000, 30_000, 30_000, 5_000_000].iter().for_each(|ns| histogram.record(*ns));
         assert_eq!(histogram.doublings(), [(1, 2), (4, 3), (33, 5), (8_454, 6)]);

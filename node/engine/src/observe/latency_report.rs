@@ -57,13 +57,13 @@ pub fn advice(monitor: &LatencyMonitor, config: &Config) -> String {
     let threshold_ms = config.latency_monitor_threshold;
     if monitor.all().len() == 0 {
         return if threshold_ms > 0 {
-            format!("Nothing has taken {threshold_ms} ms or longer since latency monitoring is on.\n")
+            format!("No event has taken {threshold_ms} ms or longer since latency monitoring was enabled.\n")
         } else {
             "Latency monitoring is off. CONFIG SET latency-monitor-threshold <milliseconds> turns it on.\n"
                 .to_owned()
         };
     }
-    let mut text = String::from("These events took long:\n\n");
+    let mut text = String::from("Latency spikes were observed for these events:\n\n");
     for (event, series) in monitor.all() {
         // Writing to a String can't fail.
         let _ = writeln!(
@@ -75,7 +75,7 @@ pub fn advice(monitor: &LatencyMonitor, config: &Config) -> String {
             series.max_ms
         );
     }
-    text.push_str("\nWhat can be done:\n\n");
+    text.push_str("\nAdvice:\n\n");
     let slow_log_us = config.slow_log.threshold;
     if slow_log_us < 0 || slow_log_us > threshold_ms.max(1).saturating_mul(1_000) {
         let _ = writeln!(
@@ -98,7 +98,7 @@ mod tests {
     use crate::observe::LatencyEvent;
 
     #[test]
-    fn graph_has_a_column_for_each_sample_and_tells_their_ages() {
+    fn graph_has_one_column_per_sample_labelled_with_its_age() {
         let mut monitor = LatencyMonitor::default();
         for (second, ms) in [(0, 10), (3_000, 25), (3_600, 40)] {
             monitor.note(LatencyEvent::Command, 1, second, ms * 1_000);
@@ -111,11 +111,11 @@ mod tests {
     }
 
     #[test]
-    fn advice_names_what_took_long() {
+    fn doctor_report_lists_slow_events() {
         let (mut monitor, mut config) = (LatencyMonitor::default(), Config::default());
         assert!(advice(&monitor, &config).contains("monitoring is off"));
         config.latency_monitor_threshold = 5;
-        assert!(advice(&monitor, &config).contains("Nothing has taken 5 ms"));
+        assert!(advice(&monitor, &config).contains("No event has taken 5 ms"));
         monitor.note(LatencyEvent::Command, 5, 0, 7_000);
         let text = advice(&monitor, &config);
         assert!(text.contains("- command: 1 times, 7.0 ms on average, 7 ms at most"), "{text}");

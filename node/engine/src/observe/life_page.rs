@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_reads_the_file_sees_the_command_and_the_stream() {
+    fn shared_file_exposes_current_command_and_stream_offset() {
         let mut page = LifePage::default();
         let file =
             File::from(page.share(&Registry::new(std::iter::empty())).unwrap().try_clone_to_owned().unwrap());

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_running_process_has_memory_and_has_used_time() {
+    fn process_reports_memory_and_cpu_time() {
         assert!(resident_bytes() > 1 << 20);
         assert!(system_memory_bytes() > resident_bytes());
         let (all, thread) = (CpuTimes::read(CpuOf::Process), CpuTimes::read(CpuOf::Thread));

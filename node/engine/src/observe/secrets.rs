@@ -132,14 +132,14 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_hidden_wherever_they_stand_and_nothing_else() {
+    fn only_secrets_are_redacted_in_any_position() {
         for (words, expected) in COMMANDS {
             assert_eq!(as_shown(words).1, *expected);
         }
     }
 
     #[test]
-    fn every_command_that_takes_a_password_or_another_command_hides_it() {
+    fn every_command_taking_a_password_or_nested_command_is_covered() {
         let covered: HashSet<&str> = COMMANDS.iter().map(|(words, _)| as_shown(words).0).collect();
         for spec in registry().all() {
             let words = ["password", "rule", "secret", "token", "command [arg"];

@@ -68,14 +68,14 @@ impl Imports {
         slots: &SlotSet,
     ) -> Result<bool, &'static str> {
         if !topology.is_importing(slots) {
-            return Err("ERR some of these slots are not on their way here");
+            return Err("ERR some of these slots are not being imported by this node");
         }
         let number = self.links.iter().find(|link| link.client == client).map(|link| link.number);
         let number = number.unwrap_or_default();
         let others = self.links.iter().filter(|link| link.client != client && link.slots.meets(slots));
         let others: Vec<(ClientKey, u64)> = others.map(|link| (link.client, link.number)).collect();
         if others.iter().any(|(_, other)| *other > number) {
-            return Err("ERR a later import of these slots has begun");
+            return Err("ERR a newer import of these slots has started");
         }
         for (other, _) in others {
             self.forget(other);

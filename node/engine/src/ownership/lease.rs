@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_primary_whose_lease_is_over_serves_reads_alone_and_says_why() {
+    fn primary_with_expired_lease_rejects_writes_and_serves_reads() {
         let mut node = Node::alone();
         node.run("SET k v");
         let file = page(boottime_ms() + 60_000);
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_a_page_is_refused_and_changes_nothing() {
+    fn too_short_file_is_rejected_and_keeps_the_current_lease() {
         let mut lease = Lease::default();
         lease.follow(page(1)).unwrap();
         assert!(lease.is_over());

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn the_owner_serves_what_is_there_and_sends_on_who_wants_what_is_gone() {
+    fn source_serves_present_keys_and_replies_ask_for_migrated_ones() {
         node(false).expect(&[
             ("GET {a}here", "$1\r\n1\r\n"),
             ("GET {a}gone", ASK),
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn the_node_that_keys_go_to_serves_who_says_asking() {
+    fn target_serves_only_clients_that_send_asking() {
         node(true).expect(&[
             ("GET {a}here", MOVED),
             ("ASKING", "+OK\r\n"),
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn asking_is_for_one_command_or_for_one_transaction() {
+    fn asking_applies_to_one_command_or_one_transaction() {
         let mut node = node(true);
         node.expect(&[
             ("ASKING", "+OK\r\n"),

@@ -115,11 +115,17 @@ impl Topology {
         if let Some(owner) =
             owners.iter().find(|owner| **owner != NOBODY && usize::from(**owner) >= endpoints.len())
         {
-            return Err(format!("slot_owners names endpoint {owner} of {}", endpoints.len()));
+            return Err(format!(
+                "slot_owners refers to endpoint {owner}, but there are only {} endpoints",
+                endpoints.len()
+            ));
         }
         let mine = match mine {
             Some(index) if index >= endpoints.len() => {
-                return Err(format!("mine is {index} of {}", endpoints.len()));
+                return Err(format!(
+                    "mine refers to endpoint {index}, but there are only {} endpoints",
+                    endpoints.len()
+                ));
             }
             other => other.map(|index| index as u16),
         };
@@ -171,11 +177,14 @@ impl Topology {
         for (number, other, is_import) in open_slots.iter().copied() {
             let slot = SlotIndex::new(number).ok_or_else(|| format!("no such slot: {number}"))?;
             if other >= self.endpoints.len() {
-                return Err(format!("slot {number} is open to endpoint {other} of {}", self.endpoints.len()));
+                return Err(format!(
+                    "open slot {number} refers to endpoint {other}, but there are only {} endpoints",
+                    self.endpoints.len()
+                ));
             }
             let owner = std::mem::replace(&mut self.owners[slot.index()], OPEN);
             if owner == OPEN {
-                return Err(format!("slot {number} is open twice"));
+                return Err(format!("slot {number} is listed twice in open_slots"));
             }
             self.open_slots.push(OpenSlot { slot, owner, other: other as u16, is_import });
         }
@@ -278,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slot_of_another_primary_is_moved_and_one_of_nobody_is_down() {
+    fn foreign_slot_gets_moved_and_unassigned_slot_gets_clusterdown() {
         let slot = |index| SlotIndex::new(index).unwrap();
         let topology = topology(false);
         assert!(topology.serves(slot(5), false));
@@ -288,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn an_endpoint_without_a_host_is_where_the_client_came_in() {
+    fn empty_endpoint_host_resolves_to_the_address_the_client_used() {
         let slot = SlotIndex::new(7).unwrap();
         let moved = |host: &str| Redirect::Moved { slot, host: Some(host.to_owned()), port: 1 };
         assert_eq!(moved("").seen_from("10.0.0.9"), moved("10.0.0.9"));
@@ -299,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_serves_only_reads_of_clients_that_said_readonly() {
+    fn replica_serves_only_reads_from_readonly_clients() {
         let slot = SlotIndex::new(5).unwrap();
         assert!(topology(true).serves(slot, true));
         assert!(!topology(true).serves(slot, false));
@@ -307,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn an_open_slot_stays_its_owners_and_is_looked_at_key_by_key() {
+    fn open_slot_keeps_its_owner_and_is_checked_per_key() {
         let slot = |index| SlotIndex::new(index).unwrap();
         let topology = topology(false).with_open_slots(&[(9_000, 1, true), (5, 1, false)]).unwrap();
         assert!(topology.owns(slot(5)) && !topology.owns(slot(9_000)));
@@ -323,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn the_keys_of_a_slot_that_is_open_are_nobodys_to_remove() {
+    fn open_and_unassigned_slots_are_not_foreign() {
         let slot = |index| SlotIndex::new(index).unwrap();
         let open_slots = [(9_000, 1, true), (5, 1, false)];
         let topology = topology(false).with_open_slots(&open_slots).unwrap().with_imports(SlotSet::default());
@@ -335,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topology_of_the_wrong_shape_is_refused() {
+    fn malformed_topology_is_rejected() {
         assert!(Topology::new(&[0; 10], Vec::<(String, u16)>::new(), None, false, None).is_err());
         assert!(Topology::new(&[0; 32_768], Vec::<(String, u16)>::new(), None, false, None).is_err());
         for open_slots in [&[(16_384, 1, true)][..], &[(5, 2, true)], &[(5, 1, false), (5, 1, true)]] {

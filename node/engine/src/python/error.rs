@@ -10,14 +10,14 @@ create_exception!(
     pycluster.node._engine,
     EngineError,
     PyException,
-    "The engine could not do what was asked: a socket error, a bad setting, an unknown request id."
+    "An engine operation failed, for example because of an invalid setting or an unknown request id."
 );
 
 create_exception!(
     pycluster.node._engine,
     DirectoryTakenError,
     EngineError,
-    "Another node keeps its files in the directory."
+    "The data directory is locked by another node."
 );
 
 pub(super) fn to_py_err(error: CoreError) -> PyErr {

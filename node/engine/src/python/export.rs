@@ -11,7 +11,7 @@ use crate::slot::{SLOT_BITMAP_BYTES, SlotSet};
 pub(super) fn slots(bitmap: &[u8]) -> PyResult<SlotSet> {
     SlotSet::from_bitmap(bitmap).ok_or_else(|| {
         let length = bitmap.len();
-        EngineError::new_err(format!("a bitmap of slots has {SLOT_BITMAP_BYTES} bytes, not {length}"))
+        EngineError::new_err(format!("a slot bitmap must have {SLOT_BITMAP_BYTES} bytes, not {length}"))
     })
 }
 

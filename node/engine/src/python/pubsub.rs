@@ -22,5 +22,5 @@ pub(super) fn portion_out(py: Python<'_>, portion: Portion) -> PortionOut<'_> {
 }
 
 pub(super) fn topic_named(name: &str) -> PyResult<Topic> {
-    Topic::from_name(name).ok_or_else(|| PyValueError::new_err(format!("no topic: {name}")))
+    Topic::from_name(name).ok_or_else(|| PyValueError::new_err(format!("unknown topic: {name}")))
 }

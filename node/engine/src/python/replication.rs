@@ -69,6 +69,6 @@ pub(super) fn write_pause(reason: &str) -> PyResult<WritePause> {
     match reason {
         "handover" => Ok(WritePause::HANDOVER),
         "shutdown" => Ok(WritePause::SHUTDOWN),
-        _ => Err(PyValueError::new_err(format!("unknown reason for a pause: {reason}"))),
+        _ => Err(PyValueError::new_err(format!("unknown write pause reason: {reason}"))),
     }
 }

@@ -33,7 +33,9 @@ impl TlsLink {
         while at < data.len() {
             let count = stream.encrypt(&[IoSlice::new(&data[at..])]);
             at += count.ok().filter(|count| *count > 0).ok_or_else(|| {
-                EngineError::new_err("this connection takes nothing more before it has received something")
+                EngineError::new_err(
+                    "the TLS connection cannot encrypt more data until it receives data from the peer",
+                )
             })?;
             records.extend(stream.take_records());
         }
@@ -64,5 +66,5 @@ pub(super) fn take(mut link: PyRefMut<'_, TlsLink>) -> PyResult<TlsStream> {
 }
 
 fn handed_over() -> PyErr {
-    EngineError::new_err("this connection was handed over")
+    EngineError::new_err("the TLS connection has already been transferred to the engine")
 }

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unkeyed_change_concerns_every_slot() {
+    fn unkeyed_change_affects_every_slot() {
         let (first, second) = (SlotIndex::new(1), SlotIndex::new(2));
         let mut offsets = ChangeOffsets::default();
         offsets.record(None);

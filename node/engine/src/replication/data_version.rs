@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_lags_has_the_version_that_it_had() {
+    fn lagging_replica_keeps_its_previous_version() {
         let mut version = DataVersion::new(4);
         version.follow(5, 1_000, 700);
         assert_eq!((version.at(700), version.at(999), version.at(1_000)), (4, 4, 5));
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_all_is_there_at_once() {
+    fn caught_up_replica_gets_the_new_version_immediately() {
         let mut version = DataVersion::new(4);
         version.follow(5, 1_000, 1_000);
         assert_eq!(version, DataVersion::new(5));

@@ -39,8 +39,10 @@ impl fmt::Display for FullSyncError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Line(error) => error.fmt(f),
-            Self::Image(error) => write!(f, "the primary's data can't be loaded: {error}"),
-            Self::End => f.write_str("the primary's data does not end where it should"),
+            Self::Image(error) => write!(f, "cannot load the primary's snapshot: {error}"),
+            Self::End => {
+                f.write_str("the primary's snapshot does not match its announced length or EOF marker")
+            }
         }
     }
 }

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_old_history_goes_on_up_to_where_the_new_one_began() {
+    fn previous_id_is_valid_up_to_the_switch_offset() {
         let mut history = History::new("a".repeat(40));
         assert!(history.includes(&[b'a'; 40], 1) && history.includes(&[b'a'; 40], 1_000));
         history.shift("b".repeat(40), 100);
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_forty_digits_and_differ() {
+    fn replication_ids_are_distinct_and_forty_hex_digits() {
         let mut rng = Rng::from_seed(1);
         let (one, other) = (new_history_id(&mut rng), new_history_id(&mut rng));
         assert!(one != other && one.len() == 40 && one.bytes().all(|byte| byte.is_ascii_hexdigit()));

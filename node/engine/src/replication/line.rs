@@ -22,7 +22,7 @@ pub struct LineError(String);
 
 impl fmt::Display for LineError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the primary sends no data, but: {}", self.0)
+        write!(f, "expected a snapshot header from the primary, but received: {}", self.0)
     }
 }
 
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn an_announcement_is_a_length_or_a_mark_behind_signs_of_life() {
+    fn header_is_a_length_or_eof_marker_after_keepalives() {
         assert_eq!(read(b"\n\n$5\r\nREDIS"), Ok((Some(Announced::Counted(5)), 5)));
         let marked = [b"\n$EOF:", &[b'x'; 40][..], b"\r\nR"].concat();
         assert_eq!(read(&marked), Ok((Some(Announced::Marked([b'x'; 40])), 1)));
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_quoted() {
+    fn invalid_header_is_quoted_in_the_error() {
         assert_eq!(read(b"-ERR no\r\n"), Err("-ERR no".to_owned()));
         assert_eq!(read(b"$EOF:short\r\n"), Err("$EOF:short".to_owned()));
         assert_eq!(read(b"$-5\r\n"), Err("$-5".to_owned()));

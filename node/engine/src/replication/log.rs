@@ -184,7 +184,7 @@ mod tests {
     use crate::clock::Rng;
 
     #[test]
-    fn what_is_kept_is_read_from_any_offset() {
+    fn retained_bytes_are_readable_from_any_offset() {
         let mut rng = Rng::from_seed(5);
         let mut log = Log::at(1_000);
         let mut all: Vec<u8> = Vec::new();
@@ -208,14 +208,14 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_come_in_large_pieces_take_no_more_room_than_others() {
+    fn large_appends_do_not_waste_block_capacity() {
         let mut log = Log::at(0);
         (0..100).for_each(|_| log.append(&[1; 40_000]));
         assert!(log.memory_bytes() < 4_000_000 + BLOCK_BYTES, "{}", log.memory_bytes());
     }
 
     #[test]
-    fn a_long_command_does_not_count_and_of_a_short_one_nothing_is_said() {
+    fn excess_excludes_only_the_largest_oversized_command() {
         let mut log = Log::at(5);
         log.append(&[1; 10]);
         assert_eq!((log.excess_from(5), log.excess_from(12)), (10, 3));
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_long_command_no_more_is_kept_than_its_end() {
+    fn oversized_block_is_trimmed_to_its_needed_tail() {
         let mut log = Log::at(0);
         log.append(&vec![1; 10 << 20]);
         log.keep_from(5 << 20);
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_given_up_does_not_come_back_and_who_is_further_does() {
+    fn resume_is_refused_at_or_before_a_forbidden_offset() {
         let mut log = Log::at(0);
         log.append(b"0123456789");
         assert!(log.resumes(0));
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_read_from_where_the_log_does_not_reach() {
+    fn out_of_range_offset_yields_no_bytes() {
         let mut log = Log::at(10);
         assert!(log.is_empty() && log.reaches(10) && !log.reaches(9) && !log.reaches(11));
         log.append(b"abc");

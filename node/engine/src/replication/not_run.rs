@@ -48,7 +48,7 @@ impl fmt::Display for NotRun {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { name, key, reason } = self;
         match key {
-            Some(key) => write!(f, "{name} of the key {key} can't be run: {reason}"),
+            Some(key) => write!(f, "{name} on key {key} can't be run: {reason}"),
             None => write!(f, "{name} can't be run: {reason}"),
         }
     }
@@ -67,28 +67,22 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn a_command_is_shown_with_its_key_and_what_is_missing() {
+    fn message_names_the_command_its_key_and_the_reason() {
         let node = Node::alone();
         let text = |line: &str| {
             let words: Vec<Arg> = line.split(' ').map(|word| Arg::from(word.as_bytes().to_vec())).collect();
             node.core.server.not_run(Args::owned(&words), &CommandError::SYNTAX).to_string()
         };
-        assert_eq!(
-            text("vadd v VALUES 1 1 e"),
-            "VADD of the key v can't be run: pycluster has no vector sets"
-        );
-        assert_eq!(text("ARSET a 1 x"), "ARSET of the key a can't be run: pycluster has no arrays");
+        assert_eq!(text("vadd v VALUES 1 1 e"), "VADD on key v can't be run: pycluster has no vector sets");
+        assert_eq!(text("ARSET a 1 x"), "ARSET on key a can't be run: pycluster has no arrays");
         assert_eq!(
             text("JSON.SET j $ 1"),
-            "JSON.SET of the key j can't be run: pycluster has no data types of modules"
+            "JSON.SET on key j can't be run: pycluster has no data types of modules"
         );
-        assert_eq!(text("NEW k"), "NEW of the key k can't be run: there is no such command here");
-        assert_eq!(text("BITOP BOTH d a"), "BITOP of the key d can't be run: ERR syntax error");
+        assert_eq!(text("NEW k"), "NEW on key k can't be run: there is no such command here");
+        assert_eq!(text("BITOP BOTH d a"), "BITOP on key d can't be run: ERR syntax error");
         assert_eq!(text("FLUSHALL NEVER"), "FLUSHALL can't be run: ERR syntax error");
         let long = format!("SET {} 1 x", "k".repeat(100));
-        assert_eq!(
-            text(&long),
-            format!("SET of the key {}... can't be run: ERR syntax error", "k".repeat(64))
-        );
+        assert_eq!(text(&long), format!("SET on key {}... can't be run: ERR syntax error", "k".repeat(64)));
     }
 }

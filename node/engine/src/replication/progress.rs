@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_counts_while_it_has_what_there_was_a_second_ago() {
+    fn replica_is_up_to_date_while_it_lags_at_most_one_second() {
         let mut owner = Owner::new();
         owner.write();
         owner.pass(2_000);
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_that_is_made_again_and_again_does_not_make_a_copy_count() {
+    fn reconnecting_does_not_make_a_lagging_replica_up_to_date() {
         let mut owner = Owner::new();
         let replica = owner.connect("r");
         owner.write();
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_heard_of_does_not_count_although_nothing_is_written() {
+    fn silent_replica_is_not_up_to_date_even_without_writes() {
         let mut owner = Owner::new();
         let mut replica = owner.connect("r");
         drop(owner.connect("gone"));
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_are_asked_while_they_lack_data_and_the_question_is_none() {
+    fn getack_is_sent_only_while_replicas_lack_data_and_is_not_itself_data() {
         let mut owner = Owner::new();
         let mut replica = owner.connect("r");
         let questions = |owner: &mut Owner, replica: &mut Wire| {
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_has_slept_hears_its_replicas_before_it_judges_them() {
+    fn stalled_primary_does_not_mark_its_replicas_as_lagging() {
         let mut owner = Owner::new();
         let _replica = owner.connect("r");
         owner.write();

@@ -92,7 +92,7 @@ mod tests {
     use crate::resp::{Parser, Progress, RequestLimits};
 
     #[test]
-    fn nothing_is_as_long_as_any_command() {
+    fn padding_matches_any_command_length() {
         for length in (40..3_000).chain([10_021, 10_022, 10_023, 10_024, 10_025, 10_026]) {
             let bytes = nothing(length);
             assert_eq!(bytes.len(), length);
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn records_are_found_from_any_place_behind_what_is_dropped() {
+    fn positions_are_found_from_any_retained_offset() {
         let mut records = Records::default();
         [10..20, 30..40, 50..60].into_iter().for_each(|place| records.add(place));
         assert_eq!(

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_full_sync_in_a_row_waits_longer_up_to_a_bound() {
+    fn backoff_doubles_with_each_failure_up_to_the_maximum() {
         let mut retries = Retries::default();
         assert_eq!(retries.asks("a:1", 0), None);
         let mut delays = Vec::new();
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn who_stays_away_for_long_begins_anew_and_not_everybody_is_remembered() {
+    fn failures_expire_and_the_number_of_tracked_replicas_is_bounded() {
         let mut retries = Retries::default();
         retries.failed("a:1", 0);
         assert_eq!(retries.asks("a:1", FORGOTTEN_AFTER_US), None);

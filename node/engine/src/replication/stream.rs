@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_stands_alone_and_several_stand_together() {
+    fn multiple_effects_are_wrapped_in_multi_exec() {
         let mut stream = Stream::default();
         stream.begin();
         add(&mut stream, 0, "SET a 1");
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn the_database_is_selected_when_it_is_another_or_unknown() {
+    fn select_is_emitted_when_the_database_changes_or_is_unknown() {
         let mut stream = Stream::default();
         for (db, forget) in [(3, false), (3, false), (4, false), (4, true)] {
             if forget {

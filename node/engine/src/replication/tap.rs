@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_on_keys_of_the_slots_are_taken_wherever_the_keys_stand() {
+    fn tap_captures_commands_on_its_slots_at_any_key_position() {
         let mut stream = stream_with([key_slot(b"a")]);
         for line in
             ["SET b 1", "SET a 1", "XGROUP CREATE b g 0", "XGROUP CREATE a g 0", "BITOP NOT b b", "PING"]
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_is_in_the_stream_as_well() {
+    fn tap_does_not_alter_the_stream() {
         let (mut plain, mut tapped) = (Stream::default(), stream_with(SlotIndex::all()));
         for stream in [&mut plain, &mut tapped] {
             for line in ["SET a 1", "DEL a"] {
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn every_command_that_writes_keys_has_its_first_one_at_a_known_place() {
+    fn every_keyed_write_command_has_a_fixed_first_key_index() {
         let writes = registry().all().filter(|spec| spec.flags.contains(Flags::WRITE));
         let lost = writes.filter(|spec| !spec.key_specs.is_empty() && first_key_place(spec).is_none());
         // XREADGROUP is replicated as other commands.

@@ -118,7 +118,7 @@ impl Replication {
         } else {
             self.upstream_db = session.db;
         }
-        let reason = upstream.reason.take().unwrap_or_else(|| "the primary has closed it".to_owned());
+        let reason = upstream.reason.take().unwrap_or_else(|| "the primary closed the connection".to_owned());
         self.report(ReplicationEvent::LinkDown(reason));
     }
 }

@@ -79,7 +79,7 @@ impl Server {
     /// Signals that any key may have changed, so that watching, blocked and tracking clients are updated.
     pub fn all_changed(&mut self, keyspace: &mut Keyspace) {
         self.settle(keyspace);
-        self.fail_export(keyspace, "the keys were replaced by others meanwhile");
+        self.fail_export(keyspace, "the keyspace was replaced during the export");
         self.sort_out_slots(keyspace);
         self.invalidate_all();
         for db in keyspace.database_numbers() {

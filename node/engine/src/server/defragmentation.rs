@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_between_keys_goes_back_and_all_keys_stay() {
+    fn defragmentation_releases_memory_and_keeps_all_keys() {
         let mut node = Node::alone();
         node.run("CONFIG SET active-defrag-ignore-bytes 1mb active-defrag-cycle-max 99");
         fill(&mut node, 0..40_000, 300);
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_go_during_a_round_with_nothing_to_move_are_a_reason_for_the_next() {
+    fn deletions_during_an_empty_round_trigger_the_next_round() {
         let mut node = Node::alone();
         node.run("CONFIG SET active-defrag-ignore-bytes 1mb active-defrag-cycle-max 99");
         fill(&mut node, 0..40_000, 300);
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn streams_are_moved_and_stay_what_they_are() {
+    fn streams_are_defragmented_without_changing_their_contents() {
         let mut node = Node::alone();
         node.run("CONFIG SET active-defrag-ignore-bytes 1mb stream-node-max-entries 10");
         let value = "v".repeat(300);
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn where_it_is_switched_off_nothing_is_moved_unless_it_is_asked_for() {
+    fn with_activedefrag_off_only_memory_purge_defragments() {
         let mut node = Node::alone();
         node.run("CONFIG SET activedefrag no active-defrag-ignore-bytes 1mb");
         fill(&mut node, 0..20_000, 300);

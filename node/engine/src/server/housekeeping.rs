@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn many_expired_keys_go_at_once_in_slices() {
+    fn mass_expiry_removes_all_due_keys_in_slices() {
         let mut node = Node::alone();
         fill(&mut node, 20_000, " PX 10");
         node.run("SET lasting value PX 100000");
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn expired_fields_go_and_the_hash_with_its_last_one() {
+    fn expired_fields_are_removed_and_empty_hashes_deleted() {
         let mut node = Node::alone();
         for field in 0..3_000 {
             node.run(&format!("HSETEX large PX 10 FIELDS 1 f:{field} v"));
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_flushed_is_freed_within_a_few_ticks() {
+    fn flushed_keys_are_freed_lazily_within_a_few_ticks() {
         let mut node = Node::alone();
         fill(&mut node, 20_000, "");
         let full = node.core.keyspace.slab_bytes();
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_value_that_was_removed_counts_when_it_is_freed() {
+    fn unlinked_large_value_is_counted_as_lazily_freed() {
         let mut node = Node::alone();
         for index in 0..100 {
             node.run(&format!("XADD large * f {index}"));
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn rates_and_the_peak_are_sampled() {
+    fn rates_and_peak_memory_are_sampled() {
         let mut node = Node::alone();
         for _ in 0..20 {
             fill(&mut node, 10, "");

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_on_data_get_an_error_until_it_is_loaded() {
+    fn data_commands_get_loading_error_until_the_load_finishes() {
         let mut node = Node::alone();
         let loading = "-LOADING Valkey is loading the dataset in memory\r\n";
         let now = node.core.server.now;

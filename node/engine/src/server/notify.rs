@@ -45,7 +45,7 @@ mod tests {
     }
 
     #[test]
-    fn events_are_published_under_the_keys_and_the_events_names() {
+    fn events_are_published_on_keyspace_and_keyevent_channels() {
         let mut host = Host::alone();
         let (mut listener, mut writer) = listen(&mut host, "KEA");
         host.run(&mut writer, "SET k v");
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_place_to_publish_there_are_no_events() {
+    fn no_events_are_published_without_the_k_or_e_flag() {
         let mut host = Host::alone();
         let (mut listener, mut writer) = listen(&mut host, "A");
         host.run(&mut writer, "SET k v");
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_expire_or_are_missed_have_events() {
+    fn expired_and_missed_keys_publish_events() {
         let mut host = Host::alone();
         let (mut listener, mut writer) = listen(&mut host, "Exm");
         host.run(&mut writer, "SET k v PXAT 1\nGET k\nSET j v PX 1");
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_blocked_client_takes_has_events_too() {
+    fn pop_by_a_blocked_client_publishes_an_event() {
         let mut host = Host::alone();
         let (mut listener, mut writer) = listen(&mut host, "El");
         let mut waiting = host.connect();
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn the_event_of_a_new_key_precedes_that_of_the_command() {
+    fn new_key_event_precedes_the_command_event() {
         let mut host = Host::alone();
         let (mut listener, mut writer) = listen(&mut host, "E$gn");
         host.run(&mut writer, "SET k v\nSET k w\nMSET a 1 b 2\nRENAME a k\nMULTI\nDEL k\nAPPEND k x\nEXEC");

@@ -48,8 +48,10 @@ impl Server {
         // change.
         self.tls.files = files;
         log_lines::add(&match self.set_up_tls() {
-            Ok(()) => "certificates have changed and were read again".to_owned(),
-            Err(reason) => format!("changed certificates can't be used, the former ones stay: {reason}"),
+            Ok(()) => "reloaded the changed TLS certificates".to_owned(),
+            Err(reason) => {
+                format!("cannot load the changed TLS certificates, keeping the previous ones: {reason}")
+            }
         });
     }
 

@@ -45,7 +45,7 @@ impl Server {
         let claimed = self.owner.claim_aof(&self.config).map_err(io::Error::other);
         let begun = claimed.and_then(|()| self.aof.begin(directory, true, fsync, offset));
         if let Err(error) = begun {
-            log_lines::add(&format!("cannot begin an append only file: {error}"));
+            log_lines::add(&format!("cannot create the append only file: {error}"));
             self.config.aof.on = false;
             let reason = "Unable to turn on AOF. Check server logs.".into();
             return Err(ConfigError::Invalid { name: "appendonly", reason });

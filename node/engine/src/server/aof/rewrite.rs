@@ -50,7 +50,7 @@ impl Core {
             match event {
                 Event::Switched(Ok(())) => {}
                 Event::Switched(Err(error)) => {
-                    log_lines::add(&format!("cannot begin a new append only file: {error}"));
+                    log_lines::add(&format!("cannot create a new incremental append only file: {error}"));
                     // Cancelling the snapshot also fails the rewrite.
                     images::cancel(keyspace, server, Purpose::Rewrite);
                 }
@@ -121,7 +121,7 @@ fn installed(server: &mut Server, result: io::Result<u64>) {
             server.aof.note_begun();
         }
         Err(error) => {
-            log_lines::add(&format!("the rewritten append only file can't take its place: {error}"));
+            log_lines::add(&format!("cannot install the rewritten append only file: {error}"));
             server.aof.give_up_rewrite(server.now);
         }
     }

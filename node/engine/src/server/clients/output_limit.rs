@@ -63,7 +63,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn the_soft_limit_may_be_passed_for_its_time() {
+    fn soft_limit_may_be_exceeded_for_its_grace_period() {
         let mut node = Node::alone();
         let _sockets = node.connect_others(1);
         let server = &mut node.core.server;
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn time_below_the_soft_limit_does_not_count() {
+    fn dropping_below_the_soft_limit_resets_its_timer() {
         let mut node = Node::alone();
         let _sockets = node.connect_others(1);
         let server = &mut node.core.server;
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_not_said_the_password_may_leave_little_unread() {
+    fn unauthenticated_client_has_a_small_output_limit() {
         let mut node = Node::alone();
         let _sockets = node.connect_others(1);
         let server = &mut node.core.server;

@@ -51,7 +51,7 @@ fn wait_for(disk: &mut Disk, file: FileId) -> io::Result<()> {
             };
         }
     }
-    Err(io::Error::other("the thread that writes files has ended"))
+    Err(io::Error::other("the disk writer thread has exited"))
 }
 
 /// Loads the dump file into the keyspace synchronously.

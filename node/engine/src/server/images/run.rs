@@ -62,7 +62,7 @@ impl Core {
             return Ok(false);
         }
         if !self.keyspace.has_image() {
-            return Err(io::Error::other("the keys were replaced by others meanwhile"));
+            return Err(io::Error::other("the keyspace was replaced during the snapshot"));
         }
         let start_us = monotonic_us();
         let share = self.server.config.image_cpu_share;
@@ -173,7 +173,7 @@ pub fn cancel(keyspace: &mut Keyspace, server: &mut Server, purpose: Purpose) ->
     abandon(keyspace, server, &running);
     match purpose {
         Purpose::Save => server.saves.cancel(&mut server.clients),
-        Purpose::Rewrite => aof::image_ended(server, Err("it was given up".to_owned())),
+        Purpose::Rewrite => aof::image_ended(server, Err("the rewrite was cancelled".to_owned())),
         Purpose::Sync => {}
     }
     true

@@ -145,7 +145,7 @@ mod tests {
     use crate::testing::Host;
 
     #[test]
-    fn who_cannot_read_to_a_mark_is_sent_the_length_and_then_the_stream() {
+    fn client_without_eof_capability_gets_a_length_prefixed_snapshot_then_the_stream() {
         let mut host = Host::alone();
         let [mut client, mut tool, mut replica] = [(); 3].map(|()| host.connect());
         host.run(&mut client, "CONFIG SET repl-diskless-sync-delay 60\nSET key value");
@@ -158,7 +158,11 @@ mod tests {
             host.turn();
             sent = tool.received_bytes();
         }
-        let line = sent.iter().position(|byte| *byte == b'\n').expect("a line") + 1;
+        let line = sent
+            .iter()
+            .position(|byte| *byte == b'\n')
+            .expect("the snapshot header should end with a newline")
+            + 1;
         let length: usize = std::str::from_utf8(&sent[1..line - 2]).unwrap().parse().unwrap();
         assert_eq!((sent[0], sent.len()), (b'$', line + length));
         assert!(sent[line..].starts_with(b"REDIS0") && sent.ends_with(&[0; CHECKSUM_BYTES]));
@@ -177,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn who_only_wants_to_see_commands_is_sent_them_behind_an_empty_image() {
+    fn empty_rdb_filter_gets_a_keyless_snapshot_then_the_stream() {
         let mut host = Host::alone();
         let (mut client, mut tool) = (host.connect(), host.connect());
         // This is the handshake of `redis-cli --replica`.
@@ -193,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn who_wants_functions_only_is_sent_an_image_without_keys() {
+    fn functions_filter_gets_a_snapshot_without_keys() {
         let mut host = Host::alone();
         let mut tool = host.connect();
         host.run(&mut tool, "SET somekey value\nREPLCONF rdb-only 1 rdb-filter-only functions");

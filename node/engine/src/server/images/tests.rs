@@ -57,7 +57,7 @@ fn large_list() -> String {
 }
 
 #[test]
-fn a_save_is_answered_when_the_file_is_there_and_nothing_else() {
+fn save_replies_once_the_dump_exists_and_leaves_no_temp_file() {
     let directory = Directory::new();
     let (mut host, mut wire) = host(&directory.0);
     assert_eq!(host.run(&mut wire, "SET key value"), "+OK\r\n");
@@ -72,7 +72,7 @@ fn a_save_is_answered_when_the_file_is_there_and_nothing_else() {
 }
 
 #[test]
-fn what_changes_after_its_beginning_is_not_in_a_save() {
+fn save_excludes_changes_made_after_it_started() {
     let directory = Directory::new();
     let (mut host, mut wire) = host(&directory.0);
     let fill: String = (0..20_000).map(|index| format!("SET key:{index} before\n")).collect();
@@ -93,7 +93,7 @@ fn what_changes_after_its_beginning_is_not_in_a_save() {
 }
 
 #[test]
-fn a_write_to_a_large_value_waits_until_that_is_out_and_nobody_else_does() {
+fn write_to_a_large_value_waits_for_the_snapshot_without_blocking_others() {
     let directory = Directory::new();
     let (mut host, mut wire) = host(&directory.0);
     let mut other = host.connect();
@@ -114,7 +114,7 @@ fn a_write_to_a_large_value_waits_until_that_is_out_and_nobody_else_does() {
 }
 
 #[test]
-fn a_large_value_can_be_removed_while_it_is_written() {
+fn large_value_can_be_deleted_while_it_is_being_saved() {
     let directory = Directory::new();
     let (mut host, mut wire) = host(&directory.0);
     host.run_all(&mut wire, &large_list());
@@ -129,7 +129,7 @@ fn a_large_value_can_be_removed_while_it_is_written() {
 }
 
 #[test]
-fn a_save_that_fails_refuses_writes_while_there_are_save_points() {
+fn failed_save_rejects_writes_while_save_points_are_set() {
     let directory = Directory::new();
     let (mut host, mut wire) = host(&directory.0.join("missing"));
     assert_eq!(host.run(&mut wire, "CONFIG SET save \"1000 1000\"\nSET a 1"), "+OK\r\n+OK\r\n");
@@ -148,7 +148,7 @@ fn a_save_that_fails_refuses_writes_while_there_are_save_points() {
 }
 
 #[test]
-fn a_name_that_cannot_be_taken_leaves_no_file_behind() {
+fn failed_rename_leaves_no_temp_file() {
     let directory = Directory::new();
     std::fs::create_dir_all(directory.0.join("dump.rdb/taken")).unwrap();
     let (mut host, mut wire) = host(&directory.0);
@@ -159,7 +159,7 @@ fn a_name_that_cannot_be_taken_leaves_no_file_behind() {
 }
 
 #[test]
-fn a_cancelled_save_leaves_the_old_file_and_no_other() {
+fn cancelled_save_keeps_the_old_dump_and_leaves_no_temp_file() {
     let directory = Directory::new();
     let (mut host, mut wire) = host(&directory.0);
     wire.send("SAVE");
@@ -179,7 +179,7 @@ fn a_cancelled_save_leaves_the_old_file_and_no_other() {
 }
 
 #[test]
-fn save_points_and_flushes_begin_a_save_by_themselves() {
+fn save_points_and_flushall_start_a_save_automatically() {
     let directory = Directory::new();
     let (mut host, mut wire) = host(&directory.0);
     host.run(&mut wire, "CONFIG SET save \"10 2\"\nSET a 1\nSET b 2");
@@ -199,7 +199,7 @@ fn save_points_and_flushes_begin_a_save_by_themselves() {
 }
 
 #[test]
-fn flushall_is_answered_when_the_dump_is_without_the_keys() {
+fn flushall_replies_only_after_the_dump_no_longer_has_the_keys() {
     let directory = Directory::new();
     let (mut host, mut wire) = host(&directory.0);
     let has_key = || directory.dump().windows(10).any(|window| window == b"\x03key\x05value");
@@ -225,7 +225,7 @@ fn flushall_is_answered_when_the_dump_is_without_the_keys() {
 }
 
 #[test]
-fn a_save_that_nobody_asked_for_gives_way_to_a_full_sync_once() {
+fn automatic_save_is_preempted_by_a_full_sync_only_once() {
     let directory = Directory::new();
     let (mut host, mut wire) = host(&directory.0);
     // The delay is so long that a snapshot only ends if it is cancelled.
@@ -252,7 +252,7 @@ fn a_save_that_nobody_asked_for_gives_way_to_a_full_sync_once() {
 }
 
 #[test]
-fn temporary_files_of_processes_that_are_gone_are_removed() {
+fn temp_files_of_dead_processes_are_removed() {
     let directory = Directory::new();
     // 4000000000 is far above the highest possible pid.
     let names =
@@ -263,7 +263,7 @@ fn temporary_files_of_processes_that_are_gone_are_removed() {
 }
 
 #[test]
-fn debug_reload_brings_everything_back_from_the_file() {
+fn debug_reload_restores_all_data_from_the_dump() {
     let directory = Directory::new();
     let (mut host, mut wire) = host(&directory.0);
     host.core.server.config.enable_debug_command = crate::config::DebugAccess::Everybody;
@@ -288,7 +288,7 @@ fn debug_reload_brings_everything_back_from_the_file() {
 }
 
 #[test]
-fn a_save_waits_for_each_key_as_long_as_the_setting_says() {
+fn rdb_key_save_delay_slows_down_a_save() {
     let directory = Directory::new();
     let (mut host, mut wire) = host(&directory.0);
     host.run(&mut wire, "SET a 1\nCONFIG SET rdb-key-save-delay 60000000");
@@ -304,7 +304,7 @@ fn a_save_waits_for_each_key_as_long_as_the_setting_says() {
 }
 
 #[test]
-fn what_a_client_has_sent_behind_a_save_is_run_though_it_hangs_up() {
+fn commands_pipelined_after_save_run_even_if_the_client_disconnects() {
     let directory = Directory::new();
     let (mut host, mut wire) = host(&directory.0);
     host.run_all(&mut wire, &large_list());

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn logs_keep_what_passes_their_thresholds_newest_first() {
+    fn slow_log_keeps_commands_over_the_threshold_newest_first() {
         let mut node = Node::alone();
         node.run("CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 2");
         node.run("SET k 1");
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn large_requests_and_replies_are_logged_by_their_bytes_on_the_wire() {
+    fn large_requests_and_replies_are_logged_by_wire_size() {
         let mut node = Node::alone();
         node.run("CONFIG SET commandlog-reply-larger-than 14 commandlog-request-larger-than 34");
         node.run("SET k 1234567");
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn logged_arguments_are_cut_and_secrets_are_left_out() {
+    fn logged_arguments_are_truncated_and_redacted() {
         let mut node = Node::alone();
         node.run("CONFIG SET slowlog-log-slower-than 0 primaryauth secret");
         node.run(&format!("SET k {}", "a".repeat(151)));

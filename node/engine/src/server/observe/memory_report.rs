@@ -19,7 +19,7 @@ const LIMIT_SHARE_MAX: f64 = 0.95;
 /// Builds the MEMORY DOCTOR report.
 pub fn advice(memory: &MemoryUse, server: &Server) -> String {
     if memory.dataset() < DATASET_BYTES_MIN {
-        return "There is so little data that nothing can be said about its memory.\n".to_owned();
+        return "This node holds too little data for a meaningful memory analysis.\n".to_owned();
     }
     let ratio = |part: u64, whole: u64| part as f64 / whole.max(1) as f64;
     let mut text = String::new();
@@ -28,22 +28,24 @@ pub fn advice(memory: &MemoryUse, server: &Server) -> String {
         let (peak, used) = (format_memory(memory.peak), format_memory(memory.used));
         let _ = writeln!(
             text,
-            "- At its peak {peak} were in use, now {used}: MEMORY PURGE gives some of it back."
+            "- Peak memory usage was {peak}, and current usage is {used}. MEMORY PURGE returns some \
+                 of the difference to the OS."
         );
     }
     if ratio(memory.active, memory.used) > ACTIVE_RATIO_MAX {
         let (active, used) = (format_memory(memory.active), format_memory(memory.used));
         let _ = writeln!(
             text,
-            "- {active} are taken from the system for {used} in use: MEMORY PURGE gives some of it back, as `activedefrag \
-             yes` does by itself."
+            "- High fragmentation: {active} are allocated from the OS for {used} in use. Run MEMORY \
+                 PURGE or set `activedefrag yes` to reclaim some of it."
         );
     }
     let clients = server.clients.len() as u64;
     if memory.clients / clients.max(1) > CLIENT_BYTES_MAX {
         let _ = writeln!(
             text,
-            "- Clients take {} each: some of them send large requests, or don't read their replies (CLIENT LIST).",
+            "- Clients use {} each on average. Some of them send large requests or do not read their \
+                 replies: see CLIENT LIST.",
             format_memory(memory.clients / clients.max(1))
         );
     }
@@ -51,21 +53,21 @@ pub fn advice(memory: &MemoryUse, server: &Server) -> String {
     if limit > 0 && ratio(memory.used, limit) > LIMIT_SHARE_MAX {
         let _ = writeln!(
             text,
-            "- {} of {} that may be in use are, and the policy is {}.",
+            "- Memory usage is close to the limit: {} of {} (maxmemory), with the policy {}.",
             format_memory(memory.used),
             format_memory(limit),
             server.config.maxmemory_policy
         );
     }
-    if text.is_empty() { "There is nothing wrong about the use of memory.\n".to_owned() } else { text }
+    if text.is_empty() { "No memory problems were detected.\n".to_owned() } else { text }
 }
 
 /// Builds the MEMORY MALLOC-STATS report.
 pub fn allocator(keyspace: &Keyspace) -> String {
     let mut text = String::new();
     for (what, bytes) in [
-        ("slabs: in blocks in use", keyspace.slab_bytes()),
-        ("slabs: in slabs with blocks in use", keyspace.slab_resident_bytes()),
+        ("slabs: allocated blocks", keyspace.slab_bytes()),
+        ("slabs: non-empty slabs", keyspace.slab_resident_bytes()),
         ("heap: in use", heap_bytes()),
     ] {
         let _ = writeln!(text, "{what}: {bytes} bytes ({})", format_memory(bytes));
@@ -79,12 +81,12 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn advice_is_given_only_where_something_is_wrong() {
+    fn doctor_reports_only_actual_problems() {
         let mut node = Node::alone();
         let mut memory = MemoryUse { used: 1 << 20, ..MemoryUse::default() };
-        assert!(advice(&memory, &node.core.server).contains("so little data"));
+        assert!(advice(&memory, &node.core.server).contains("too little data"));
         memory = MemoryUse { used: 100 << 20, peak: 101 << 20, active: 105 << 20, ..memory };
-        assert!(advice(&memory, &node.core.server).contains("nothing wrong"));
+        assert!(advice(&memory, &node.core.server).contains("No memory problems"));
         memory = MemoryUse { peak: 200 << 20, active: 150 << 20, clients: 1 << 20, ..memory };
         node.core.server.config.maxmemory = 102 << 20;
         let text = advice(&memory, &node.core.server);

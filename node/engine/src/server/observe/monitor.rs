@@ -97,9 +97,11 @@ mod tests {
         let sockets = node.connect_others(1);
         let key = node.core.server.clients.keys()[0];
         node.core.server.monitors.push(key);
-        node.core.server.clients.get_mut(key).expect("it is connected").session.flags = SessionFlags::MONITOR;
+        node.core.server.clients.get_mut(key).expect("the monitor should be connected").session.flags =
+            SessionFlags::MONITOR;
         let seen = move |node: &mut Node| {
-            let reply = &mut node.core.server.clients.get_mut(key).expect("it is connected").reply;
+            let reply =
+                &mut node.core.server.clients.get_mut(key).expect("the monitor should be connected").reply;
             let bytes: Vec<u8> = reply.queue.io_slices().iter().flat_map(|piece| piece.to_vec()).collect();
             reply.queue.clear();
             String::from_utf8(bytes).unwrap()
@@ -108,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_are_shown_quoted_once_they_have_run() {
+    fn executed_commands_are_reported_with_quoted_arguments() {
         let (mut node, _sockets, seen) = watched();
         node.run_words(&[b"set", b"k", b"a \"b\"\\\r\n\t\x07\x08\x00\xff~"]);
         assert_eq!(
@@ -124,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn passwords_are_not_shown() {
+    fn passwords_are_redacted() {
         let (mut node, _sockets, seen) = watched();
         for words in
             ["AUTH secret", "AUTH user secret", "HELLO 2 SETNAME auth AUTH user secret", "HELLO 2 auth a"]
@@ -144,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_monitor_sees_its_own_commands_and_may_not_use_keys() {
+    fn monitor_sees_its_own_commands_and_cannot_access_keys() {
         let mut node = Node::alone();
         node.expect(&[
             ("MONITOR", "+OK\r\n"),
@@ -157,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_monitor_that_never_reads_is_closed_at_its_limit() {
+    fn monitor_that_never_reads_is_disconnected_at_its_output_limit() {
         let (mut node, _sockets, _) = watched();
         let limit_bytes = node.core.server.config.output_limits.pubsub.hard_bytes as usize;
         let mut sent_bytes = 0;

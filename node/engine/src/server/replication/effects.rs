@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn what_changes_data_is_replicated_as_it_came_and_nothing_else_is() {
+    fn only_writes_that_change_data_are_replicated_verbatim() {
         followed().expect_replicated(&[
             ("set k v", "SELECT 0; set k v"),
             ("GET k", ""),
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_is_replicated_as_one_when_it_changes_more_than_one_thing() {
+    fn transaction_with_several_writes_is_wrapped_in_multi_exec() {
         let mut node = followed();
         node.expect_replicated(&[
             ("MULTI", ""),
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn expired_keys_and_fields_are_replicated_before_the_command_that_met_them() {
+    fn expiry_is_replicated_before_the_command_that_triggered_it() {
         let mut node = followed();
         for line in ["SET a v PX 10", "SET b v PX 10", "HSETEX h PX 10 FIELDS 2 f 1 g 2", "SET c v PX 10"] {
             node.run(line);
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_evicted_is_replicated_before_what_it_makes_room_for() {
+    fn eviction_is_replicated_before_the_write_that_caused_it() {
         let mut node = followed();
         node.run("SET k v");
         node.run("CONFIG SET maxmemory-policy allkeys-lru maxmemory 1");
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_of_blocked_clients_are_replicated_after_what_woke_them() {
+    fn unblocked_commands_are_replicated_after_the_write_that_woke_them() {
         let mut host = Host::alone();
         host.core.server.set_stream_wanted(&mut host.core.keyspace, true);
         let (mut first, mut second, mut reader, mut writer) =
@@ -167,14 +167,14 @@ mod tests {
     }
 
     #[test]
-    fn commands_of_the_primary_are_not_replicated_again() {
+    fn commands_from_the_primary_are_not_replicated_again() {
         let mut node = followed();
         node.session.flags.insert(SessionFlags::PRIMARY);
         node.expect_replicated(&[("SET k v", ""), ("MULTI", ""), ("SET k v", ""), ("EXEC", "")]);
     }
 
     #[test]
-    fn messages_are_replicated_to_replicas_of_a_node_alone() {
+    fn publish_is_replicated_only_on_a_standalone_node() {
         let mut node = followed();
         node.expect_replicated(&[("PUBLISH c m", "SELECT 0; PUBLISH c m"), ("SPUBLISH c m", "SPUBLISH c m")]);
         node.core.server.stream.set_messages_wanted(false);
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_replicated_the_same_however_they_came() {
+    fn inline_and_multibulk_requests_are_replicated_identically() {
         let mut host = Host::alone();
         let mut wire = host.connect();
         let server = &mut host.core.server;

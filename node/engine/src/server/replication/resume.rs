@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_primary_goes_on_under_a_name_of_its_own_for_who_has_no_more_than_its_files() {
+    fn restarted_primary_allows_partial_resync_only_up_to_its_loaded_offset() {
         let mut node = Node::alone();
         node.core.resume(place(None), b"0123456789");
         let replication = &node.core.server.replication;
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_asks_for_what_follows() {
+    fn restarted_replica_resumes_from_its_loaded_position() {
         let mut node = Node::alone();
         node.core.set_primary("", 0);
         node.core.resume(place(Some(3)), b"");
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_alone_stays_so_and_its_changes_count() {
+    fn node_without_replicas_keeps_no_stream_and_counts_changes_as_offset() {
         let mut node = Node::alone();
         node.run("SET a 1");
         let before = node.core.server.replication_info(&node.core.keyspace);

@@ -32,7 +32,7 @@ impl Core {
             LinkState::Down | LinkState::Loading => upstream.down_since_us,
         });
         server.replication.close_upstream(&mut server.clients);
-        server.fail_export(&mut self.keyspace, "this node leads its shard no more");
+        server.fail_export(&mut self.keyspace, "this node is no longer the primary of its shard");
         server.imports.end(&mut server.clients);
         if !server.replication.is_replica() {
             server.settle(&mut self.keyspace);
@@ -173,7 +173,7 @@ impl Server {
         let Some(upstream) = &mut self.replication.upstream else { return };
         let Some(key) = upstream.client else { return };
         if now_us.saturating_sub(upstream.heard_us) > timeout_us {
-            upstream.reason = Some("the primary was not heard of for repl-timeout".to_owned());
+            upstream.reason = Some("no data was received from the primary within repl-timeout".to_owned());
             return self.clients.kill(key);
         }
         if upstream.link == LinkState::Up {

@@ -18,7 +18,7 @@ fn mark(start: u64, end: u64, offset: u64, deadline_us: Option<u64>) -> Deferred
 }
 
 #[test]
-fn what_stands_before_a_mark_may_be_sent() {
+fn output_before_the_first_mark_is_sendable() {
     let mut deferred = DeferredReplies::default();
     assert_eq!(deferred.sendable(1_000, 7), 7);
     deferred.push(mark(1_010, 1_015, 50, Some(1)));
@@ -33,7 +33,7 @@ fn what_stands_before_a_mark_may_be_sent() {
 }
 
 #[test]
-fn replies_without_a_deadline_become_one() {
+fn adjacent_marks_without_a_deadline_are_merged() {
     let mut deferred = DeferredReplies::default();
     deferred.push(mark(0, 5, 50, None));
     deferred.push(mark(5, 10, 60, None));
@@ -43,7 +43,7 @@ fn replies_without_a_deadline_become_one() {
 }
 
 #[test]
-fn the_reply_to_a_transaction_that_writes_is_deferred_from_its_beginning_on() {
+fn reply_of_a_writing_transaction_is_deferred_from_its_start() {
     let mut deferred = DeferredReplies::default();
     let heard = DeferredReply::delay(20, 1, Until::Heard, 9);
     deferred.push(heard);
@@ -57,7 +57,7 @@ fn the_reply_to_a_transaction_that_writes_is_deferred_from_its_beginning_on() {
 }
 
 #[test]
-fn a_write_that_nobody_confirms_is_answered_with_an_error_and_the_rest_in_order() {
+fn unconfirmed_write_times_out_with_noack_and_keeps_reply_order() {
     let mut host = Host::alone();
     let mut wire = host.connect();
     host.core.server.config.replication.ack_timeout_ms = 5;
@@ -75,7 +75,7 @@ fn a_write_that_nobody_confirms_is_answered_with_an_error_and_the_rest_in_order(
 }
 
 #[test]
-fn thousands_of_writes_that_nobody_confirms_are_answered_between_the_requests_of_others() {
+fn mass_timeouts_are_handled_in_bounded_steps() {
     let mut host = Host::alone();
     let (mut wire, mut other) = (host.connect(), host.connect());
     host.run(&mut other, "SETRANGE large 40000 x");

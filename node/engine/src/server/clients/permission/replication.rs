@@ -57,7 +57,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn a_replica_takes_no_writes_and_serves_old_data_if_it_may() {
+    fn replica_rejects_writes_and_serves_stale_data_only_if_configured() {
         let mut node = Node::alone();
         node.run("SET k v");
         node.core.set_primary("there", 1);
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_is_run_on_old_data_only_if_each_of_its_commands_would_be() {
+    fn transaction_runs_on_stale_data_only_if_all_its_commands_may() {
         let mut node = Node::alone();
         node.run("CONFIG SET replica-serve-stale-data no");
         node.expect(&[("MULTI", "+OK\r\n"), ("PING", "+QUEUED\r\n")]);
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_need_as_many_replicas_as_the_settings_say() {
+    fn writes_are_rejected_below_min_replicas_to_write() {
         let mut node = Node::alone();
         node.expect(&[
             ("CONFIG SET min-replicas-to-write 1", "+OK\r\n"),
