@@ -1,12 +1,12 @@
-//! What a search covers: a circle, a rectangle or a polygon, and the cells of the map that hold it.
+//! Search shapes (circle, rectangle and polygon) and the geohash cells that cover them.
 
 use super::hash::Bounds;
 use super::{Cell, EARTH_RADIUS_M, Point, Polygon, STEPS_MAX};
 
-/// Half the length of the equator, in the projection in which cells are squares.
+/// Half the length of the equator in the Mercator projection, in metres.
 const MERCATOR_MAX_M: f64 = 20_037_726.37;
 
-/// A shape around a point; lengths in metres.
+/// A search shape around a center point. Lengths are in metres.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Shape {
     Circle {
@@ -16,12 +16,12 @@ pub enum Shape {
         width_m: f64,
         height_m: f64,
     },
-    /// Around its own center.
+    /// A polygon, which defines its own center.
     Polygon(Polygon),
 }
 
 impl Shape {
-    /// The distance of a point from the center, if it lies in the shape.
+    /// Returns the distance of `point` from `center`, or `None` if the point is outside the shape.
     pub fn distance_within(&self, center: Point, point: Point) -> Option<f64> {
         match *self {
             Self::Circle { radius_m } => {
@@ -49,7 +49,7 @@ impl Shape {
         }
     }
 
-    /// The rectangle of degrees that the shape fits into.
+    /// Returns the shape's bounding box in degrees.
     fn bounds(&self, center: Point) -> Bounds {
         let (half_width, half_height) = match *self {
             Self::Circle { radius_m } => (radius_m, radius_m),
@@ -59,7 +59,7 @@ impl Shape {
         let Point { longitude, latitude } = center;
         let delta = degrees(half_height / EARTH_RADIUS_M);
         let widest = |latitude: f64| degrees(half_width / EARTH_RADIUS_M / latitude.to_radians().cos());
-        // The edge that is nearer to the pole is the one that spans more degrees.
+        // The edge nearer to the pole spans more degrees of longitude.
         let delta_longitude =
             if latitude < 0.0 { widest(latitude - delta) } else { widest(latitude + delta) };
         Bounds {
@@ -69,12 +69,12 @@ impl Shape {
     }
 }
 
-/// An angle in degrees, divided as C programs do it.
+/// Converts radians to degrees with the same division as the C code, so that the results are identical.
 pub(super) fn degrees(radians: f64) -> f64 {
     radians / (std::f64::consts::PI / 180.0)
 }
 
-/// How small the cells may be so that nine of them hold a circle of this radius.
+/// Estimates the finest geohash precision at which a 3x3 block of cells covers a circle of this radius.
 fn estimated_steps(radius_m: f64, latitude: f64) -> u32 {
     if radius_m == 0.0 {
         return STEPS_MAX;
@@ -86,7 +86,7 @@ fn estimated_steps(radius_m: f64, latitude: f64) -> u32 {
         steps += 1;
     }
     steps -= 2;
-    // Towards the poles cells are narrower.
+    // Cells get narrower towards the poles.
     if latitude.abs() > 66.0 {
         steps -= 1;
     }
@@ -96,13 +96,13 @@ fn estimated_steps(radius_m: f64, latitude: f64) -> u32 {
     steps.clamp(1, STEPS_MAX as i32) as u32
 }
 
-/// The order in which cells are searched: the middle one, then its neighbours to the north, south, east and west, then
-/// those at its corners.
+/// The order in which cells are searched: the middle one, then north, south, east and west, then the
+/// diagonals.
 const NEIGHBOURS: [(i32, i32); 9] =
     [(0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
 
-/// The cells that hold all points of a shape, in the order in which Redis searches them, which is the order of results
-/// that are not sorted.
+/// Returns the cells that cover `shape`, in the order in which Redis searches them. That determines the order
+/// of unsorted results.
 pub fn areas(shape: &Shape, center: Point) -> Vec<Cell> {
     let bounds = shape.bounds(center);
     let mut steps = estimated_steps(shape.radius_m(), center.latitude);
@@ -126,7 +126,7 @@ pub fn areas(shape: &Shape, center: Point) -> Vec<Cell> {
     };
     let needed = NEIGHBOURS.into_iter().filter(|offset| is_needed(*offset));
     let mut cells: Vec<Cell> = needed.map(|(x, y)| middle.neighbour(x, y)).collect();
-    // With few steps, neighbours on both sides are one and the same.
+    // At low precision, opposite neighbours can be the same cell.
     cells.dedup();
     cells
 }

@@ -1,26 +1,26 @@
-//! Geohashes as bits: the map halved again and again, by longitude and by latitude in turn.
+//! Binary geohashes: the map is bisected repeatedly, alternating between longitude and latitude.
 
 use super::Point;
 
-/// Degrees from the middle of the map to its edges.
+/// The largest absolute longitude and latitude that can be encoded, in degrees.
 pub const LONGITUDE_MAX: f64 = 180.0;
 pub const LATITUDE_MAX: f64 = 85.051_128_78;
 
-/// How often a score halves each side of the map.
+/// The precision of a score: the number of times each axis is bisected.
 pub const STEPS_MAX: u32 = 26;
 
 const LONGITUDE_BITS: u64 = 0xaaaa_aaaa_aaaa_aaaa;
 const LATITUDE_BITS: u64 = 0x5555_5555_5555_5555;
 
-/// A rectangle of the map: its sides are the map's, halved `steps` times; `bits` has two bits for each of them, the
-/// longitude's first.
+/// A geohash cell: the rectangle left after bisecting each axis `steps` times. `bits` has two bits per step,
+/// longitude first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cell {
     pub bits: u64,
     pub steps: u32,
 }
 
-/// From and to in degrees.
+/// A bounding box, as (minimum, maximum) pairs in degrees.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Bounds {
     pub longitude: (f64, f64),
@@ -28,12 +28,12 @@ pub struct Bounds {
 }
 
 impl Cell {
-    /// The cell that a point is in.
+    /// Returns the cell that contains `point`.
     pub fn of(point: Point, steps: u32) -> Self {
         Self::within(point, steps, LONGITUDE_MAX, LATITUDE_MAX)
     }
 
-    /// The cell that a point is in on a map with other edges.
+    /// Like `of`, but with custom coordinate limits.
     pub(super) fn within(point: Point, steps: u32, longitude_max: f64, latitude_max: f64) -> Self {
         let place = |degrees: f64, max: f64| {
             let share = (degrees + max) / (max + max);
@@ -43,7 +43,7 @@ impl Cell {
         Self { bits: spread(x) << 1 | spread(y), steps }
     }
 
-    /// Its edges.
+    /// Returns the cell's bounding box.
     pub fn bounds(self) -> Bounds {
         let side = f64::from(1u32 << self.steps);
         let range = |place: u32, max: f64| {
@@ -56,14 +56,15 @@ impl Cell {
         }
     }
 
-    /// The point in its middle.
+    /// Returns the cell's center.
     pub fn center(self) -> Point {
         let Bounds { longitude, latitude } = self.bounds();
         let middle = |(from, to): (f64, f64), max: f64| ((from + to) / 2.0).clamp(-max, max);
         Point { longitude: middle(longitude, LONGITUDE_MAX), latitude: middle(latitude, LATITUDE_MAX) }
     }
 
-    /// The cell `x` columns to the east and `y` rows to the north, each -1, 0 or 1; the map is taken to be round.
+    /// Returns the cell `x` columns to the east and `y` rows to the north, each -1, 0 or 1. Wraps around at
+    /// the edges of the map.
     pub fn neighbour(self, x: i32, y: i32) -> Self {
         let used = u64::MAX >> (64 - 2 * self.steps);
         let step = |own: u64, others: u64, by: i32| match by {
@@ -76,14 +77,14 @@ impl Cell {
         Self { bits: x | y, ..self }
     }
 
-    /// The scores of the points in it: from the first to before the second.
+    /// Returns the half-open range of scores of the points in this cell.
     pub fn scores(self) -> (f64, f64) {
         let unused = 2 * (STEPS_MAX - self.steps);
         ((self.bits << unused) as f64, ((self.bits + 1) << unused) as f64)
     }
 }
 
-/// The bits of a number, each followed by a zero on its left.
+/// Moves bit `i` of `number` to bit `2 * i`, for interleaving.
 fn spread(number: u32) -> u64 {
     let mut bits = u64::from(number);
     for (shift, mask) in [
@@ -98,7 +99,7 @@ fn spread(number: u32) -> u64 {
     bits
 }
 
-/// Every second bit of a number, the lowest included.
+/// The inverse of `spread`: compacts the even-numbered bits.
 fn gather(number: u64) -> u32 {
     let mut bits = number & LATITUDE_BITS;
     for (shift, mask) in [

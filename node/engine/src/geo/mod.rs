@@ -1,4 +1,4 @@
-//! Points on the earth: geohashes as Redis stores them in scores, distances, and the areas that a search looks into.
+//! Geospatial math: Redis-compatible geohash scores, distances and search areas.
 
 mod area;
 mod hash;
@@ -8,10 +8,10 @@ pub use area::{Shape, areas};
 pub use hash::{Cell, LATITUDE_MAX, LONGITUDE_MAX, STEPS_MAX};
 pub use polygon::Polygon;
 
-/// The radius of the sphere that distances are measured on, in metres.
+/// The Earth radius used for distances, in metres.
 const EARTH_RADIUS_M: f64 = 6_372_797.560_856;
 
-/// A point, in degrees.
+/// A longitude and latitude, in degrees.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Point {
     pub longitude: f64,
@@ -19,33 +19,34 @@ pub struct Point {
 }
 
 impl Point {
-    /// A point that geohashes can stand for: up to some five degrees from the poles.
+    /// Returns `None` if a geohash cannot encode the point. Latitudes within about five degrees of a pole are
+    /// out of range.
     pub fn new(longitude: f64, latitude: f64) -> Option<Self> {
         let inside = (-LONGITUDE_MAX..=LONGITUDE_MAX).contains(&longitude)
             && (-LATITUDE_MAX..=LATITUDE_MAX).contains(&latitude);
         inside.then_some(Self { longitude, latitude })
     }
 
-    /// The point that a member's score stands for, up to less than a metre.
+    /// Decodes a member's score into a point, accurate to within a metre.
     pub fn of_score(score: f64) -> Self {
         Cell { bits: score as u64, steps: STEPS_MAX }.center()
     }
 
-    /// The score of a member at this point.
+    /// Encodes the point as a sorted set score.
     pub fn score(self) -> f64 {
         Cell::of(self, STEPS_MAX).bits as f64
     }
 
-    /// The point's geohash as others write it: eleven characters, the last of which says nothing.
+    /// Returns the standard 11-character geohash string. The last character is always `0`.
     pub fn geohash(self) -> String {
         const ALPHABET: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
-        // The usual geohash reaches to the poles.
+        // Standard geohashes cover latitudes up to 90 degrees.
         let bits = Cell::within(self, STEPS_MAX, LONGITUDE_MAX, 90.0).bits;
         let digit = |index: u32| if index == 10 { 0 } else { bits >> (52 - 5 * (index + 1)) & 0x1f };
         (0..11).map(|index| char::from(ALPHABET[digit(index) as usize])).collect()
     }
 
-    /// The distance to another point in metres, along a great circle.
+    /// Returns the great-circle distance to `other` in metres, by the haversine formula.
     pub fn distance_m(self, other: Self) -> f64 {
         let v = ((other.longitude.to_radians() - self.longitude.to_radians()) / 2.0).sin();
         if v == 0.0 {
@@ -57,7 +58,7 @@ impl Point {
         2.0 * EARTH_RADIUS_M * a.sqrt().asin()
     }
 
-    /// The distance to another point in metres that follows from their latitudes alone.
+    /// Returns the north-south distance to `other` in metres.
     fn latitude_distance_m(self, other: Self) -> f64 {
         EARTH_RADIUS_M * (other.latitude.to_radians() - self.latitude.to_radians()).abs()
     }

@@ -1,25 +1,25 @@
-//! A polygon on the map: straight lines between its corners, as on a map where degrees are squares.
+//! Polygons for geo searches. Edges are straight lines in the longitude-latitude plane.
 
 use super::Point;
 use super::area::degrees;
 use super::hash::Bounds;
 
-/// At least three corners, in the order in which the line goes round; the last is joined with the first.
+/// A polygon of at least three vertices, in boundary order. The last vertex connects to the first.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Polygon {
     corners: Vec<Point>,
 }
 
 impl Polygon {
-    /// The fewest corners that enclose anything.
+    /// The minimum number of vertices.
     pub const CORNERS_MIN: usize = 3;
 
-    /// `None` if the corners enclose nothing.
+    /// Returns `None` if there are fewer than three vertices.
     pub fn new(corners: Vec<Point>) -> Option<Self> {
         (corners.len() >= Self::CORNERS_MIN).then_some(Self { corners })
     }
 
-    /// The middle of its corners on the sphere, from which distances are measured.
+    /// Returns the centroid of the vertices on the sphere. Distances are measured from this point.
     pub fn center(&self) -> Point {
         let (mut x, mut y, mut z) = (0.0, 0.0, 0.0);
         for corner in &self.corners {
@@ -33,7 +33,8 @@ impl Polygon {
         Point { longitude: degrees(y.atan2(x)), latitude: degrees(z.atan2((x * x + y * y).sqrt())) }
     }
 
-    /// Whether a point lies in it: a line from there to the east crosses its edge an odd number of times.
+    /// Returns whether `point` is inside, by ray casting: a ray to the east must cross the boundary an odd
+    /// number of times.
     pub(super) fn contains(&self, point: Point) -> bool {
         let previous = self.corners.iter().cycle().skip(self.corners.len() - 1);
         let crossed = self.corners.iter().zip(previous).filter(|(one, other)| {
@@ -44,7 +45,7 @@ impl Polygon {
         crossed.count() % 2 == 1
     }
 
-    /// The rectangle of degrees that it fits into.
+    /// Returns the polygon's bounding box in degrees.
     pub(super) fn bounds(&self) -> Bounds {
         let range = |degrees: fn(&Point) -> f64| {
             let all = self.corners.iter().map(degrees);
@@ -53,7 +54,7 @@ impl Polygon {
         Bounds { longitude: range(|corner| corner.longitude), latitude: range(|corner| corner.latitude) }
     }
 
-    /// How far the corners of that rectangle are from the center at most.
+    /// Returns the distance from the center to the farthest corner of the bounding box.
     pub(super) fn radius_m(&self) -> f64 {
         let Bounds { longitude: (west, east), latitude: (south, north) } = self.bounds();
         let center = self.center();

@@ -1,12 +1,12 @@
-//! The dense form: all registers in six bits each, the lowest bits first.
+//! The dense encoding: six bits per register, least significant bits first.
 
 use super::estimate::{Histogram, VALUE_COUNT};
 use super::{REGISTERS, Registers, VALUE_MAX};
 
-/// Bytes of the registers.
+/// Size of the packed registers in bytes.
 pub(super) const BYTES: usize = REGISTERS * 6 / 8;
 
-/// Four registers lie in three bytes.
+/// Four registers are packed into three bytes.
 const GROUP: usize = 4;
 
 fn place(index: usize) -> (usize, u32) {
@@ -22,7 +22,7 @@ fn values(group: &[u8]) -> [u8; GROUP] {
     [0, 6, 12, 18].map(|shift| (word >> shift) as u8 & VALUE_MAX)
 }
 
-/// Set a register to a value, if that is higher than its own; true if it is.
+/// Raises a register to `value` if that is higher than its current value. Returns whether it changed.
 pub(super) fn raise(registers: &mut [u8], index: usize, value: u8) -> bool {
     let (start, shift) = place(index);
     let group = &mut registers[start..start + 3];
@@ -36,9 +36,10 @@ pub(super) fn raise(registers: &mut [u8], index: usize, value: u8) -> bool {
     true
 }
 
-/// Count how many registers have each value.
+/// Counts the registers with each value.
 pub(super) fn histogram(registers: &[u8]) -> Histogram {
-    // Neighbours often have the same value: counted apart, they do not wait for each other.
+    // Adjacent registers often have the same value. Separate histograms avoid a data dependency between their
+    // increments.
     let mut counts: [Histogram; GROUP] = [[0; VALUE_COUNT]; GROUP];
     for group in registers.chunks_exact(3) {
         for (count, value) in counts.iter_mut().zip(values(group)) {
@@ -48,7 +49,7 @@ pub(super) fn histogram(registers: &[u8]) -> Histogram {
     std::array::from_fn(|value| counts.iter().map(|count| count[value]).sum())
 }
 
-/// Raise registers to those of a dense form.
+/// Merges dense `registers` into `target`, taking the maximum of each register.
 pub(super) fn merge_into(target: &mut Registers, registers: &[u8]) {
     for (target, group) in target.chunks_exact_mut(GROUP).zip(registers.chunks_exact(3)) {
         for (target, value) in target.iter_mut().zip(values(group)) {
@@ -57,7 +58,7 @@ pub(super) fn merge_into(target: &mut Registers, registers: &[u8]) {
     }
 }
 
-/// The dense form of registers.
+/// Packs registers into the dense encoding.
 pub(super) fn pack(registers: &Registers) -> Vec<u8> {
     let mut packed = Vec::with_capacity(BYTES);
     for group in registers.chunks_exact(GROUP) {

@@ -1,20 +1,21 @@
-//! From registers to a number of elements.
+//! Cardinality estimation from the register values.
 //!
-//! The estimator is Otmar Ertl's, from "New cardinality estimation algorithms for HyperLogLog sketches" (2017): it needs
-//! neither a correction for small numbers nor tables of a bias. The order of its steps decides the last digit.
+//! Uses Otmar Ertl's estimator from "New cardinality estimation algorithms for HyperLogLog sketches" (2017),
+//! which needs neither a small-range correction nor bias tables. The order of the floating-point operations
+//! affects the last digit.
 
 use super::{HASH_BITS, REGISTERS, VALUE_MAX};
 
-/// How many registers have each value.
+/// The number of registers with each value.
 pub(super) type Histogram = [u32; VALUE_COUNT];
 pub(super) const VALUE_COUNT: usize = VALUE_MAX as usize + 1;
 
-/// 1 / (2 ln 2): what the constant of the raw estimate tends to with many registers.
+/// 1 / (2 ln 2): the limit of the raw estimator's constant as the number of registers grows.
 const ALPHA: f64 = 0.721_347_520_444_481_7;
 
 const TOO_MANY: u64 = 1 << 63;
 
-/// About how many different elements registers with these values have seen.
+/// Estimates the cardinality from a histogram of register values.
 pub(super) fn estimate(histogram: &Histogram) -> u64 {
     let registers = REGISTERS as f64;
     let share = |count: u32| f64::from(count) / registers;
@@ -25,11 +26,11 @@ pub(super) fn estimate(histogram: &Histogram) -> u64 {
     }
     sum += registers * sigma(share(histogram[0]));
     let estimate = (ALPHA * registers * registers / sum).round();
-    // Registers that no hash could fill make it infinite, which is this in C.
+    // Register values that no hash can produce make the estimate infinite, which C converts to 2^63.
     if estimate < TOO_MANY as f64 { estimate as u64 } else { TOO_MANY }
 }
 
-/// What registers that are still zero add.
+/// Ertl's sigma function: the correction for registers that are still zero. `share` is their fraction.
 fn sigma(mut share: f64) -> f64 {
     if share == 1.0 {
         return f64::INFINITY;
@@ -46,7 +47,8 @@ fn sigma(mut share: f64) -> f64 {
     }
 }
 
-/// What registers add that can't rise any more; `share` is that of the others.
+/// Ertl's tau function: the correction for saturated registers. `share` is the fraction that is not
+/// saturated.
 fn tau(mut share: f64) -> f64 {
     if share == 0.0 || share == 1.0 {
         return 0.0;

@@ -1,8 +1,8 @@
-//! HyperLogLog: about how many different elements there have been, in little room.
+//! HyperLogLog: estimates the number of distinct elements in little memory.
 //!
-//! A HyperLogLog is a string in Redis's layout: `HYLL`, the form (0 dense, 1 sparse), three bytes unused, the number that
-//! was last computed (eight bytes, little endian; the highest bit says that it is out of date), and 16 384 registers. A
-//! register holds the longest run of zeros, plus one, that the hashes of its elements had.
+//! A HyperLogLog is a string in Redis's layout: `HYLL`, the encoding (0 dense, 1 sparse), three unused bytes,
+//! the cached cardinality (eight bytes, little endian; the highest bit marks it as stale), and 16,384
+//! registers. Each register holds the longest run of zeros in its elements' hashes, plus one.
 
 mod dense;
 mod estimate;
@@ -13,11 +13,11 @@ mod sparse;
 pub use self_test::self_test;
 
 const REGISTERS: usize = 1 << INDEX_BITS;
-/// Bits of a hash that choose the register.
+/// Number of hash bits that select the register.
 const INDEX_BITS: usize = 14;
-/// Bits in which the run of zeros is looked for.
+/// Number of hash bits in which the run of zeros is counted.
 const HASH_BITS: usize = 64 - INDEX_BITS;
-/// The highest value a register has room for.
+/// The largest value that a register can hold.
 const VALUE_MAX: u8 = 63;
 
 const SEED: u64 = 0xadc8_3b19;
@@ -25,25 +25,25 @@ const MAGIC: &[u8] = b"HYLL";
 const HEADER_BYTES: usize = 16;
 const FORM_AT: usize = 4;
 const COUNT_AT: usize = 8;
-/// In the last byte of the header.
+/// The flag in the header's last byte that marks the cached cardinality as stale.
 const STALE: u8 = 0x80;
 const DENSE_BYTES: usize = HEADER_BYTES + dense::BYTES;
 
-/// How the registers are kept.
+/// The encoding of the registers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
     Dense = 0,
     Sparse = 1,
 }
 
-/// The registers do not read as what the header says.
+/// The register data is invalid for the encoding in the header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Corrupt;
 
-/// All registers, a byte each.
+/// All registers, unpacked to one byte each.
 pub type Registers = [u8; REGISTERS];
 
-/// The form of a string that is a HyperLogLog; `None` if it is none.
+/// Returns the encoding of a HyperLogLog, or `None` if `bytes` is not one.
 pub fn form(bytes: &[u8]) -> Option<Form> {
     if bytes.len() < HEADER_BYTES || !bytes.starts_with(MAGIC) {
         return None;
@@ -55,7 +55,7 @@ pub fn form(bytes: &[u8]) -> Option<Form> {
     }
 }
 
-/// A HyperLogLog that has seen nothing.
+/// Returns an empty HyperLogLog.
 pub fn empty() -> Vec<u8> {
     let mut bytes = header(Form::Sparse);
     bytes.extend(sparse::zeros());
@@ -69,23 +69,23 @@ fn header(form: Form) -> Vec<u8> {
     bytes
 }
 
-/// The number of elements that the header remembers, unless it is out of date.
+/// Returns the cached cardinality, unless it is stale.
 pub fn remembered_count(bytes: &[u8]) -> Option<u64> {
     let count = bytes[COUNT_AT..HEADER_BYTES].try_into().expect("it has eight bytes");
     (bytes[HEADER_BYTES - 1] & STALE == 0).then(|| u64::from_le_bytes(count))
 }
 
-/// Let the header remember a number of elements.
+/// Caches the cardinality in the header.
 pub fn remember_count(bytes: &mut [u8], count: u64) {
     bytes[COUNT_AT..HEADER_BYTES].copy_from_slice(&count.to_le_bytes());
 }
 
-/// Note that the number in the header is out of date.
+/// Marks the cached cardinality as stale.
 pub fn forget_count(bytes: &mut [u8]) {
     bytes[HEADER_BYTES - 1] |= STALE;
 }
 
-/// About how many different elements a HyperLogLog has seen.
+/// Estimates the cardinality.
 pub fn count(bytes: &[u8]) -> Result<u64, Corrupt> {
     let registers = &bytes[HEADER_BYTES..];
     let histogram = match bytes[FORM_AT] {
@@ -95,21 +95,21 @@ pub fn count(bytes: &[u8]) -> Result<u64, Corrupt> {
     Ok(estimate::estimate(&histogram))
 }
 
-/// The register an element belongs to, and the value it gives it.
+/// Hashes an element into its register index and register value.
 fn register_of(element: &[u8]) -> (usize, u8) {
     let hash = hash::murmur64a(element, SEED);
     let rest = hash >> INDEX_BITS | 1 << HASH_BITS;
     (hash as usize % REGISTERS, rest.trailing_zeros() as u8 + 1)
 }
 
-/// Add an element to a dense HyperLogLog; true if a register has risen.
+/// Adds an element to a dense HyperLogLog. Returns whether a register changed.
 pub fn add_dense(bytes: &mut [u8], element: &[u8]) -> bool {
     let (index, value) = register_of(element);
     dense::raise(&mut bytes[HEADER_BYTES..], index, value)
 }
 
-/// Add an element to a HyperLogLog of any form; true if a register has risen. A sparse one becomes dense when it would
-/// become longer than `sparse_bytes_max`.
+/// Adds an element to a HyperLogLog in either encoding and returns whether a register changed. A sparse one
+/// is converted to dense if it would exceed `sparse_bytes_max`.
 pub fn add(bytes: &mut Vec<u8>, element: &[u8], sparse_bytes_max: usize) -> Result<bool, Corrupt> {
     let (index, value) = register_of(element);
     raise(bytes, index, value, sparse_bytes_max)
@@ -132,20 +132,20 @@ fn raise(bytes: &mut Vec<u8>, index: usize, value: u8, sparse_bytes_max: usize) 
     }
 }
 
-/// The value of each register.
+/// Unpacks all registers.
 pub fn registers(bytes: &[u8]) -> Result<Box<Registers>, Corrupt> {
     let mut union = Union::default();
     union.add(bytes)?;
     Ok(union.registers)
 }
 
-/// The runs of a sparse HyperLogLog as text, also if they do not add up: `z:` and `Z:` for short and long runs of zeros,
-/// `v:value,length` for others.
+/// Formats the runs of a sparse HyperLogLog, even if it is corrupt: `z:` and `Z:` for short and long runs of
+/// zeros, `v:value,length` for other values.
 pub fn runs(bytes: &[u8]) -> String {
     sparse::runs(&bytes[HEADER_BYTES..])
 }
 
-/// Change a HyperLogLog into the dense form.
+/// Converts a HyperLogLog to the dense encoding.
 pub fn make_dense(bytes: &mut Vec<u8>) -> Result<(), Corrupt> {
     if bytes[FORM_AT] == Form::Dense as u8 {
         return Ok(());
@@ -158,10 +158,10 @@ pub fn make_dense(bytes: &mut Vec<u8>) -> Result<(), Corrupt> {
     Ok(())
 }
 
-/// Several HyperLogLogs as one that has seen all their elements.
+/// The union of several HyperLogLogs.
 pub struct Union {
     registers: Box<Registers>,
-    /// Whether one of them is dense.
+    /// True if any of the inputs is dense.
     dense: bool,
 }
 
@@ -172,7 +172,7 @@ impl Default for Union {
 }
 
 impl Union {
-    /// Take in what a HyperLogLog has seen.
+    /// Merges a HyperLogLog into the union.
     pub fn add(&mut self, bytes: &[u8]) -> Result<(), Corrupt> {
         let registers = &bytes[HEADER_BYTES..];
         if bytes[FORM_AT] == Form::Dense as u8 {
@@ -183,7 +183,7 @@ impl Union {
         sparse::merge_into(&mut self.registers, registers)
     }
 
-    /// About how many different elements they have seen.
+    /// Estimates the cardinality of the union.
     pub fn count(&self) -> u64 {
         let mut histogram = [0; estimate::VALUE_COUNT];
         for value in self.registers.iter() {
@@ -192,14 +192,14 @@ impl Union {
         estimate::estimate(&histogram)
     }
 
-    /// Write the union over a HyperLogLog, which is one of those that were added, or empty.
+    /// Writes the union into `bytes`, which must be one of the inputs or an empty HyperLogLog.
     pub fn write_to(&self, bytes: &mut Vec<u8>, sparse_bytes_max: usize) -> Result<(), Corrupt> {
         if self.dense {
             make_dense(bytes)?;
             bytes.truncate(HEADER_BYTES);
             bytes.extend(dense::pack(&self.registers));
         } else {
-            // The bytes of the sparse form depend on the order: this is Redis's.
+            // The sparse bytes depend on the order of updates, so use the same order as Redis.
             for (index, value) in self.registers.iter().enumerate().filter(|(_, value)| **value > 0) {
                 raise(bytes, index, *value, sparse_bytes_max)?;
             }

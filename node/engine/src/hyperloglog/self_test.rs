@@ -1,17 +1,17 @@
-//! A HyperLogLog that counts what is known: for those who doubt their machine or their build.
+//! The PFSELFTEST check: counts a known number of elements to verify the build and the machine.
 
 use super::{Form, Registers, add, count, empty, form, make_dense, registers};
 
 const ELEMENTS: u32 = 100_000;
-/// The standard error of an estimate, as a share of what is counted: 1.04 divided by the root of the number of registers.
+/// The relative standard error of an estimate: 1.04 divided by the square root of the number of registers.
 const STANDARD_ERROR: f64 = 0.008_125;
-/// How many standard errors an estimate may be off; more than this happens once in a hundred million.
+/// The tolerance, in standard errors. A larger deviation occurs by chance about once in 100 million.
 const ERRORS_MAX: f64 = 6.0;
 
-/// Count up to a hundred thousand elements in both forms.
+/// Adds 100,000 elements in both encodings and checks the registers and the estimates.
 ///
 /// # Errors
-/// What is wrong, in words.
+/// Returns a description of the failed check.
 pub fn self_test() -> Result<(), String> {
     let (mut sparse, mut dense) = (empty(), empty());
     make_dense(&mut dense).map_err(|_| "an empty HyperLogLog is corrupt".to_owned())?;

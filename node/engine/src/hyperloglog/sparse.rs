@@ -1,32 +1,33 @@
-//! The sparse form: runs of equal registers.
+//! The sparse encoding: run-length encoded registers.
 //!
-//! `00nnnnnn` is a run of n+1 zeros; `01nnnnnn nnnnnnnn` one of up to 16 384; `1vvvvvnn` n+1 registers of value v+1. The
-//! bytes of values must be Redis's, so runs are split and joined just as there, though shorter forms exist.
+//! `00nnnnnn` is a run of n+1 zeros; `01nnnnnn nnnnnnnn` is a run of up to 16,384 zeros; `1vvvvvnn` is n+1
+//! registers of value v+1. The bytes must match Redis's, so runs are split and merged exactly as in Redis,
+//! even where a shorter encoding exists.
 
 use super::estimate::{Histogram, VALUE_COUNT};
 use super::{Corrupt, REGISTERS, Registers};
 
-/// The highest value that the form has room for.
+/// The largest register value that the sparse encoding can hold.
 pub(super) const VALUE_MAX: u8 = 32;
 
 const ZEROS_MAX: usize = 64;
 const VALUES_MAX: usize = 4;
 
-/// How many runs Redis looks at to join neighbours after a change.
+/// The number of runs that Redis scans to merge adjacent runs after an update.
 const JOINED_RUNS_MAX: usize = 5;
 
-/// A run of registers.
+/// A run of registers with the same value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Run {
-    /// 0 for zeros.
+    /// The value of each register; 0 for a run of zeros.
     value: u8,
     registers: usize,
-    /// Bytes that the run takes.
+    /// The encoded size in bytes.
     bytes: usize,
 }
 
 impl Run {
-    /// The run at the beginning of some bytes, if there is a whole one.
+    /// Decodes the first run in `bytes`. Returns `None` if it is missing or truncated.
     #[inline]
     fn first(bytes: &[u8]) -> Option<Self> {
         let byte = *bytes.first()?;
@@ -46,7 +47,7 @@ impl Run {
     }
 }
 
-/// A few runs as bytes.
+/// A small buffer of encoded runs.
 #[derive(Default)]
 struct Written {
     bytes: [u8; 5],
@@ -59,7 +60,7 @@ impl Written {
         self.len += 1;
     }
 
-    /// Write a run of zeros, or of up to four registers of a value; nothing if it has no registers.
+    /// Appends a run of zeros, or of up to four registers with a nonzero value. An empty run appends nothing.
     fn run(&mut self, value: u8, registers: usize) {
         let Some(length) = registers.checked_sub(1) else { return };
         if value > 0 {
@@ -73,24 +74,24 @@ impl Written {
     }
 }
 
-/// A form with all registers zero.
+/// Returns the sparse encoding of all-zero registers.
 pub(super) fn zeros() -> Vec<u8> {
     let mut written = Written::default();
     written.run(0, REGISTERS);
     written.bytes[..written.len].to_vec()
 }
 
-/// What became of an attempt to set a register.
+/// The result of an attempt to raise a register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Raised {
     Yes,
     No,
-    /// The form has no room, for the value or for the bytes that it would take.
+    /// The value is too large for the sparse encoding, or the result would exceed the size limit.
     NoRoom,
 }
 
-/// Set a register to a value, if that is higher than its own. The form starts at `start` in `bytes`, which are not to
-/// become more than `bytes_max`.
+/// Raises a register to `value` if that is higher than its current value. The sparse data begins at offset
+/// `start` of `bytes`, which must not grow beyond `bytes_max`.
 pub(super) fn raise(
     bytes: &mut Vec<u8>,
     start: usize,
@@ -117,13 +118,13 @@ pub(super) fn raise(
     Ok(Raised::Yes)
 }
 
-/// The run that a register is in.
+/// The run that contains a given register.
 struct Found {
     run: Run,
-    /// Where it is, and where the one before it is, or itself if it is the first.
+    /// The byte offsets of the run and of the previous run. For the first run, both are its own offset.
     at: usize,
     before: usize,
-    /// Its first register.
+    /// Index of the run's first register.
     first: usize,
 }
 
@@ -139,7 +140,7 @@ fn find(bytes: &[u8], start: usize, index: usize) -> Result<Found, Corrupt> {
     }
 }
 
-/// Join neighbours of equal values among the first runs from `at` on.
+/// Merges adjacent runs of equal value among the first few runs from offset `at`.
 fn join(bytes: &mut Vec<u8>, mut at: usize) {
     for _ in 0..JOINED_RUNS_MAX {
         let Some(run) = bytes.get(at..).and_then(Run::first) else { return };
@@ -158,14 +159,14 @@ fn join(bytes: &mut Vec<u8>, mut at: usize) {
     }
 }
 
-/// Count how many registers have each value.
+/// Counts the registers with each value.
 pub(super) fn histogram(bytes: &[u8]) -> Result<Histogram, Corrupt> {
     let mut histogram = [0; VALUE_COUNT];
     each(bytes, |run, _| histogram[usize::from(run.value)] += run.registers as u32)?;
     Ok(histogram)
 }
 
-/// Raise registers to those of a sparse form.
+/// Merges sparse `bytes` into `target`, taking the maximum of each register.
 pub(super) fn merge_into(target: &mut Registers, bytes: &[u8]) -> Result<(), Corrupt> {
     each(bytes, |run, first| {
         if run.value > 0 {
@@ -176,7 +177,7 @@ pub(super) fn merge_into(target: &mut Registers, bytes: &[u8]) -> Result<(), Cor
     })
 }
 
-/// All whole runs as text.
+/// Formats all complete runs as text.
 pub(super) fn runs(mut bytes: &[u8]) -> String {
     let mut words = Vec::new();
     while let Some(run) = Run::first(bytes) {
@@ -190,7 +191,8 @@ pub(super) fn runs(mut bytes: &[u8]) -> String {
     words.join(" ")
 }
 
-/// Call `visit` with each run and its first register, as long as they are within bounds.
+/// Calls `visit` with each run and the index of its first register. Fails if the runs do not cover exactly
+/// `REGISTERS` registers.
 fn each(bytes: &[u8], mut visit: impl FnMut(Run, usize)) -> Result<(), Corrupt> {
     let (mut at, mut first) = (0, 0);
     while at < bytes.len() {

@@ -1,12 +1,12 @@
-//! Whole numbers of any size, with the few operations that reading and printing need.
+//! Arbitrary-precision unsigned integers, with only the operations that parsing and formatting need.
 
 use std::cmp::Ordering;
 
-/// Digits of base 2^32, the least first; the last one is not zero.
+/// Base 2^32 digits, least significant first. The last digit is never zero.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Big(Vec<u32>);
 
-/// The largest power of ten in 32 bits, and its number of zeros.
+/// The largest power of ten that fits in 32 bits, and its exponent.
 const CHUNK: u32 = 1_000_000_000;
 const CHUNK_DIGITS: usize = 9;
 
@@ -17,7 +17,7 @@ impl Big {
         big
     }
 
-    /// The number that decimal digits make.
+    /// Parses decimal digits.
     pub fn from_digits(digits: &[u8]) -> Self {
         let mut big = Self(Vec::new());
         for chunk in digits.chunks(CHUNK_DIGITS) {
@@ -27,7 +27,7 @@ impl Big {
         big
     }
 
-    /// Multiply by ten to a power.
+    /// Multiplies by `10^power`.
     pub fn scale(&mut self, power: u32) {
         for _ in 0..power / CHUNK_DIGITS as u32 {
             self.multiply_add(CHUNK, 0);
@@ -67,7 +67,7 @@ impl Big {
         }
     }
 
-    /// The lowest 128 bits from bit `from` on, and whether a bit below is set.
+    /// Returns the 128 bits starting at bit `from`, and whether any lower bit is set.
     pub fn bits_from(&self, from: u32) -> (u128, bool) {
         let (word, bit) = (from as usize / 32, from % 32);
         let digit = |index: usize| u128::from(self.0.get(index).copied().unwrap_or(0));
@@ -77,7 +77,8 @@ impl Big {
         (low >> bit | high, below || low & ((1 << bit) - 1) != 0)
     }
 
-    /// The quotient, which must have fewer than 128 bits, and whether there is a remainder. `self` is used up.
+    /// Returns the quotient, which must have fewer than 128 bits, and whether there is a remainder. Clobbers
+    /// `self`.
     pub fn divide(&mut self, divisor: &Self) -> (u128, bool) {
         let steps = (self.bit_length() + 1).saturating_sub(divisor.bit_length());
         let mut divisor = divisor.clone();
@@ -89,7 +90,7 @@ impl Big {
                 self.subtract(&divisor);
                 quotient |= 1;
             }
-            // Doubling what is divided is as good as halving the divisor, and loses no bit.
+            // Doubling the dividend is equivalent to halving the divisor, but loses no bits.
             self.shift_left(1);
         }
         (quotient, !self.0.is_empty())
@@ -99,7 +100,7 @@ impl Big {
         self.0.len().cmp(&other.0.len()).then_with(|| self.0.iter().rev().cmp(other.0.iter().rev()))
     }
 
-    /// Subtract a number that is not larger.
+    /// Subtracts `other`, which must not be larger than `self`.
     fn subtract(&mut self, other: &Self) {
         let mut borrow = 0i64;
         for (index, digit) in self.0.iter_mut().enumerate() {
@@ -116,7 +117,7 @@ impl Big {
         }
     }
 
-    /// Append the decimal digits.
+    /// Appends the decimal representation to `out`.
     pub fn push_to(mut self, out: &mut Vec<u8>) {
         let mut chunks = Vec::new();
         while !self.0.is_empty() {

@@ -1,14 +1,14 @@
-//! Printing numbers for people, as Redis does: never with an exponent, with up to seventeen decimals.
+//! Redis's human-readable number format: no exponent and up to 17 decimal places.
 
 use super::big::Big;
 use super::{LongDouble, Magnitude};
 
-/// Decimals printed at most.
+/// Maximum number of decimal places.
 const DECIMALS: usize = 17;
 const DECIMALS_SCALE: u128 = 10u128.pow(DECIMALS as u32);
 
 impl LongDouble {
-    /// Append the number, rounded to seventeen decimals, without zeros at their end.
+    /// Appends the number, rounded to 17 decimal places and without trailing zeros.
     pub fn push_to(self, out: &mut Vec<u8>) {
         let (significand, exponent) = match self.magnitude {
             Magnitude::Finite { significand, exponent } => (significand, exponent),
@@ -38,9 +38,9 @@ impl LongDouble {
     }
 }
 
-/// `significand / 2^bits` as a whole number and its decimals, rounded to the even one of two that are as near.
+/// Splits `significand / 2^bits` into its integer part and 17 decimal places, rounding half to even.
 fn split(significand: u64, bits: u32) -> (u128, u128) {
-    // A significand times 10^17 has at most 121 bits: divided by 2^127 it is nothing.
+    // A significand times 10^17 has at most 121 bits, so dividing it by 2^127 rounds to zero.
     if bits >= 127 {
         return (0, 0);
     }

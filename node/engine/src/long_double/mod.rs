@@ -1,6 +1,7 @@
-//! Numbers with 64 significant bits, as x87 processors calculate: what INCRBYFLOAT's results depend on.
+//! Software emulation of the x87 `long double`, with its 64-bit significand. INCRBYFLOAT's results depend on
+//! this precision.
 //!
-//! They are calculated in integers, so that every platform gives the results that Redis gives on x86-64.
+//! It uses only integer arithmetic, so that every platform produces the same results as Redis on x86-64.
 
 mod big;
 mod format;
@@ -9,12 +10,12 @@ mod parse;
 use std::cmp::Ordering;
 
 const SIGNIFICAND_BITS: i32 = 64;
-/// Powers of two: every number is below the first, and positive ones are above the second, half the smallest that x87
-/// can hold.
+/// Binary exponent limits. Every finite magnitude is below 2^`EXPONENT_OVERFLOW`. Every nonzero magnitude is
+/// above 2^`EXPONENT_UNDERFLOW`, which is half the smallest x87 value.
 const EXPONENT_OVERFLOW: i32 = 16_384;
 const EXPONENT_UNDERFLOW: i32 = -16_446;
 
-/// A number, finite or infinite; never "not a number".
+/// A finite or infinite number; never NaN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LongDouble {
     negative: bool,
@@ -34,9 +35,9 @@ enum Magnitude {
 
 impl LongDouble {
     const ZERO: Self = Self { negative: false, magnitude: Magnitude::Zero };
-    /// The lowest number that is not infinite.
+    /// The lowest finite number.
     pub const MIN: Self = Self { negative: true, ..Self::MAX };
-    /// The highest number that is not infinite.
+    /// The highest finite number.
     pub const MAX: Self = Self {
         negative: false,
         magnitude: Magnitude::Finite {
@@ -45,7 +46,7 @@ impl LongDouble {
         },
     };
 
-    /// The sum, rounded to 64 bits; `None` if it is infinite or undefined.
+    /// Returns the sum rounded to 64 bits, or `None` if it is infinite or undefined.
     pub fn checked_add(self, other: Self) -> Option<Self> {
         let (large, small) = match (self.magnitude, other.magnitude) {
             (Magnitude::Infinite, _) | (_, Magnitude::Infinite) => return None,
@@ -59,7 +60,8 @@ impl LongDouble {
             (Magnitude::Finite { .. }, Magnitude::Finite { .. }) => (self, other),
         };
         let ((a, exponent), (b, b_exponent)) = (large.parts()?, small.parts()?);
-        // Below the significands there is room for 63 more bits; `lost` tells of those beyond.
+        // Use 63 guard bits below the significands. `lost` is the sticky bit for anything shifted out beyond
+        // them.
         let shift = exponent.abs_diff(b_exponent);
         let a = u128::from(a) << 63;
         let b_whole = u128::from(b) << 63;
@@ -73,13 +75,12 @@ impl LongDouble {
         (sum.magnitude != Magnitude::Infinite).then_some(sum)
     }
 
-    /// Whether the number is not infinite.
     pub fn is_finite(self) -> bool {
         self.magnitude != Magnitude::Infinite
     }
 
-    /// The product with a whole number, rounded up to a whole number; `None` if that is `i64::MAX` or more. What is
-    /// below `i64::MIN` counts as that.
+    /// Returns `ceil(self * factor)`, or `None` if that is at least `i64::MAX`. Results below `i64::MIN`
+    /// saturate.
     pub fn ceil_product(self, factor: u32) -> Option<i64> {
         let Some((significand, exponent)) = self.parts() else {
             return match self.magnitude {
@@ -91,7 +92,7 @@ impl LongDouble {
         let product = u128::from(significand) * u128::from(factor);
         let product = Self::rounded(self.negative, product, exponent, false);
         let Some((significand, exponent)) = product.parts() else { return Some(0) };
-        // The top bit is set: anything but a fraction of it would not fit.
+        // The significand's top bit is set, so the value fits in an `i64` only if the exponent is negative.
         let Some(shift) = exponent.checked_neg().filter(|shift| *shift > 0) else {
             return self.negative.then_some(i64::MIN);
         };
@@ -105,8 +106,8 @@ impl LongDouble {
         }
     }
 
-    /// `bits * 2^exponent`, rounded to 64 bits, to the even one of two that are as near. `more` says that the number
-    /// is a little larger than that; there must be 66 bits then.
+    /// Rounds `bits * 2^exponent` to 64 bits, half to even. `more` is the sticky bit: if it is set, the exact
+    /// value is slightly larger, and `bits` must have at least 66 bits.
     fn rounded(negative: bool, bits: u128, exponent: i32, more: bool) -> Self {
         let length = 128 - bits.leading_zeros() as i32;
         if length == 0 {
@@ -123,7 +124,7 @@ impl LongDouble {
             kept.wrapping_add(u64::from(up))
         };
         if significand == 0 {
-            // All bits were ones and carried over.
+            // Rounding up carried out of an all-ones significand.
             significand = 1 << 63;
             exponent += 1;
         }
@@ -138,8 +139,8 @@ impl LongDouble {
         Self { negative, magnitude }
     }
 
-    /// A number that is neither zero nor infinite, as `significand * 2^exponent` without its sign; the significand's top
-    /// bit is set.
+    /// Returns the magnitude as `(significand, exponent)`, meaning `significand * 2^exponent`, with the
+    /// significand's top bit set. Returns `None` for zero and infinity.
     pub fn parts(self) -> Option<(u64, i32)> {
         match self.magnitude {
             Magnitude::Finite { significand, exponent } => Some((significand, exponent)),

@@ -1,21 +1,23 @@
-//! Reading numbers as C's `strtold` does.
+//! Number parsing compatible with C's `strtold`.
 
 use super::big::Big;
 use super::{LongDouble, Magnitude};
 
-/// Longer texts are no numbers, in Redis's opinion.
+/// Redis rejects longer strings as numbers.
 const TEXT_BYTES_MAX: usize = 5 * 1024 - 1;
-/// Bits that a quotient needs so that it can be rounded to 64.
+/// Number of bits that a quotient needs in order to be rounded correctly to 64 bits.
 const QUOTIENT_BITS: u32 = 66;
-/// Exponents beyond are written as this one: numbers of that size are infinite or zero whatever their digits.
+/// Larger exponents are clamped to this value. At that size, a number overflows or underflows regardless of
+/// its digits.
 const EXPONENT_MAX: i64 = 1_000_000;
-/// Decimal magnitudes between which numbers are neither infinite nor zero, with room to spare.
+/// A conservative range of decimal magnitudes. Any number outside it overflows or underflows.
 const DECIMAL_MAGNITUDES: std::ops::RangeInclusive<i64> = -4_970..=4_940;
 
 impl LongDouble {
-    /// Read a whole text: decimal or hexadecimal, with or without exponent, or `inf`; no white space around it.
+    /// Parses all of `text` as a decimal or hexadecimal number with an optional exponent, or as `inf`.
+    /// Surrounding whitespace is not allowed.
     ///
-    /// `None` for anything else, and for numbers whose magnitude can't be represented.
+    /// Returns `None` for any other input, and for numbers that overflow or underflow.
     pub fn parse(text: &[u8]) -> Option<Self> {
         if text.len() > TEXT_BYTES_MAX {
             return None;
@@ -40,13 +42,14 @@ impl LongDouble {
     }
 }
 
-/// Digits without their point, and an exponent that accounts for it.
+/// A number's digits without the radix point, and an exponent adjusted to match.
 struct Digits {
     digits: Vec<u8>,
     exponent: i64,
 }
 
-/// Split `12.5e3` into digits and exponent; `marker` begins the exponent. The digits lose their leading zeros.
+/// Splits a number such as `12.5e3` into digits and exponent, stripping leading zeros. `marker` is the letter
+/// that starts the exponent.
 fn split(text: &[u8], is_digit: fn(&u8) -> bool, marker: u8, bits_per_digit: i64) -> Option<Digits> {
     let end = text.iter().position(|byte| byte.to_ascii_lowercase() == marker).unwrap_or(text.len());
     let (mantissa, exponent) = text.split_at(end);
@@ -78,7 +81,7 @@ fn parse_exponent(text: &[u8]) -> Option<i64> {
     Some(if negative { -value } else { value })
 }
 
-/// The number, and whether its digits are all zeros.
+/// Parses a decimal number. Also returns whether all of its digits are zero.
 fn parse_decimal(negative: bool, text: &[u8]) -> Option<(LongDouble, bool)> {
     let Digits { mut digits, mut exponent } = split(text, u8::is_ascii_digit, b'e', 1)?;
     let zeros = digits.iter().rev().take_while(|digit| **digit == b'0').count();
@@ -95,9 +98,10 @@ fn parse_decimal(negative: bool, text: &[u8]) -> Option<(LongDouble, bool)> {
     Some((from_decimal(negative, &digits, exponent as i32), false))
 }
 
-/// `digits * 10^exponent`, rounded.
+/// Returns `digits * 10^exponent`, rounded.
 fn from_decimal(negative: bool, digits: &[u8], exponent: i32) -> LongDouble {
-    // Nearly all numbers: up to 19 digits with up to 18 of them behind the point divide in 128 bits.
+    // Fast path for nearly all numbers: up to 19 digits, at most 18 of them after the point, can be divided
+    // in 128 bits.
     if digits.len() <= 19 && (-18..=0).contains(&exponent) {
         let value = digits.iter().fold(0, |value, digit| value * 10 + u64::from(digit - b'0'));
         let shift = 64 + value.leading_zeros();
@@ -115,7 +119,7 @@ fn from_decimal(negative: bool, digits: &[u8], exponent: i32) -> LongDouble {
     }
     let mut divisor = Big::from_u64(1);
     divisor.scale(exponent.unsigned_abs());
-    // The quotient gets as many bits as rounding needs, or one more.
+    // Shift so that the quotient has as many bits as rounding needs, or one more.
     let shift = (QUOTIENT_BITS + divisor.bit_length()) as i32 - numerator.bit_length() as i32;
     if shift >= 0 {
         numerator.shift_left(shift.unsigned_abs());
@@ -126,11 +130,11 @@ fn from_decimal(negative: bool, digits: &[u8], exponent: i32) -> LongDouble {
     LongDouble::rounded(negative, quotient, -shift, more)
 }
 
-/// The number, and whether its digits are all zeros.
+/// Parses a hexadecimal number. Also returns whether all of its digits are zero.
 fn parse_hexadecimal(negative: bool, text: &[u8]) -> Option<(LongDouble, bool)> {
     let Digits { digits, exponent } = split(text, u8::is_ascii_hexdigit, b'p', 4)?;
     let value = |digit: &u8| u128::from(char::from(*digit).to_digit(16).unwrap_or(0));
-    // Of the digits, 31 are more than enough to round to 64 bits; the others only matter if one is not zero.
+    // 31 digits are more than enough to round to 64 bits. The remaining digits only affect the sticky bit.
     let (kept, rest) = digits.split_at(digits.len().min(31));
     let bits = kept.iter().fold(0, |bits, digit| bits << 4 | value(digit));
     let more = rest.iter().any(|digit| *digit != b'0');

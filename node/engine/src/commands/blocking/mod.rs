@@ -1,4 +1,4 @@
-//! What the commands that wait for keys have in common.
+//! Shared support for commands that block on keys.
 
 #[cfg(test)]
 pub(super) mod tests;
@@ -11,16 +11,16 @@ use crate::changes::Wait;
 use crate::clients::{SessionFlags, WaitedFor, Waiting};
 
 impl Call<'_> {
-    /// Whether the client may wait: in a transaction it may not.
+    /// Returns whether the client may block. Commands inside a transaction never block.
     pub fn may_wait(&self) -> bool {
         !self.session.flags.contains(SessionFlags::IN_EXEC)
     }
 
-    /// End a command that has found nothing under the keys in these arguments: it is run again when one of them is
-    /// in the state that is waited for.
+    /// Blocks the client on the keys in the argument range `keys`. The command runs again when one of them
+    /// reaches the `waited_for` state.
     ///
-    /// When the timeout is over before, or the client may not wait, the answer is a null array. `memo` is kept for
-    /// when the command runs again, see [`Call::memo`].
+    /// Replies with a null array if the timeout has elapsed or the client may not block. `memo` is saved for
+    /// the next attempt; see [`Call::memo`].
     pub fn wait_for_keys(
         &mut self,
         keys: Range<usize>,
@@ -51,7 +51,8 @@ impl Call<'_> {
         Ok(())
     }
 
-    /// What the command gave [`Call::wait_for_keys`] when it ran first; `None` when it runs first.
+    /// Returns the state that the command passed to [`Call::wait_for_keys`] on its first attempt, or `None`
+    /// during the first attempt.
     pub fn memo(&self) -> Option<&[u64]> {
         Some(&self.session.blocked.as_ref()?.memo)
     }

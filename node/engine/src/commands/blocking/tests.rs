@@ -6,7 +6,7 @@ use crate::config::EventClass;
 use crate::keyspace::{Value, ValueType};
 use crate::testing::{Host, Node, Wire};
 
-/// WAITGETDEL key [key ...] timeout: GETDEL of the first key there is, or of the first that comes.
+/// WAITGETDEL key [key ...] timeout: GETDEL on the first existing key. Blocks until one of the keys exists.
 fn wait_getdel(call: &mut Call<'_>) -> CommandResult {
     let last = call.args.len() - 1;
     let timeout = Timeout::from_seconds(call.args.get(last), call.now)?;
@@ -23,7 +23,7 @@ fn wait_getdel(call: &mut Call<'_>) -> CommandResult {
     call.wait_for_keys(1..last, waited_for, timeout, [])
 }
 
-/// WAITGONE key timeout: waits until there is no such key.
+/// WAITGONE key timeout: blocks until the key no longer exists.
 fn wait_gone(call: &mut Call<'_>) -> CommandResult {
     let timeout = Timeout::from_seconds(call.args.get(2), call.now)?;
     let key = call.key(1);
@@ -36,7 +36,7 @@ fn wait_gone(call: &mut Call<'_>) -> CommandResult {
     call.wait_for_keys(1..2, waited_for, timeout, [7])
 }
 
-/// Commands that only tests have.
+/// Test-only blocking commands.
 pub const TABLE: &[Command] = &[
     Command::new("waitgetdel", -3, Group::String, wait_getdel)
         .flags(Flags::WRITE.union(Flags::BLOCKING))
@@ -96,11 +96,11 @@ fn a_transaction_is_over_before_anybody_is_served() {
     host.run(&mut waiting, "WAITGETDEL a b 0");
     host.run(&mut writer, "MULTI\nSET a 1x\nDEL a\nEXEC");
     assert_eq!(waiting.received(), "");
-    // Its own command decides which of two keys it takes.
+    // The blocked command's argument order, not the write order, decides which key it takes.
     host.run(&mut writer, "MULTI\nSET b bb\nSET a aa\nEXEC");
     assert_eq!(waiting.received(), "$2\r\naa\r\n");
     assert_eq!(host.run(&mut writer, "GET b"), "$2\r\nbb\r\n");
-    // And in a transaction no command waits.
+    // Commands inside a transaction never block.
     assert_eq!(
         host.run(&mut waiting, "MULTI\nWAITGETDEL k 0\nPING\nEXEC"),
         "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n*-1\r\n+PONG\r\n"
@@ -150,7 +150,7 @@ fn clients_that_want_to_know_hear_when_a_key_is_gone() {
         host.run(&mut gone, "WAITGONE k 0");
         host.run(&mut filled, "WAITGETDEL other 0");
         host.run(&mut writer, end);
-        // The clock finds a key that has expired, at its next tick.
+        // Active expiry finds the expired key on the next tick.
         let answer = gone.received();
         let answer = if answer.is_empty() { host.wait_for(&mut gone) } else { answer };
         assert_eq!((answer.as_str(), filled.received().as_str()), (":1\r\n", ""), "{end}");
@@ -165,7 +165,7 @@ fn a_key_whose_time_is_over_serves_nobody_and_is_left_to_who_looks_it_up() {
     let [mut waiting, mut writer] = connect(&mut host);
     host.run(&mut waiting, "WAITGETDEL k 0");
     let said = host.run(&mut writer, "MULTI\nSET k v PX 1\nDEBUG SLEEP 0.003\nGET k\nEXEC");
-    // Within the transaction no time has passed.
+    // The clock is frozen during the transaction.
     assert!(said.ends_with("+OK\r\n$1\r\nv\r\n"), "{said}");
     assert_eq!((waiting.received(), host.core.keyspace.total_len()), (String::new(), 1));
     assert_eq!(host.run(&mut writer, "EXISTS k\nSET k new"), ":0\r\n+OK\r\n");
@@ -203,7 +203,7 @@ fn ten_thousand_waiters_on_a_key_leave_without_a_trace() {
     let blocking = &node.core.server.blocking;
     assert_eq!((blocking.clients_len(), blocking.keys_len(), blocking.or_gone_keys_len()), (10_000, 1, 1));
     assert_eq!(blocking.next_deadline_us(), Some(0));
-    // In any order, each of them at once.
+    // Unblock the clients one by one, in random order.
     let mut rng = Rng::from_seed(1);
     while !sessions.is_empty() {
         let mut session = sessions.swap_remove(rng.below(sessions.len() as u64) as usize);
@@ -247,7 +247,7 @@ fn many_that_are_killed_together_are_closed_some_at_a_time() {
     while host.core.server.blocking.clients_len() < WAITING {
         host.turn();
     }
-    // Each in a portion of its own.
+    // Run each command in a separate event-loop step.
     let mut run = |host: &mut Host, line: &str| {
         killer.send(line);
         host.step();
@@ -256,7 +256,7 @@ fn many_that_are_killed_together_are_closed_some_at_a_time() {
     let killed = run(&mut host, "CLIENT KILL TYPE normal SKIPME yes");
     assert_eq!(killed, format!(":{WAITING}\r\n"));
     assert_eq!(run(&mut host, "SET k v"), "+OK\r\n");
-    // None of them takes anything, none is served, and none is in another's way.
+    // Killed clients consume no keys, have no further commands executed and do not delay other clients.
     let mut left = host.core.server.clients.len();
     assert!(left > WAITING / 2, "{left} left");
     assert_eq!(host.core.server.blocking.clients_len(), 0);
@@ -277,7 +277,7 @@ fn many_that_are_killed_together_are_closed_some_at_a_time() {
 fn who_waits_for_a_key_that_has_moved_is_sent_after_it() {
     let mut host = Host::member(16_384);
     let [mut moved, mut stays] = connect(&mut host);
-    // Slots 7365 and 3300.
+    // Key `c` is in slot 7365 and key `b` is in slot 3300.
     host.run(&mut moved, "WAITGETDEL c 0\nPING");
     host.run(&mut stays, "WAITGETDEL b 0");
     host.serve_slots_below(5_000);

@@ -1,4 +1,4 @@
-//! COPY and MOVE, which also reach other databases.
+//! COPY and MOVE, which can write to another database.
 
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
@@ -53,7 +53,6 @@ fn move_key(call: &mut Call<'_>) -> CommandResult {
 
 const READ: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("copy", -3, Group::Generic, copy)
         .flags(Flags::WRITE.union(Flags::DENYOOM))

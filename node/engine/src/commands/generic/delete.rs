@@ -6,7 +6,7 @@ use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::config::EventClass;
 
-/// DEL key [key ...]; UNLINK is the same here, as freeing a value is never long work.
+/// DEL key [key ...]. UNLINK shares this handler, because freeing a value never blocks for long.
 fn del(call: &mut Call<'_>) -> CommandResult {
     let mut removed = 0;
     for index in 1..call.args.len() {
@@ -22,7 +22,6 @@ fn del(call: &mut Call<'_>) -> CommandResult {
 
 const REMOVED: &[KeySpec] = &[KeySpec::range(1, -1, 1, KeyFlags::RM.union(KeyFlags::DELETE))];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("del", -2, Group::Generic, del)
         .flags(Flags::WRITE)

@@ -1,4 +1,4 @@
-//! DUMP: a value as bytes that RESTORE takes, here and in Redis.
+//! DUMP: serializes a value into a payload that RESTORE accepts, both here and in Redis.
 
 use crate::command_table::{Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
@@ -16,7 +16,6 @@ fn dump(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("dump", 2, Group::Generic, dump)
     .flags(Flags::READONLY)
     .keys(&[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))])
@@ -32,7 +31,7 @@ mod tests {
         node.run_words(&[b"DUMP", key.as_bytes()])
     }
 
-    /// The two bytes in front of the checksum.
+    /// Returns the RDB version of the payload: the two bytes before the checksum.
     fn version(node: &mut Node, key: &str) -> Vec<u8> {
         let reply = dump(node, key);
         reply[reply.len() - 12..reply.len() - 10].to_vec()

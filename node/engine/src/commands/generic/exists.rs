@@ -7,7 +7,7 @@ use crate::commands::call::{Call, CommandResult};
 
 /// EXISTS key [key ...]
 fn exists(call: &mut Call<'_>) -> CommandResult {
-    // Counts as hit or miss, but not as a use of the key.
+    // Count a keyspace hit or miss, but do not update the key's LRU/LFU data.
     call.keys.touch = false;
     let mut found = 0;
     for index in 1..call.args.len() {
@@ -20,7 +20,7 @@ fn exists(call: &mut Call<'_>) -> CommandResult {
 
 /// TOUCH key [key ...]
 fn touch(call: &mut Call<'_>) -> CommandResult {
-    // A client that said NO-TOUCH means its other commands.
+    // TOUCH updates the LRU/LFU data even under CLIENT NO-TOUCH.
     call.keys.touch = true;
     let mut found = 0;
     for index in 1..call.args.len() {
@@ -40,7 +40,6 @@ fn type_of(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("exists", -2, Group::Generic, exists)
         .flags(Flags::READONLY.union(Flags::FAST))

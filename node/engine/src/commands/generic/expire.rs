@@ -1,4 +1,4 @@
-//! When keys expire: setting it, asking for it.
+//! Commands that set, remove and query key expiry.
 
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
@@ -7,24 +7,24 @@ use crate::commands::expiry::{TimeForm, any_deadline, remove_as_expired};
 use crate::config::EventClass;
 use crate::resp::until_nul;
 
-/// What is demanded of the current expiry.
+/// The NX, XX, GT and LT conditions on the current expiry.
 #[derive(Clone, Copy, Default)]
 pub(in crate::commands) struct Demands {
-    /// NX
+    /// NX: only if there is no expiry.
     none: bool,
-    /// XX
+    /// XX: only if there is an expiry.
     some: bool,
-    /// GT
+    /// GT: only if the new expiry is later.
     greater: bool,
-    /// LT
+    /// LT: only if the new expiry is earlier.
     less: bool,
 }
 
 impl Demands {
-    /// Read the demands in arguments 3 to `end`, `end` excluded.
+    /// Parses the conditions in arguments `3..end`.
     ///
     /// # Errors
-    /// An unknown option, and one that contradicts another.
+    /// Fails if an option is unknown or conflicts with another.
     pub fn parse(call: &Call<'_>, end: usize) -> Result<Self, CommandError> {
         let mut demands = Self::default();
         for index in 3..end {
@@ -51,7 +51,8 @@ impl Demands {
         Ok(demands)
     }
 
-    /// Whether a key, or a field, with this expiry may be given that one. No expiry is later than any.
+    /// Returns whether a key or field with expiry `present_ms` may get expiry `new_ms`. A missing expiry
+    /// counts as infinitely late.
     pub fn are_met(self, present_ms: Option<i64>, new_ms: i64) -> bool {
         !(self.none && present_ms.is_some()
             || self.some && present_ms.is_none()
@@ -131,9 +132,9 @@ fn pexpiretime(call: &mut Call<'_>) -> CommandResult {
     reply_deadline(call, TimeForm::UNIX_MILLISECONDS)
 }
 
-/// Answer with a key's deadline; -1 if it has none, -2 if there is no such key.
+/// Replies with the key's expiry in the given `form`: -1 if it has no expiry, -2 if the key does not exist.
 fn reply_deadline(call: &mut Call<'_>, form: TimeForm) -> CommandResult {
-    // Counts as hit or miss, but not as a use of the key.
+    // Count a keyspace hit or miss, but do not update the key's LRU/LFU data.
     call.keys.touch = false;
     let key = call.key(1);
     let answer = match call.keys.read(&key).map(|entry| entry.expiry_ms()) {
@@ -151,7 +152,6 @@ const CHANGED: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDAT
 const ASKED: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 const CHANGING: &[&str] = &["nondeterministic_output"];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("expire", -3, Group::Generic, expire)
         .flags(WRITE)

@@ -1,4 +1,4 @@
-//! MIGRATE: keys that move to another server, see [`crate::migration`].
+//! MIGRATE: transfers keys to another server. See [`crate::migration`].
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::migration::{Outcome, Transfer};
 use crate::rdb::payload;
 use crate::resp::Args;
 
-/// The first argument behind the timeout.
+/// Index of the first argument after the timeout.
 const OPTIONS: usize = 6;
 const PATIENCE_DEFAULT_MS: u64 = 1_000;
 
@@ -32,14 +32,14 @@ const CHANGED: CommandError = CommandError::text(
     "ERR a key was changed while it was sent to the target instance; it stays here, and the target has an older value",
 );
 
-/// What the options say.
+/// The parsed MIGRATE options.
 #[derive(Default)]
 struct Options<'a> {
     copy: bool,
     replace: bool,
-    /// AUTH's arguments.
+    /// The arguments of AUTH or AUTH2.
     credentials: Vec<&'a [u8]>,
-    /// The first argument behind KEYS.
+    /// Index of the first argument after KEYS.
     keys: Option<usize>,
 }
 
@@ -72,7 +72,7 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// Which arguments are keys.
+    /// Returns the indices of the key arguments.
     fn key_indices(&self, args: Args<'_>) -> std::ops::Range<usize> {
         self.keys.map_or(3..4, |first| first..args.len())
     }
@@ -110,7 +110,7 @@ fn migrate(call: &mut Call<'_>) -> CommandResult {
     let patience_ms = u64::try_from(patience_ms).ok().filter(|patience_ms| *patience_ms > 0);
     let transfer = Transfer {
         host: String::from_utf8_lossy(call.args.get(1)).into_owned(),
-        // What is no port is one that nobody listens on.
+        // An invalid port becomes port 0, so the connection attempt fails.
         port: std::str::from_utf8(call.args.get(2)).ok().and_then(|port| port.parse().ok()).unwrap_or(0),
         patience: Duration::from_millis(patience_ms.unwrap_or(PATIENCE_DEFAULT_MS)),
         request,
@@ -136,7 +136,7 @@ fn migrate(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Add the command that stores a key at the target.
+/// Appends the RESTORE command for `key` to `request`.
 fn push_restore(call: &mut Call<'_>, request: &mut Vec<u8>, key: &HashedKey<'_>, replace: bool) {
     let (compress, now_ms) = (call.server.config.rdb_compression, call.now.unix_ms());
     let Some(entry) = call.keys.read(key) else { return };
@@ -157,7 +157,8 @@ fn push_command(request: &mut Vec<u8>, words: &[&[u8]]) {
     }
 }
 
-/// Remove what has arrived, and answer; or go on waiting.
+/// Deletes the keys that the target has stored, then replies. If the transfer is still running, keeps the
+/// client blocked.
 fn finish(call: &mut Call<'_>, id: u64) -> CommandResult {
     let Some((keys, Outcome { stored, error })) = call.server.migrations.take_done(id) else {
         call.session.waiting = Waiting::Keys;
@@ -193,7 +194,8 @@ fn finish(call: &mut Call<'_>, id: u64) -> CommandResult {
     }
 }
 
-/// The keys: one, or those behind KEYS. Where an option is wrong, it is the one, which the command will not touch.
+/// Returns the key arguments: either the single key or the keys after KEYS. If an option is invalid, returns
+/// the single key, which the command will not touch.
 fn migrated_keys(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
     let indices = match Options::parse(args) {
         Ok(options) => options.key_indices(args),
@@ -214,7 +216,6 @@ const KEYS: &[KeySpec] = &[
     },
 ];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("migrate", -6, Group::Generic, migrate)
     .flags(Flags::WRITE)
     .with_categories(Category::KEYSPACE.union(Category::DANGEROUS))

@@ -1,4 +1,4 @@
-//! Keys of any type.
+//! Generic commands, which work on keys of any type.
 
 mod copy;
 mod delete;
@@ -21,7 +21,7 @@ use crate::commands::Command;
 const TAKE: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE);
 const SUMMED: &[&str] = &["request_policy:multi_shard", "response_policy:agg_sum"];
 
-/// The tables of this folder.
+/// The command tables of all submodules.
 pub(super) const TABLES: &[&[Command]] = &[
     copy::TABLE,
     delete::TABLE,

@@ -1,4 +1,4 @@
-//! OBJECT: how a value is kept and used.
+//! OBJECT: reports a value's encoding and access statistics.
 
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
@@ -7,7 +7,8 @@ use crate::commands::help;
 use crate::evict::Tracked;
 use crate::keyspace::{EntryRef, Keyspace};
 
-/// Answer with what `show` makes of a key's entry, or null; leaves no trace on the key.
+/// Replies with the property that `show` extracts from the key's entry, or with null if the key is missing.
+/// Does not count as an access.
 fn with_entry(call: &mut Call<'_>, show: impl FnOnce(EntryRef<'_>) -> Shown) -> CommandResult {
     let key = call.key(2);
     match call.keys.peek(&key).map(show) {
@@ -19,11 +20,11 @@ fn with_entry(call: &mut Call<'_>, show: impl FnOnce(EntryRef<'_>) -> Shown) -> 
     Ok(())
 }
 
-/// What an entry says of itself.
+/// A property of an entry, to be sent as the reply.
 enum Shown {
     Number(i64),
     Name(&'static str),
-    /// Access bits, and who knows what they mean.
+    /// The entry's access bits and the function that decodes them.
     Access(u32, fn(&Keyspace, u32) -> i64),
 }
 
@@ -70,7 +71,8 @@ fn freq(call: &mut Call<'_>) -> CommandResult {
     })
 }
 
-/// Refuse to answer what is not tracked; a key that does not exist is null all the same.
+/// Fails with `reason` if the eviction policy does not track the statistic. A missing key is not an error:
+/// its reply is still null.
 fn refuse(call: &mut Call<'_>, untracked: bool, reason: &'static str) -> CommandResult {
     let key = call.key(2);
     if untracked && call.keys.exists(&key) { Err(CommandError::text(reason)) } else { Ok(()) }
@@ -86,7 +88,6 @@ const fn row(name: &'static str, handler: crate::commands::Handler) -> Command {
         .usage("key")
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::container(
     "object",
     Group::Generic,

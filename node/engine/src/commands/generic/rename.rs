@@ -40,7 +40,6 @@ fn rename_now(call: &mut Call<'_>, from: &HashedKey<'_>, to: &HashedKey<'_>) {
     call.noted(EventClass::GENERIC, "rename_to", to);
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("rename", 3, Group::Generic, rename)
         .flags(Flags::WRITE)

@@ -1,4 +1,4 @@
-//! RESTORE: keys from the payloads that DUMP makes.
+//! RESTORE: creates a key from a DUMP payload.
 
 use crate::command_table::{Category, CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
@@ -12,7 +12,7 @@ const BUSY_KEY: CommandError = CommandError::text("BUSYKEY Target key name alrea
 const WRONG_FOOTER: CommandError = CommandError::text("ERR DUMP payload version or checksum are wrong");
 const BAD_FORMAT: CommandError = CommandError::text("ERR Bad data format");
 
-/// The options behind the payload.
+/// The options that follow the payload.
 #[derive(Default)]
 struct Options {
     replace: bool,
@@ -63,16 +63,17 @@ fn restore(call: &mut Call<'_>) -> CommandResult {
         return Err(CommandError::text("ERR Invalid TTL value, must be >= 0"));
     }
     let now_ms = call.now.unix_ms();
-    // As in Valkey, a time beyond the end of all times has been over for long.
+    // As in Valkey, a deadline that overflows wraps around to the distant past.
     let deadline_ms = if options.absolute { ttl_ms } else { ttl_ms.wrapping_add(now_ms) };
     let expiry = if ttl_ms == 0 { NewExpiry::None } else { NewExpiry::At(deadline_ms) };
-    // What the primary or the append-only file sends is stored as it is.
+    // A key from the primary or the AOF is stored even if it has already expired.
     let is_over = ttl_ms != 0 && deadline_ms < now_ms && call.keys.go_by_clock();
-    // And expired fields are removed later, one by one, where their removal has to be replicated.
+    // If the command is replicated, keep expired hash fields. They are removed later, one by one, so that
+    // each removal is replicated.
     let field_now_ms = if call.is_replicated { i64::MIN } else { call.keys.field_now_ms() };
     let load = LoadOptions::of(&call.server.config, field_now_ms);
     let db = call.keys.db;
-    // A payload may be much shorter than its value.
+    // The decoded value can be much larger than the payload, so limit its size.
     let bytes_max = if call.keys.are_done_again() {
         u64::MAX
     } else {
@@ -81,7 +82,7 @@ fn restore(call: &mut Call<'_>) -> CommandResult {
     let stored = read_payload(call.args.get(3), &load, call.keys.keyspace, |keyspace, built, item| {
         let value = match built {
             Built::Value(value) => value,
-            // As in Valkey, a collection without members is none.
+            // As in Valkey, an empty collection is invalid.
             Built::Empty => return Err(BAD_FORMAT),
             Built::Expired => return Ok(false),
         };
@@ -90,9 +91,9 @@ fn restore(call: &mut Call<'_>) -> CommandResult {
             return if is_over { Ok(false) } else { Err(CommandError::OUT_OF_MEMORY) };
         }
         let mut database = keyspace.database_mut(db);
-        // Not only the value is replaced, but also how the key was used.
+        // Remove the old entry first, so that its access statistics are replaced too.
         database.remove(&key);
-        // Nobody knows the value by its number.
+        // Drop the CAS token: no client holds a token for the restored value.
         database.set_with_item(&key, value, expiry, item.unnumbered());
         Ok(true)
     });
@@ -102,7 +103,7 @@ fn restore(call: &mut Call<'_>) -> CommandResult {
     })??;
     if stored {
         call.changed(EventClass::GENERIC, "restore", &key);
-        // By some policies, that was a change like any other.
+        // Set the access data last: some eviction policies count the change above as an access.
         call.keys.database_mut().set_access(&key, options.idle_s, options.frequency);
         if ttl_ms != 0 && !options.absolute {
             replicate_restore(call, deadline_ms);
@@ -115,7 +116,7 @@ fn restore(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Replicate with the time at which the key expires, which does not depend on when a replica receives it.
+/// Replicates the command with ABSTTL, so that the expiry does not depend on when a replica receives it.
 fn replicate_restore(call: &mut Call<'_>, deadline_ms: i64) {
     let mut digits = itoa::Buffer::new();
     let mut words: Vec<&[u8]> = call.args.iter_from(0).collect();
@@ -128,7 +129,6 @@ const DANGEROUS: Category = Category::KEYSPACE.union(Category::DANGEROUS);
 const WRITTEN: &[KeySpec] = &[KeySpec::one(1, KeyFlags::OW.union(KeyFlags::UPDATE))];
 const USAGE: &str = "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]";
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("restore", -4, Group::Generic, restore)
         .flags(Flags::WRITE.union(Flags::DENYOOM))

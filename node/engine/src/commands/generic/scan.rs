@@ -1,4 +1,4 @@
-//! Listing the keys of a database.
+//! SCAN, KEYS, DBSIZE and RANDOMKEY.
 
 use crate::command_table::{Category, Flags, Group};
 use crate::commands::Command;
@@ -8,7 +8,7 @@ use crate::glob;
 use crate::keyspace::EntryRef;
 use crate::slot::{SlotIndex, pattern_slot};
 
-/// SCAN goes on for this many steps while it finds no keys to look at.
+/// Maximum number of table scan steps that one SCAN call takes while it has visited fewer than COUNT keys.
 const STEPS_MAX: usize = 16;
 
 /// SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]
@@ -21,8 +21,8 @@ fn scan(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Write a cursor, in the words of `name`, and the keys that lie between it and the one given: those of `slot`, or those
-/// up to slot `last`.
+/// Scans from `cursor`, then writes the next cursor (formatted by `name`) and the matching keys. Covers only
+/// `slot` if it is given, otherwise all slots up to `last`.
 pub fn list_some(
     call: &mut Call<'_>,
     options: &ScanOptions<'_>,
@@ -56,7 +56,7 @@ pub fn list_some(
     call.reply.bulk(name(cursor).as_bytes());
     call.reply.array(found.len());
     found.into_iter().for_each(|key| call.reply.bulk(key));
-    // Looking for a key that is over removes it, wherever this node may do that.
+    // Looking up an expired key deletes it, if this node is allowed to expire keys.
     for name in over {
         let key = call.keys.key(&name);
         call.keys.exists(&key);
@@ -68,7 +68,7 @@ fn is_wanted(entry: EntryRef<'_>, options: &ScanOptions<'_>) -> bool {
         && options.matches(entry.key())
 }
 
-/// The slot that all keys matching the pattern are in, when that is certain and slots matter.
+/// In cluster mode, returns the slot that must contain every key matching `pattern`, if there is such a slot.
 fn only_slot(call: &Call<'_>, pattern: &[u8]) -> Option<SlotIndex> {
     if !call.server.identity.cluster {
         return None;
@@ -120,7 +120,6 @@ fn randomkey(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("scan", -2, Group::Generic, scan)
         .flags(Flags::READONLY)
@@ -149,7 +148,7 @@ mod tests {
     use crate::keyspace::{NewExpiry, NewValue};
     use crate::testing::{Node, START_MS};
 
-    /// The keys of a whole scan.
+    /// Runs a full SCAN iteration and returns the sorted keys.
     fn scan_all(node: &mut Node, options: &str) -> Vec<String> {
         let mut keys = Vec::new();
         let mut cursor = "0".to_owned();
@@ -179,7 +178,7 @@ mod tests {
             assert!(scan_all(&mut node, "TYPE zset").is_empty());
             node.expect(&[("DBSIZE", ":501\r\n")]);
             assert_eq!(scan_all(&mut node, "COUNT 7"), names);
-            // What a scan finds to be over is gone then.
+            // The scan has deleted the expired key.
             node.expect(&[("DBSIZE", ":500\r\n")]);
             assert_eq!(scan_all(&mut node, "MATCH {tag}12?"), names[120..130]);
             assert_eq!(scan_all(&mut node, "MATCH *7 TYPE string").len(), 50);

@@ -1,4 +1,4 @@
-//! Sorting lists, sets and sorted sets, by their elements or by what other keys hold.
+//! SORT and SORT_RO: sort a list, set or sorted set by its elements or by the values of other keys.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -51,7 +51,7 @@ fn run(call: &mut Call<'_>, mut options: SortOptions<'_>) -> CommandResult {
     }
 }
 
-/// Tell what was stored, as it would not come out the same for certain.
+/// Replicates the stored result as DEL and RPUSH, because SORT might produce a different result on a replica.
 fn replicate_stored(call: &mut Call<'_>, destination: usize, values: &[Cow<'_, [u8]>]) {
     let key = call.args.get(destination);
     if call.dirty == 0 || !call.is_replicated {
@@ -65,15 +65,15 @@ fn replicate_stored(call: &mut Call<'_>, destination: usize, values: &[Cow<'_, [
     }
 }
 
-/// Sort, by elements or by what BY's pattern says, as numbers or as texts. Equal ones stay in their order, but that
-/// elements with equal numbers are sorted as texts.
+/// Sorts numerically or lexicographically, by the elements themselves or by the BY pattern. The sort is
+/// stable, except that numeric ties are broken by comparing the elements as strings.
 fn sort_elements(
     call: &mut Call<'_>,
     options: &SortOptions<'_>,
     elements: &mut Vec<&[u8]>,
 ) -> Result<(), CommandError> {
     let directed = |order: Ordering| if options.descending { order.reverse() } else { order };
-    // Redis compares C strings, unless it stores the result.
+    // Redis compares NUL-terminated strings unless it stores the result.
     let text = |one: &[u8], other: &[u8]| match options.store {
         Some(_) => one.cmp(other),
         None => until_nul(one).cmp(until_nul(other)),
@@ -83,8 +83,8 @@ fn sort_elements(
         (true, Some(pattern)) => {
             let found: Vec<bool> =
                 elements.iter().map(|element| pattern.read(&mut call.keys, element).is_some()).collect();
-            // Only now is it certain that nothing expires any more, and values need no copy: they may be large, and
-            // the same for many elements.
+            // After the first pass no more keys can expire, so the values can be borrowed. Copying would be
+            // costly: a value may be large and shared by many elements.
             let mut decorated = Vec::with_capacity(elements.len());
             for (element, found) in elements.iter().zip(found) {
                 let value = if found { pattern.read_again(&call.keys, element) } else { None };
@@ -114,7 +114,7 @@ fn sort_elements(
     Ok(())
 }
 
-/// The number by which an element is sorted, never "not a number".
+/// Returns the numeric sort key of an element. It is never NaN.
 fn score(call: &mut Call<'_>, by: Option<Pattern<'_>>, element: &[u8]) -> Result<f64, CommandError> {
     let number = |text: &[u8]| parse_score(until_nul(text)).ok_or(NOT_A_SCORE);
     match by {
@@ -143,7 +143,7 @@ fn reply(call: &mut Call<'_>, options: &SortOptions<'_>, elements: &[&[u8]]) {
     }
 }
 
-/// What is replied without STORE; what is not found is stored as an empty string.
+/// Returns the values that would be the reply without STORE. Missing values become empty strings.
 fn values_to_store<'e>(
     call: &mut Call<'_>,
     options: &SortOptions<'_>,
@@ -183,7 +183,6 @@ const STORED: KeySpec = KeySpec {
 const CATEGORIES: Category =
     Category::SET.union(Category::SORTEDSET).union(Category::LIST).union(Category::DANGEROUS);
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("sort", -2, Group::Generic, sort)
         .flags(Flags::WRITE.union(Flags::DENYOOM))
@@ -206,7 +205,7 @@ mod tests {
     use crate::slot::SLOT_COUNT;
     use crate::testing::{Host, Node};
 
-    /// The bulk strings of a reply.
+    /// Returns the bulk strings of a reply.
     fn words(reply: &str) -> Vec<&str> {
         let mut lines = reply.split("\r\n").filter(|line| !line.starts_with('*'));
         let mut words = Vec::new();

@@ -1,4 +1,4 @@
-//! What SORT sorts: the elements of a list, a set or a sorted set.
+//! Reads the input of SORT from a list, set or sorted set.
 
 use std::ops::Range;
 
@@ -13,7 +13,8 @@ use crate::commands::sorted_set::edit::ZsetEdit;
 use crate::commands::sorted_set::value::ZsetRef;
 use crate::keyspace::{EntryRef, ValueType};
 
-/// A copy of what is to be sorted: looking up keys by it may change the database.
+/// A copy of the elements to sort. They cannot be borrowed, because BY and GET lookups may modify the
+/// database.
 #[derive(Default)]
 pub(super) struct Elements {
     bytes: Vec<u8>,
@@ -32,7 +33,8 @@ impl Elements {
     }
 }
 
-/// Read the elements of the key, all of them or those that are asked for if they need no sorting; which of them are.
+/// Copies the key's elements into `elements` and returns the range of them that LIMIT selects. If no sorting
+/// is needed, a list or sorted set is copied only within that range.
 pub(super) fn read(
     call: &mut Call<'_>,
     options: &mut SortOptions<'_>,
@@ -44,7 +46,7 @@ pub(super) fn read(
         ValueType::List => Ok(read_list(entry, options, elements)),
         ValueType::Set => {
             if options.unsorted && (options.store.is_some() || call.session.is_of_script) {
-                // What is stored, or what a script does, is not to depend on the order of a hash table.
+                // Stored results and script behaviour must not depend on hash table order.
                 (options.unsorted, options.alpha, options.by) = (false, true, None);
             }
             let set = SetView::new(entry.collection());
@@ -54,7 +56,7 @@ pub(super) fn read(
         }
         ValueType::SortedSet => {
             let window = read_sorted_set(entry, options, elements);
-            // Valkey sorts no listpack, and the set stays what it is turned into.
+            // Valkey converts a listpack to a skiplist before sorting, and the conversion is permanent.
             ZsetEdit::open(&mut call.keys, &call.server.config, &key)?.become_skiplist();
             Ok(window)
         }

@@ -1,4 +1,4 @@
-//! What SORT is asked for.
+//! Option parsing and key extraction for SORT.
 
 use std::ops::Range;
 
@@ -20,25 +20,26 @@ const BY_NOT_ALLOWED: CommandError =
 const GET_NOT_ALLOWED: CommandError =
     CommandError::text("ERR GET option of SORT denied due to insufficient ACL permissions.");
 
-/// The arguments of SORT behind the key.
+/// The SORT arguments that follow the key.
 pub(super) struct SortOptions<'a> {
     pub by: Option<Pattern<'a>>,
-    /// BY had no place for the element: everything stays in the order it is in.
+    /// The BY pattern has no `*`, so the elements keep their current order.
     pub unsorted: bool,
     pub get: Vec<Pattern<'a>>,
     pub descending: bool,
     pub alpha: bool,
-    /// The argument that is the destination.
+    /// Index of the destination argument.
     pub store: Option<usize>,
     offset: i64,
     count: i64,
 }
 
 impl<'a> SortOptions<'a> {
-    /// Read the arguments.
+    /// Parses the options.
     ///
     /// # Errors
-    /// A syntax error; a limit that is no integer; in a cluster, a pattern whose keys may be in other slots.
+    /// Fails on a syntax error, a non-integer LIMIT, or a pattern that the ACL denies. In cluster mode, also
+    /// fails on a pattern whose keys may be in other slots.
     pub fn parse(call: &Call<'a>, may_store: bool) -> Result<Self, CommandError> {
         let mut options = Self {
             by: None,
@@ -101,15 +102,16 @@ impl<'a> SortOptions<'a> {
         Ok(())
     }
 
-    /// Whether another node with the same data may come to another result: texts that are equal stay in the order in which
-    /// a set happens to have them, and fields may be over here that are not there.
+    /// Returns whether a replica with the same data could produce a different result. Elements with equal
+    /// string sort keys keep the set's iteration order, and hash fields may have expired on one node but not
+    /// on the other.
     pub fn may_differ_elsewhere(&self) -> bool {
         let by_field = |pattern: &Pattern<'_>| matches!(pattern, Pattern::Key { field: Some(_), .. });
         let by_texts = self.alpha && matches!(self.by, Some(Pattern::Key { .. }));
         by_texts || self.by.iter().chain(&self.get).any(by_field)
     }
 
-    /// Which of `length` elements LIMIT leaves.
+    /// Returns the range that LIMIT selects out of `length` elements.
     pub fn window(&self, length: usize) -> Range<usize> {
         let start = usize::try_from(self.offset.max(0)).map_or(length, |start| start.min(length));
         let count = usize::try_from(self.count).unwrap_or(length);
@@ -117,12 +119,12 @@ impl<'a> SortOptions<'a> {
     }
 }
 
-/// Whether the keys that a pattern makes may be in another slot than the key that is sorted, and that matters.
+/// Returns whether, in cluster mode, `pattern` may produce keys outside the slot of the sorted key.
 fn is_elsewhere(call: &Call<'_>, pattern: &[u8]) -> bool {
     call.server.identity.cluster && pattern_slot(pattern) != Some(key_slot(call.args.get(1)))
 }
 
-/// The key that is sorted and the last destination, wherever that stands.
+/// Returns the source key and the destination of the last STORE option, at any position.
 pub(super) fn sort_keys(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
     let is = |index, word: &str| args.get(index).eq_ignore_ascii_case(word.as_bytes());
     let mut keys = vec![(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
@@ -141,7 +143,7 @@ pub(super) fn sort_keys(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, Invali
     Ok(keys)
 }
 
-/// The key that is sorted; those that the patterns make can't be known.
+/// Returns the source key. The keys that the patterns produce cannot be known in advance.
 pub(super) fn sort_ro_keys(_args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
     Ok(vec![(1, KeyFlags::RO.union(KeyFlags::ACCESS))])
 }

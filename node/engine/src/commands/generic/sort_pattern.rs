@@ -1,24 +1,24 @@
-//! Patterns of SORT's BY and GET, which make the name of a key out of an element.
+//! The BY and GET patterns of SORT, which build a key name from an element.
 
 use crate::collections::HashView;
 use crate::commands::text::string_value;
 use crate::keyspace::{EntryRef, Keys, Value, ValueType};
 use crate::resp::until_nul;
 
-/// What stands for an element.
+/// A BY or GET pattern, which maps an element to a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pattern<'a> {
-    /// `#`: itself.
+    /// `#`: the element itself.
     Element,
-    /// Nothing, as no `*` says where the element is to be put.
+    /// A pattern without `*`, which never yields a value.
     Nothing,
-    /// A string, or a field of a hash, under the key that has the element between `before` and `behind`.
+    /// The string or hash field at the key formed by inserting the element between `before` and `behind`.
     Key { before: &'a [u8], behind: &'a [u8], field: Option<&'a [u8]> },
 }
 
 impl<'a> Pattern<'a> {
-    /// The pattern that a text is: `before*behind` or `before*behind->field`. As in Redis, the marks are looked for up to
-    /// the first NUL only.
+    /// Parses `prefix*suffix` or `prefix*suffix->field`. As in Redis, `*` and `->` are only recognized before
+    /// the first NUL.
     pub fn parse(text: &'a [u8]) -> Self {
         let seen = until_nul(text);
         if seen == b"#" {
@@ -27,14 +27,14 @@ impl<'a> Pattern<'a> {
         let Some(star) = memchr::memchr(b'*', seen) else { return Self::Nothing };
         let (before, rest) = (&text[..star], &text[star + 1..]);
         let arrow = memchr::memmem::find(&seen[star + 1..], b"->");
-        // An arrow at the end belongs to the key.
+        // A trailing `->` is part of the key name.
         match arrow.filter(|arrow| star + 1 + arrow + 2 < seen.len()) {
             Some(arrow) => Self::Key { before, behind: &rest[..arrow], field: Some(&rest[arrow + 2..]) },
             None => Self::Key { before, behind: rest, field: None },
         }
     }
 
-    /// The key of an element.
+    /// Returns the key name for `element`.
     pub fn key_of(self, element: &[u8]) -> Option<Vec<u8>> {
         match self {
             Self::Key { before, behind, .. } => Some([before, element, behind].concat()),
@@ -42,7 +42,8 @@ impl<'a> Pattern<'a> {
         }
     }
 
-    /// Look up what stands for an element other than itself; counts as a hit or a miss, and as an access.
+    /// Looks up the value for `element`; returns `None` for `#`. Counts as a keyspace hit or miss and as an
+    /// access.
     pub fn read<'k>(self, keys: &'k mut Keys<'_>, element: &[u8]) -> Option<Value<'k>> {
         let name = self.key_of(element)?;
         let key = keys.key(&name);
@@ -50,7 +51,7 @@ impl<'a> Pattern<'a> {
         self.value_in(keys.read(&key)?, now_ms)
     }
 
-    /// The same of a key that was found with [`read`](Self::read) before, and without a trace.
+    /// Repeats a successful [`read`](Self::read) without side effects.
     pub fn read_again<'k>(self, keys: &'k Keys<'_>, element: &[u8]) -> Option<Value<'k>> {
         let name = self.key_of(element)?;
         let key = keys.key(&name);

@@ -36,8 +36,8 @@ fn geoadd(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Tell what GEOADD has done, whose options end before argument `first`, in scores: places need not come to the same ones
-/// everywhere.
+/// Replicates GEOADD as ZADD, because the same coordinates might be encoded to different scores on another
+/// node. `first` is the index of the first argument after the options.
 fn replicate_added(call: &mut Call<'_>, first: usize, pairs: &[(f64, &[u8])]) {
     let scores: Vec<Vec<u8>> = pairs.iter().map(|(score, _)| format_double(*score).into_bytes()).collect();
     let mut words: Vec<&[u8]> = vec![b"ZADD"];
@@ -48,7 +48,6 @@ fn replicate_added(call: &mut Call<'_>, first: usize, pairs: &[(f64, &[u8])]) {
     call.replicate(&words);
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("geoadd", -5, Group::Geo, geoadd)
     .usage("key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]")
     .flags(Flags::WRITE.union(Flags::DENYOOM))

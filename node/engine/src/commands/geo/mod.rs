@@ -1,4 +1,4 @@
-//! Geo: points of the earth as members of a sorted set.
+//! Geospatial commands. Locations are stored as members of a sorted set.
 
 mod add;
 mod polygon;
@@ -12,15 +12,15 @@ use crate::commands::call::Call;
 use crate::geo::Point;
 use crate::resp::{Protocol, Reply, parse_score};
 
-/// A unit of length: how many metres it has.
+/// A unit of length, as a number of metres.
 #[derive(Clone, Copy)]
 struct Unit(pub f64);
 
 impl Unit {
-    /// The unit that argument `index` names.
+    /// Parses argument `index` as a unit.
     ///
     /// # Errors
-    /// It names none.
+    /// Fails if the unit is unknown.
     pub fn parse(call: &Call<'_>, index: usize) -> Result<Self, CommandError> {
         let units = [("M", 1.0), ("KM", 1_000.0), ("FT", 0.3048), ("MI", 1_609.34)];
         let unit = units.into_iter().find(|(name, _)| call.is_word(index, name));
@@ -29,10 +29,10 @@ impl Unit {
     }
 }
 
-/// The point that two arguments from `index` on are.
+/// Parses the longitude and latitude at arguments `index` and `index + 1`.
 ///
 /// # Errors
-/// They are no numbers, or lie beyond the map.
+/// Fails if a coordinate is not a number or is out of range.
 fn point_at(call: &Call<'_>, index: usize) -> Result<Point, CommandError> {
     let degrees = |index| parse_score(call.args.get(index)).ok_or(CommandError::NOT_A_FLOAT);
     let (longitude, latitude) = (degrees(index)?, degrees(index + 1)?);
@@ -41,7 +41,7 @@ fn point_at(call: &Call<'_>, index: usize) -> Result<Point, CommandError> {
     })
 }
 
-/// Write a number of degrees: seventeen decimals without the zeros at their end.
+/// Writes a coordinate with 17 decimal places, without trailing zeros.
 fn reply_degrees(reply: &mut Reply, degrees: f64) {
     let text = format!("{degrees:.17}");
     let text = text.trim_end_matches('0').trim_end_matches('.');
@@ -52,14 +52,14 @@ fn reply_degrees(reply: &mut Reply, degrees: f64) {
     }
 }
 
-/// Write a point as an array of two.
+/// Writes a point as a `[longitude, latitude]` array.
 fn reply_point(reply: &mut Reply, point: Point) {
     reply.array(2);
     reply_degrees(reply, point.longitude);
     reply_degrees(reply, point.latitude);
 }
 
-/// Write a distance with four decimals.
+/// Writes a distance with four decimal places.
 fn reply_distance(reply: &mut Reply, distance: f64) {
     let scaled = (distance * 10_000.0).round_ties_even();
     let text = if scaled.abs() < 1e18 {
@@ -71,5 +71,5 @@ fn reply_distance(reply: &mut Reply, distance: f64) {
     reply.bulk(text.as_bytes());
 }
 
-/// The tables of this folder.
+/// The command tables of all submodules.
 pub(super) const TABLES: &[&[Command]] = &[add::TABLE, position::TABLE, radius::TABLE, search::TABLE];

@@ -1,4 +1,4 @@
-//! Geo: the polygon that BYPOLYGON describes.
+//! Parsing of the BYPOLYGON option.
 
 use super::point_at;
 use crate::command_table::CommandError;
@@ -9,16 +9,16 @@ use crate::resp::parse_i64;
 const TOO_FEW_CORNERS: CommandError =
     CommandError::text("ERR GEOSEARCH BYPOLYGON must have at least 3 vertices");
 
-/// Read a number of corners, and the longitude and latitude of each, from argument `index` on; the second is how many
-/// arguments they take.
+/// Parses a vertex count at argument `index`, followed by the longitude and latitude of each vertex. Returns
+/// the polygon and the number of arguments consumed.
 ///
 /// # Errors
-/// There are fewer corners than that, or than three, or one is no point.
+/// Fails if there are fewer vertices than declared or fewer than three, or if a vertex is invalid.
 pub(super) fn polygon_at(call: &Call<'_>, index: usize) -> Result<(Polygon, usize), CommandError> {
     let count = parse_i64(call.args.get(index)).and_then(|count| i32::try_from(count).ok());
     let count = count.ok_or(CommandError::text("ERR invalid number of vertices"))?;
     let there = (call.args.len() - index - 1) / 2;
-    // What is not there is not made room for.
+    // Check the count against the arguments before allocating.
     let count = usize::try_from(count).ok().filter(|count| *count <= there).ok_or(TOO_FEW_CORNERS)?;
     if count < Polygon::CORNERS_MIN {
         return Err(TOO_FEW_CORNERS);

@@ -1,4 +1,4 @@
-//! GEOPOS, GEOHASH and GEODIST: where members are.
+//! GEOPOS, GEOHASH and GEODIST.
 
 use super::{Unit, reply_distance, reply_point};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
@@ -54,7 +54,6 @@ fn geodist(call: &mut Call<'_>) -> CommandResult {
 
 const READ: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("geopos", -2, Group::Geo, geopos)
         .usage("key [member [member ...]]")

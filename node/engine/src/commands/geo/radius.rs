@@ -1,4 +1,4 @@
-//! Geo: members within a circle, as they were asked for before GEOSEARCH.
+//! The GEORADIUS commands: radius searches that predate GEOSEARCH.
 
 use super::point_at;
 use super::search::{Query, reply_found};
@@ -12,7 +12,7 @@ use crate::commands::sorted_set::store::store;
 use crate::commands::sorted_set::value::ZsetRef;
 use crate::resp::Args;
 
-/// Where the options begin behind a point, and behind a member.
+/// Index of the first option when the centre is given as coordinates, and when it is given as a member.
 const BEHIND_POINT: usize = 6;
 const BEHIND_MEMBER: usize = 5;
 
@@ -40,7 +40,7 @@ fn georadiusbymember_ro(call: &mut Call<'_>) -> CommandResult {
     search(call, BEHIND_MEMBER, false)
 }
 
-/// Answer with the members within the circle, or store them; the options begin at argument `options`.
+/// Replies with the members inside the circle, or stores them. `options` is the index of the first option.
 fn search(call: &mut Call<'_>, options: usize, may_store: bool) -> CommandResult {
     let key = call.key(1);
     let exists = ZsetRef::read(&mut call.keys, &key)?.is_some();
@@ -51,7 +51,7 @@ fn search(call: &mut Call<'_>, options: usize, may_store: bool) -> CommandResult
         query.center = Some(point_at(call, 2)?);
         query.by_radius(call, 4)?;
     } else if let Some(set) = set {
-        // Without a set Redis does not look at the rest of the circle.
+        // If the key is missing, Redis does not validate the member, radius or unit.
         query.around_member(call, 2, set)?;
         query.by_radius(call, 3)?;
     }
@@ -70,7 +70,7 @@ fn search(call: &mut Call<'_>, options: usize, may_store: bool) -> CommandResult
     }
 }
 
-/// Read the options; the argument that is the destination, if there is one.
+/// Parses the options into `query` and returns the index of the destination key, if any.
 fn parse_options(
     call: &Call<'_>,
     query: &mut Query,
@@ -99,7 +99,8 @@ fn parse_options(
     Ok(destination)
 }
 
-/// Whether argument `index` is an option in front of a destination: with distances for scores, or without.
+/// Returns `Some(false)` if argument `index` is STORE and `Some(true)` if it is STOREDIST, provided that a
+/// destination follows.
 fn storing(args: Args<'_>, index: usize) -> Option<bool> {
     if index + 1 >= args.len() {
         return None;
@@ -111,7 +112,7 @@ fn storing(args: Args<'_>, index: usize) -> Option<bool> {
     }
 }
 
-/// The key that is read and the one that is stored to, which the last option of its kind names.
+/// Returns the source key and the destination of the last STORE or STOREDIST option.
 fn radius_keys(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
     let mut found = vec![(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
     let mut destination = None;
@@ -143,7 +144,6 @@ const POINT_KEYS: &[KeySpec] =
 const MEMBER_KEYS: &[KeySpec] =
     &[READ, stored_behind("STORE", BEHIND_MEMBER), stored_behind("STOREDIST", BEHIND_MEMBER)];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("georadius", -6, Group::Geo, georadius)
         .usage("key longitude latitude radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC] [STORE key | STOREDIST key]")
@@ -183,7 +183,7 @@ mod tests {
             ("COMMAND GETKEYS GEORADIUSBYMEMBER a m 1 km STORE STORE c", "*2\r\n$1\r\na\r\n$5\r\nSTORE\r\n"),
             ("COMMAND GETKEYS GEORADIUS a 1 1 1 km STORE", "*1\r\n$1\r\na\r\n"),
         ]);
-        // What is not stored to need not lie here.
+        // An overridden destination may be in another slot.
         let mut member = Node::member();
         let stored = "GEORADIUS {a}k 1 1 1 km STORE b STORE {a}c";
         assert_eq!(member.run(stored).get(..6), member.run("GEORADIUS {a}k 1 1 1 km STORE {a}c").get(..6));

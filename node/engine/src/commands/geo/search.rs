@@ -1,4 +1,4 @@
-//! Geo: members within a circle, a rectangle or a polygon.
+//! GEOSEARCH and GEOSEARCHSTORE: find the members inside a circle, rectangle or polygon.
 
 use super::polygon::polygon_at;
 use super::{Unit, point_at, reply_distance, reply_point};
@@ -11,11 +11,11 @@ use crate::commands::sorted_set::value::ZsetRef;
 use crate::geo::{Point, Shape, areas};
 use crate::resp::{Reply, parse_score, until_nul};
 
-/// What the options say.
+/// A parsed geo search.
 #[derive(Default)]
 pub(super) struct Query {
     pub center: Option<Point>,
-    /// FROMMEMBER was given, whether or not there is a set to look the member up in.
+    /// True if FROMMEMBER was given, even if the key does not exist.
     from_member: bool,
     shape: Option<Shape>,
     unit_m: f64,
@@ -23,14 +23,14 @@ pub(super) struct Query {
     with_hash: bool,
     with_coordinates: bool,
     order: Option<Direction>,
-    /// 0: all.
+    /// Maximum number of results; 0 means unlimited.
     count: usize,
     any: bool,
     pub store_distance: bool,
 }
 
 impl Query {
-    /// Read the options behind the key, which is argument `key`, whose value is `set`.
+    /// Parses the options that follow the key. `key` is the key's argument index and `set` is its value.
     fn parse(
         call: &Call<'_>,
         key: usize,
@@ -53,8 +53,8 @@ impl Query {
         Ok(query)
     }
 
-    /// Read an option that says which members are wanted and what of them; returns how many arguments it takes, `None`
-    /// if it is no such option.
+    /// Parses an option that orders or limits the results or adds details to them. Returns the number of
+    /// arguments consumed, or `None` if argument `index` is not such an option.
     pub fn parse_option(&mut self, call: &Call<'_>, index: usize) -> Result<Option<usize>, CommandError> {
         let is = |word| call.is_word(index, word);
         if is("WITHDIST") {
@@ -79,24 +79,24 @@ impl Query {
         Ok(Some(1))
     }
 
-    /// Search around the member of the set that argument `index` names.
+    /// Centres the search on the member named by argument `index`.
     ///
     /// # Errors
-    /// The set has no such member.
+    /// Fails if the member is not in the set.
     pub fn around_member(&mut self, call: &Call<'_>, index: usize, set: ZsetRef<'_>) -> CommandResult {
         let member = call.args.get(index);
         let score = set.score(member).ok_or_else(|| {
-            // Its text ends at a NUL, as C's texts do.
+            // As in Redis, the member name in the error is cut at the first NUL.
             CommandError::new([b"ERR member ", until_nul(member), b" does not exist"].concat())
         })?;
         self.center = Some(Point::of_score(score));
         Ok(())
     }
 
-    /// Search in a circle, its radius and the unit in two arguments from `index` on.
+    /// Sets the shape to a circle, with the radius at argument `index` and the unit after it.
     ///
     /// # Errors
-    /// The radius is no number or negative, or there is no such unit.
+    /// Fails if the radius is not a number or is negative, or if the unit is unknown.
     pub fn by_radius(&mut self, call: &Call<'_>, index: usize) -> CommandResult {
         let radius = length(call, index, "ERR need numeric radius")?;
         if radius < 0.0 {
@@ -107,15 +107,15 @@ impl Query {
         Ok(())
     }
 
-    /// Whether more is wanted of a member than its name.
+    /// Returns whether WITHDIST, WITHHASH or WITHCOORD was given.
     pub fn wants_details(&self) -> bool {
         self.with_distance || self.with_hash || self.with_coordinates
     }
 
-    /// See that ANY has the COUNT that it needs.
+    /// Validates the ANY option.
     ///
     /// # Errors
-    /// It has not.
+    /// Fails if ANY was given without COUNT.
     pub fn check_any(&self) -> CommandResult {
         if self.any && self.count == 0 {
             return Err(CommandError::text("ERR the ANY argument requires COUNT argument"));
@@ -123,7 +123,8 @@ impl Query {
         Ok(())
     }
 
-    /// Read an option that says where to search; returns how many arguments it takes.
+    /// Parses an option that sets the centre or shape of the search. Returns the number of arguments
+    /// consumed.
     fn parse_place(
         &mut self,
         call: &Call<'_>,
@@ -164,7 +165,7 @@ impl Query {
                 Some(Shape::Rectangle { width_m: width * self.unit_m, height_m: height * self.unit_m });
             return Ok(4);
         }
-        // A polygon says by itself where it lies.
+        // A polygon defines its own position, so it excludes FROMMEMBER and FROMLONLAT.
         let is_open = self.center.is_none() && !self.from_member && self.shape.is_none();
         if is("BYPOLYGON") && left >= 2 && (is_open || by_polygon) {
             let (polygon, taken) = polygon_at(call, index + 1)?;
@@ -196,7 +197,7 @@ impl Query {
         self.check_any()
     }
 
-    /// The members within the shape.
+    /// Returns the members inside the shape.
     pub fn search<'s>(&self, set: ZsetRef<'s>) -> Vec<Found<'s>> {
         let (Some(center), Some(shape)) = (self.center, &self.shape) else { return Vec::new() };
         let enough = if self.any { self.count } else { usize::MAX };
@@ -217,7 +218,7 @@ impl Query {
                 }
             }
         }
-        // The nearest are meant when only some are asked for.
+        // COUNT without ANY defaults to the nearest members.
         let order = self.order.or((self.count > 0 && !self.any).then_some(Direction::Up));
         match order {
             Some(Direction::Up) => found.sort_by(|one, other| one.distance_m.total_cmp(&other.distance_m)),
@@ -230,7 +231,7 @@ impl Query {
         found
     }
 
-    /// Copies of the members to be stored, each with its score.
+    /// Copies the members to store, each with its score or, for STOREDIST, its distance.
     pub fn stored(&self, found: &[Found<'_>]) -> Vec<(Vec<u8>, f64)> {
         let score = |found: &Found<'_>| {
             if self.store_distance { found.distance_m / self.unit_m } else { found.scored.score }
@@ -245,7 +246,7 @@ fn length(call: &Call<'_>, index: usize, what: &'static str) -> Result<f64, Comm
 
 const COUNT_TOO_SMALL: CommandError = CommandError::text("ERR COUNT must be > 0");
 
-/// A member within the shape.
+/// A member inside the search shape.
 pub(super) struct Found<'s> {
     scored: ScoredMember<'s>,
     point: Point,
@@ -256,7 +257,8 @@ pub(super) struct Found<'s> {
 /// BYRADIUS radius unit | BYBOX width height unit | BYPOLYGON count longitude latitude ... [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]
 fn geosearch(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
-    // The look-up comes first, as its error does; the arguments are borrowed apart from the keys.
+    // Look up the key first, so that WRONGTYPE precedes option errors. The second lookup is a shared borrow,
+    // which lets the parser borrow `call` too.
     let set = match ZsetRef::read(&mut call.keys, &key)? {
         Some(_) => call.keys.database().find(&key).and_then(|entry| ZsetRef::of(entry.collection())),
         None => None,
@@ -281,7 +283,7 @@ fn geosearchstore(call: &mut Call<'_>) -> CommandResult {
     store(call, 1, members, "geosearchstore")
 }
 
-/// Answer with members and what is wanted of them.
+/// Replies with the members found and their requested details.
 pub(super) fn reply_found(reply: &mut Reply, query: &Query, found: Vec<Found<'_>>) {
     let details = [query.with_distance, query.with_hash, query.with_coordinates];
     let details = details.into_iter().filter(|given| *given).count();
@@ -305,7 +307,6 @@ pub(super) fn reply_found(reply: &mut Reply, query: &Query, found: Vec<Found<'_>
 
 const READ: KeySpec = KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS));
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("geosearch", -7, Group::Geo, geosearch)
         .usage("key [FROMMEMBER member | FROMLONLAT longitude latitude] <BYRADIUS radius <M | KM | FT | MI> | BYBOX width height <M | KM | FT | MI> | BYPOLYGON num-vertices longitude latitude [longitude latitude ...]> [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]")

@@ -1,4 +1,4 @@
-//! Hashes: fields as counters.
+//! HINCRBY and HINCRBYFLOAT.
 
 use super::edit::HashEdit;
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
@@ -49,13 +49,13 @@ fn hincrbyfloat(call: &mut Call<'_>) -> CommandResult {
         new.push_to(&mut text);
         Ok(text)
     })?;
-    // Decimals may be added otherwise elsewhere.
+    // Replicate the result, because floating-point addition may round differently on a replica.
     replicate_value(call, &added);
     call.reply.bulk(&added.value);
     Ok(())
 }
 
-/// Tell the value that the field in argument 2 has now.
+/// Replicates the new value and the expiry of the field named by argument 2.
 fn replicate_value(call: &mut Call<'_>, added: &Added) {
     let (key, name, value) = (call.args.get(1), call.args.get(2), added.value.as_slice());
     match added.expiry_ms {
@@ -64,7 +64,7 @@ fn replicate_value(call: &mut Call<'_>, added: &Added) {
             let mut digits = itoa::Buffer::new();
             let deadline = digits.format(expiry_ms).as_bytes();
             if key.eq_ignore_ascii_case(b"FIELDS") {
-                // HSETEX takes such a key for the word.
+                // HSETEX would parse this key as the FIELDS keyword.
                 call.replicate(&[b"HSET", key, name, value]);
                 call.replicate(&[b"HPEXPIREAT", key, deadline, b"FIELDS", b"1", name]);
                 return;
@@ -74,15 +74,15 @@ fn replicate_value(call: &mut Call<'_>, added: &Added) {
     }
 }
 
-/// What a field has become.
+/// The state of a field after an increment.
 struct Added {
     value: Vec<u8>,
     expiry_ms: Option<i64>,
-    /// There was a field whose time is over, and it did not count.
+    /// True if an expired field was still stored and its value was ignored.
     began_anew: bool,
 }
 
-/// Let the field in argument 2 have the value that `change` makes of the old one, and keep its expiry.
+/// Replaces the value of the field named by argument 2 with `change(old)`, preserving its expiry.
 fn add(
     call: &mut Call<'_>,
     event: &'static str,
@@ -105,7 +105,6 @@ fn add(
 const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
 const KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE))];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("hincrby", 4, Group::Hash, hincrby)
         .flags(WRITE)

@@ -1,4 +1,4 @@
-//! How commands reach hashes.
+//! Read and write access to the hash stored at a key.
 
 use crate::collections::{Field, HashLimits, HashObject, HashView, PackedHash};
 use crate::command_table::CommandError;
@@ -6,10 +6,10 @@ use crate::commands::edited::Edited;
 use crate::config::Config;
 use crate::keyspace::{Edit, Form, HashedKey, Keys, NewExpiry, ValueType};
 
-/// The hash under a key, to be read.
+/// Returns a read-only view of the hash at `key`, or `None` if the key does not exist.
 ///
 /// # Errors
-/// WRONGTYPE if the key holds something else.
+/// WRONGTYPE if the key holds another type.
 #[inline]
 pub(super) fn read_hash<'k>(
     keys: &'k mut Keys<'_>,
@@ -20,7 +20,7 @@ pub(super) fn read_hash<'k>(
     Ok(collection.map(|collection| HashView::new(collection, now_ms)))
 }
 
-/// The hash under a key, to be changed; a missing one is empty. After [`HashEdit::finish`] comes
+/// Write access to the hash at a key. A missing key acts as an empty hash. Call [`HashEdit::finish`], then
 /// [`end_edit`](crate::commands::edited::end_edit).
 pub(super) struct HashEdit<'k, 'a> {
     edit: Edit<'k, 'a, PackedHash>,
@@ -29,10 +29,10 @@ pub(super) struct HashEdit<'k, 'a> {
 }
 
 impl<'k, 'a> HashEdit<'k, 'a> {
-    /// Begin to change a hash.
+    /// Opens the hash at `key` for writing.
     ///
     /// # Errors
-    /// WRONGTYPE if the key holds something else.
+    /// WRONGTYPE if the key holds another type.
     #[inline]
     pub fn begin(keys: &'k mut Keys<'a>, key: HashedKey<'k>, config: &Config) -> Result<Self, CommandError> {
         let now_ms = keys.field_now_ms();
@@ -43,7 +43,8 @@ impl<'k, 'a> HashEdit<'k, 'a> {
         Ok(Self { edit: Edit::begin(keys, key, PackedHash::new)?, limits, now_ms })
     }
 
-    /// Prepare for this number of fields, counted before it is known which of them are new.
+    /// Switches to the `hashtable` encoding if `count` incoming fields exceed the listpack limit. Fields that
+    /// already exist count too.
     pub fn expect_fields(&mut self, count: usize) {
         if count > self.limits.entries {
             match self.edit.form() {
@@ -53,7 +54,7 @@ impl<'k, 'a> HashEdit<'k, 'a> {
         }
     }
 
-    /// A field.
+    /// Returns the field `name`, unless it is missing or expired.
     #[inline]
     pub fn field(&mut self, name: &[u8]) -> Option<Field<'_>> {
         let now_ms = self.now_ms;
@@ -63,8 +64,8 @@ impl<'k, 'a> HashEdit<'k, 'a> {
         }
     }
 
-    /// Whether there is a field of this name that is not seen because it has expired. On replicas it is there,
-    /// until its removal is replicated.
+    /// Returns whether the field has expired but is still stored. Replicas keep such a field until its
+    /// removal is replicated.
     #[inline]
     pub fn is_left_over(&mut self, name: &[u8]) -> bool {
         let now_ms = self.now_ms;
@@ -78,7 +79,7 @@ impl<'k, 'a> HashEdit<'k, 'a> {
         }
     }
 
-    /// Set a field; true if it is new. An expiry asked for is not in the past.
+    /// Sets a field and returns true if it is new. `expiry` must not be in the past.
     #[inline]
     pub fn put(&mut self, name: &[u8], value: &[u8], expiry: NewExpiry) -> bool {
         if let NewExpiry::At(_) = expiry {
@@ -97,7 +98,7 @@ impl<'k, 'a> HashEdit<'k, 'a> {
         }
     }
 
-    /// Remove a field; false if there is none.
+    /// Removes a field. Returns false if it does not exist.
     #[inline]
     pub fn remove(&mut self, name: &[u8]) -> bool {
         match self.edit.form() {
@@ -109,7 +110,8 @@ impl<'k, 'a> HashEdit<'k, 'a> {
         }
     }
 
-    /// Let a field expire at a Unix time in milliseconds, or never; false if there is none.
+    /// Sets a field's expiry to a Unix time in milliseconds, or clears it. Returns false if the field does
+    /// not exist.
     pub fn set_expiry(&mut self, name: &[u8], expiry_ms: Option<i64>) -> bool {
         if self.field(name).is_none() {
             return false;
@@ -118,7 +120,7 @@ impl<'k, 'a> HashEdit<'k, 'a> {
             self.edit.promote();
         }
         match self.edit.form() {
-            // Nothing in a packed hash expires.
+            // Fields of a packed hash never have an expiry.
             Form::Packed(_) => true,
             Form::Object(object) => {
                 let (hash, slabs) = object.hash();
@@ -127,7 +129,7 @@ impl<'k, 'a> HashEdit<'k, 'a> {
         }
     }
 
-    /// Store what was changed.
+    /// Writes the changes back to the keyspace.
     #[inline]
     #[must_use]
     pub fn finish(mut self) -> Edited {

@@ -1,4 +1,4 @@
-//! Hashes: when fields expire.
+//! Hash field expiry: HEXPIRE, HPERSIST, HTTL and their variants.
 
 use super::edit::{HashEdit, read_hash};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
@@ -9,32 +9,35 @@ use crate::commands::expiry::{TimeForm, deadline_not_negative};
 use crate::commands::generic::expire::Demands;
 use crate::config::EventClass;
 
-/// What these commands say of a field that is not there.
+/// Reply code for a field that does not exist.
 const NO_FIELD: i64 = -2;
-/// What they say of a field that does not expire.
+/// Reply code for a field without an expiry.
 const NO_EXPIRY: i64 = -1;
 
-/// The argument behind the word FIELDS and the number of fields that follows it, and that number.
+/// Parses `FIELDS numfields`, given the index of the keyword. Returns the index of the first field and
+/// `numfields`.
 ///
 /// # Errors
-/// The number is none.
+/// Fails if `numfields` is not an integer.
 pub(super) fn counted_fields(call: &Call<'_>, word: usize) -> Result<(usize, i64), CommandError> {
     Ok((word + 2, call.integer(word + 1)?))
 }
 
-/// The place of the word FIELDS, looked for from argument `from` on; the last argument can't be it.
+/// Returns the index of the FIELDS keyword, searching from argument `from`. The last argument is never a
+/// match.
 pub(super) fn fields_word(call: &Call<'_>, from: usize) -> Option<usize> {
     (from..call.args.len() - 1).find(|index| call.is_word(*index, "FIELDS"))
 }
 
-/// What is answered when the number of fields is not the one that was given.
+/// The error for a `numfields` that does not match the number of fields given.
 pub(super) const WRONG_COUNT: CommandError =
     CommandError::text("ERR numfields should be greater than 0 and match the provided number of fields");
 
-/// The first field behind FIELDS and their number, which stand in arguments 2 and 3.
+/// Parses `FIELDS numfields` at arguments 2 and 3 and returns the index of the first field.
 ///
 /// # Errors
-/// Another word, a number that is none; `wrong_count` if it is another number.
+/// Fails if the keyword is missing or `numfields` is not an integer. Returns `wrong_count` if `numfields`
+/// does not match the number of fields.
 pub(super) fn plain_fields(call: &Call<'_>, wrong_count: CommandError) -> Result<usize, CommandError> {
     if !call.is_word(2, "FIELDS") {
         return Err(CommandError::SYNTAX);
@@ -63,8 +66,8 @@ fn hpexpireat(call: &mut Call<'_>) -> CommandResult {
     set_deadlines(call, TimeForm::UNIX_MILLISECONDS)
 }
 
-/// Answers for each field: 1 if it got the deadline, 2 if that was over and the field is gone, 0 if a demand was not
-/// met, -2 if there is no such field.
+/// Sets the expiry of fields. Replies per field: 1 if the expiry was set, 2 if it is in the past and the
+/// field was deleted, 0 if a condition was not met, -2 if the field does not exist.
 fn set_deadlines(call: &mut Call<'_>, form: TimeForm) -> CommandResult {
     let word = fields_word(call, 3).ok_or(WRONG_COUNT)?;
     let demands = Demands::parse(call, word)?;
@@ -108,7 +111,8 @@ fn set_deadlines(call: &mut Call<'_>, form: TimeForm) -> CommandResult {
     Ok(())
 }
 
-/// Tell that fields of the first key have been given a deadline, or removed because it is over.
+/// Replicates a new expiry for `fields` of the key in argument 1 as HPEXPIREAT. `None` means that the expiry
+/// was in the past, which is replicated as HDEL.
 pub(super) fn replicate_deadline(call: &mut Call<'_>, deadline_ms: Option<i64>, fields: &[&[u8]]) {
     let key = call.args.get(1);
     match deadline_ms {
@@ -188,7 +192,6 @@ const UPDATED: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDAT
 const ACCESSED: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 const FIELDS: &str = "key FIELDS numfields field [field ...]";
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("hexpire", -6, Group::Hash, hexpire)
         .flags(WRITE)

@@ -1,4 +1,4 @@
-//! HGET, HMGET and what else is asked about single fields.
+//! HGET, HMGET, HLEN, HSTRLEN and HEXISTS.
 
 use super::edit::read_hash;
 use crate::command_table::{Flags, Group, KeyFlags, KeySpec};
@@ -58,7 +58,6 @@ const READ: Flags = Flags::READONLY.union(Flags::FAST);
 const ASKED: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO)];
 const ACCESSED: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("hget", 3, Group::Hash, hget)
         .flags(READ)

@@ -1,4 +1,4 @@
-//! Hashes: all their fields, or some at random.
+//! Commands that list or sample hash fields: HGETALL, HKEYS, HVALS, HSCAN and HRANDFIELD.
 
 use super::edit::read_hash;
 use crate::clock::Rng;
@@ -46,7 +46,7 @@ fn list(call: &mut Call<'_>, part: fn(Field<'_>) -> &[u8]) -> CommandResult {
     Ok(())
 }
 
-/// Number of fields whose time is not over.
+/// Returns the number of unexpired fields.
 fn live_len(hash: &HashView<'_>) -> usize {
     if hash.may_have_expired() { hash.fields().count() } else { hash.len() }
 }
@@ -107,7 +107,7 @@ fn hrandfield(call: &mut Call<'_>) -> CommandResult {
     let rng = &mut call.server.rng;
     if count < 0 {
         let repeats = checked_repeats(count)?;
-        // When the time of all fields is over, there is nothing to repeat.
+        // If all fields have expired, there is nothing to sample.
         let repeats = if drawn.len() == 0 { 0 } else { repeats };
         begin_fields(call.reply, repeats, with_values);
         (0..repeats)
@@ -128,7 +128,7 @@ fn hrandfield(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Begin the reply with this number of fields: pairs in RESP3, a flat list in RESP2.
+/// Writes the array header for `count` fields. With values, RESP3 uses nested pairs and RESP2 a flat list.
 fn begin_fields(reply: &mut Reply, count: usize, with_values: bool) {
     reply.array(if with_values && !reply.is_resp3() { 2 * count } else { count });
 }
@@ -143,16 +143,17 @@ fn reply_field(reply: &mut Reply, field: Field<'_>, with_value: bool) {
     }
 }
 
-/// The fields that may be drawn, by rank.
+/// The fields to sample from, indexed by rank.
 enum Drawn<'h, 'a> {
-    /// All fields of a large hash; they are found by rank quickly enough.
+    /// A large hash without expired fields, whose lookup by rank is fast enough to use directly.
     Large(&'h HashView<'a>),
     Listed(Vec<Field<'a>>),
 }
 
 impl<'h, 'a> Drawn<'h, 'a> {
     fn new(hash: &'h HashView<'a>) -> Self {
-        // Ranks count fields whose time is over: they are left out of a list, which costs more but is seldom needed.
+        // Ranks include expired fields. Collecting the live fields excludes them; that is slower but rarely
+        // needed.
         if hash.is_large() && !hash.may_have_expired() {
             Self::Large(hash)
         } else {
@@ -183,7 +184,6 @@ const READ: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))
 const UNORDERED: &[&str] = &["nondeterministic_output_order"];
 const RANDOM: &[&str] = &["nondeterministic_output"];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("hgetall", 2, Group::Hash, hgetall)
         .flags(Flags::READONLY)
@@ -223,7 +223,7 @@ mod tests {
 
     use crate::testing::Node;
 
-    /// A node with a hash of `count` fields `f:N` with the value `v`.
+    /// Returns a node whose hash `h` has `count` fields named `f:N`, each with the value `v`.
     fn node_with_hash(count: usize) -> Node {
         let mut node = Node::alone();
         for field in 0..count {
@@ -232,7 +232,7 @@ mod tests {
         node
     }
 
-    /// The elements of a reply that are fields.
+    /// Returns the field names in a reply.
     fn fields(reply: &str) -> Vec<&str> {
         reply.lines().filter(|line| line.starts_with("f:")).collect()
     }

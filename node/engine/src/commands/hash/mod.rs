@@ -1,4 +1,4 @@
-//! Hashes.
+//! Hash commands.
 
 mod counter;
 mod delete;
@@ -11,6 +11,6 @@ mod set;
 
 use crate::commands::Command;
 
-/// The tables of this folder.
+/// The command tables of all submodules.
 pub(super) const TABLES: &[&[Command]] =
     &[counter::TABLE, delete::TABLE, expire::TABLE, get::TABLE, list::TABLE, options::TABLE, set::TABLE];

@@ -1,4 +1,5 @@
-//! Hashes: fields read and written together with their expiry or their removal.
+//! HSETEX, HGETEX and HGETDEL: set or get fields and, in the same command, change their expiry or delete
+//! them.
 
 use super::edit::HashEdit;
 use super::expire::{WRONG_COUNT, counted_fields, fields_word, plain_fields, replicate_deadline};
@@ -11,11 +12,12 @@ use crate::commands::options::{Condition, Options, Owner};
 use crate::config::EventClass;
 use crate::keyspace::NewExpiry;
 
-/// The options in front of the word FIELDS, and the first argument behind it and the number that follows, when that is
-/// the number of groups of `width` arguments there.
+/// Parses the options before FIELDS and returns them with the index of the first field. Each field takes
+/// `width` arguments.
 ///
 /// # Errors
-/// An option that is unknown or contradicts another, a number that is none or another one.
+/// Fails if an option is unknown or conflicts with another, or if `numfields` is not an integer or does not
+/// match the remaining arguments.
 fn options_and_fields<'a>(
     call: &Call<'a>,
     owner: Owner,
@@ -31,10 +33,10 @@ fn options_and_fields<'a>(
     Ok((options, first))
 }
 
-/// What becomes of the expiry of a field that is written.
+/// Converts an expiry option into the new expiry of the affected fields.
 ///
 /// # Errors
-/// The time is no integer, negative, or beyond the end of time.
+/// Fails if the time is not an integer, is negative or overflows.
 fn new_expiry(call: &Call<'_>, option: ExpiryOption) -> Result<NewExpiry, CommandError> {
     match option {
         ExpiryOption::Unsaid | ExpiryOption::Persist => Ok(NewExpiry::None),
@@ -43,7 +45,7 @@ fn new_expiry(call: &Call<'_>, option: ExpiryOption) -> Result<NewExpiry, Comman
     }
 }
 
-/// Whether a field is to be removed instead of expiring.
+/// Returns whether `expiry` is already in the past, so that the field must be deleted instead.
 fn is_over(call: &Call<'_>, expiry: NewExpiry) -> bool {
     matches!(expiry, NewExpiry::At(deadline_ms) if call.keys.is_over(deadline_ms))
 }
@@ -86,7 +88,7 @@ fn hsetex(call: &mut Call<'_>) -> CommandResult {
         }
     }
     let edited = hash.finish();
-    // What is over at once has been there all the same, as far as events show.
+    // Even if the fields expire immediately, publish the events as though they had been stored.
     if is_over && !exists {
         call.noted(EventClass::NEW, "new", &key);
     }
@@ -105,7 +107,8 @@ fn hsetex(call: &mut Call<'_>) -> CommandResult {
         call.replicate_fields(&[b"HDEL", key.bytes], &removed);
     } else {
         replicate_set(call, expiry, options.expiry.replicated_word(call.args), first);
-        // Where they have not gone yet, those that are over here would go on with their expiry.
+        // A replica may still hold fields that have expired here, and KEEPTTL would preserve their old
+        // expiry.
         if !renewed.is_empty() {
             call.replicate_counted_fields(&[b"HPERSIST", key.bytes], &renewed);
         }
@@ -115,8 +118,8 @@ fn hsetex(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Tell that the fields in the arguments from `first` on were set: on no conditions, which hold here. `word` introduces a
-/// deadline.
+/// Replicates the fields from argument `first` on as an HSETEX without conditions, since those were checked
+/// here. `word` is the keyword that precedes the deadline.
 fn replicate_set(call: &mut Call<'_>, expiry: NewExpiry, word: &[u8], first: usize) {
     if !call.is_replicated {
         return;
@@ -128,7 +131,7 @@ fn replicate_set(call: &mut Call<'_>, expiry: NewExpiry, word: &[u8], first: usi
         NewExpiry::Keep => words.push(b"KEEPTTL"),
         NewExpiry::At(deadline_ms) => words.extend([word, digits.format(deadline_ms).as_bytes()]),
     }
-    // A key may be called FIELDS, and is taken for that word then.
+    // A key named FIELDS is parsed as the keyword; do not emit it twice.
     words.extend(call.args.iter_from((first - 2).max(2)));
     call.replicate(&words);
 }
@@ -222,7 +225,6 @@ fn hgetdel(call: &mut Call<'_>) -> CommandResult {
 
 const READ: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS);
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("hsetex", -6, Group::Hash, hsetex)
         .flags(Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST))

@@ -64,7 +64,6 @@ fn hsetnx(call: &mut Call<'_>) -> CommandResult {
 const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
 const UPDATED: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("hset", -4, Group::Hash, hset)
         .flags(WRITE)

@@ -1,6 +1,7 @@
-//! BLPOP and its relatives: taking from lists, and waiting for something to take.
+//! Blocking list commands: BLPOP, BRPOP, BLMPOP, BLMOVE and BRPOPLPUSH.
 //!
-//! Who waits is run again by `reactor/blocked.rs`, after `server/changed_keys.rs` has heard that the key was changed.
+//! When `server/changed_keys.rs` reports a change to the key, `reactor/blocked.rs` runs the blocked command
+//! again.
 
 use std::ops::Range;
 
@@ -73,14 +74,15 @@ fn brpoplpush(call: &mut Call<'_>) -> CommandResult {
 fn move_or_wait(call: &mut Call<'_>, from_end: End, to_end: End, timeout: Timeout) -> CommandResult {
     let (from, to) = (call.key(1), call.key(2));
     if move_element(call, &from, from_end, &to, to_end)? {
-        // The same without the time to wait.
+        // Replicate as the non-blocking command, without the timeout.
         let (args, last) = (call.args, call.args.len() - 1);
         let name: &[u8] = if call.spec.name == "blmove" { b"LMOVE" } else { b"RPOPLPUSH" };
         call.replicate_words((0..last).map(|index| if index == 0 { name } else { args.get(index) }));
         return Ok(());
     }
     if !call.may_wait() {
-        // Where the others give no array, these give no element.
+        // These commands reply with a null bulk string, whereas the other blocking commands reply with a null
+        // array.
         call.reply.null();
         return Ok(());
     }
@@ -91,7 +93,6 @@ fn move_or_wait(call: &mut Call<'_>, from_end: End, to_end: End, timeout: Timeou
 const FLAGS: Flags = Flags::WRITE.union(Flags::BLOCKING);
 const TAKEN: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE);
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("blpop", -3, Group::List, blpop)
         .flags(FLAGS)

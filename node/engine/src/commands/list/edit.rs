@@ -1,4 +1,4 @@
-//! Lists under their keys, to be changed, in either of their forms.
+//! Write access to the list stored at a key, in either its packed or its object representation.
 
 use super::value::ListRef;
 use crate::collections::list::packed::PackedList;
@@ -9,11 +9,11 @@ use crate::config::Config;
 use crate::keyspace::{HashedKey, Keys, NewExpiry, NewValue, Splice, ValueType};
 use crate::memory::SlabAllocator;
 
-/// An object that has become smaller than this is packed again: half of what a packed list may be, so that one that
-/// grows and shrinks a little does not change its form every time.
+/// A list object smaller than this is packed again. It is half the packed limit, so that a list near the
+/// limit does not convert back and forth.
 const PACKED_AGAIN_BYTES_MAX: usize = PACKED_BYTES_MAX / 2;
 
-/// In which form a list was found.
+/// The current representation of a list.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Form {
     Missing,
@@ -21,22 +21,22 @@ enum Form {
     Object,
 }
 
-/// A key's list, to be changed.
+/// Write access to the list at a key.
 pub(super) struct ListEdit<'c, 'a> {
     keys: &'c mut Keys<'a>,
     key: HashedKey<'c>,
     fill: Fill,
     form: Form,
     len: usize,
-    /// Whether something was done that may have made a large list a small one.
+    /// True if an operation may have shrunk the list enough to change its encoding.
     may_be_small: bool,
 }
 
 impl<'c, 'a> ListEdit<'c, 'a> {
-    /// The list of a key, or none yet.
+    /// Opens the list at `key` for writing. A missing key acts as an empty list.
     ///
     /// # Errors
-    /// The key holds something else.
+    /// WRONGTYPE if the key holds another type.
     #[inline]
     pub fn open(keys: &'c mut Keys<'a>, config: &Config, key: &HashedKey<'c>) -> Result<Self, CommandError> {
         let fill = Fill::new(config.packed.list_max_listpack_size);
@@ -48,13 +48,13 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         Ok(Self { keys, key: *key, fill, form, len, may_be_small: false })
     }
 
-    /// Number of elements; 0: there is no such key (any more).
+    /// Returns the number of elements; 0 means that the key does not exist.
     #[inline]
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// The list as it is now.
+    /// Returns a read-only view of the list's current contents.
     pub fn get(&mut self) -> Option<ListRef<'_>> {
         match self.keys.peek(&self.key) {
             Some(entry) if self.form != Form::Missing => ListRef::of(entry.collection()),
@@ -67,7 +67,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         self.keys.object_mut(&self.key)?.into_list()
     }
 
-    /// Add elements at an end, one after the other; the key comes to be if there is none.
+    /// Pushes `values` one by one onto `end`, creating the key if needed.
     #[inline]
     pub fn push(&mut self, end: End, values: &[&[u8]]) {
         let bytes = values.iter().map(|value| value.len()).sum();
@@ -84,9 +84,10 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         self.len += values.len();
     }
 
-    /// Add elements to a packed list, or make one; false if it would not be a packed one any more.
+    /// Pushes onto a packed list, creating it if needed. Returns false, with no change, if the result would
+    /// be too large to stay packed.
     fn push_packed(&mut self, end: End, values: &[&[u8]], bytes: usize) -> bool {
-        // Values are hardly shorter when encoded, so that this spares the work for those that do not fit anyway.
+        // Encoding barely shortens values, so skip it for values that cannot fit anyway.
         if bytes > PACKED_BYTES_MAX * 3 || !self.stays_packed(bytes, values.len()) {
             return false;
         }
@@ -111,7 +112,8 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         self.insert_packed(end, encoded, values.len())
     }
 
-    /// Put encoded elements at an end of a packed list; false if it would become too long.
+    /// Inserts encoded elements at one end of a packed list. Returns false if the list would become too
+    /// large.
     fn insert_packed(&mut self, end: End, encoded: &[&[u8]], count: usize) -> bool {
         let old_bytes = match self.get() {
             Some(ListRef::Packed(list)) => list.bytes().len(),
@@ -142,7 +144,8 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         true
     }
 
-    /// Whether a list that is not an object yet is still small with some elements more.
+    /// Returns whether a packed or missing list stays within the listpack limit after adding `count` elements
+    /// that total `bytes`.
     fn stays_packed(&mut self, bytes: usize, count: usize) -> bool {
         let fill = self.fill;
         match self.get() {
@@ -152,7 +155,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         }
     }
 
-    /// Let the list, or one that comes to be, be an object.
+    /// Converts the list to a list object, creating an empty one if the key is missing.
     fn become_object(&mut self) {
         let (elements, count) = match self.get() {
             Some(ListRef::Packed(list)) => (list.elements().to_vec(), list.len()),
@@ -166,7 +169,8 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         self.form = Form::Object;
     }
 
-    /// Get ready for an element of `bytes` to be taken in, as every command does before it knows whether it will be.
+    /// Converts the encoding as needed to accept one more element of size `bytes`. Commands call this before
+    /// they know whether the element will be stored.
     pub fn make_room(&mut self, bytes: usize) {
         if self.form == Form::Packed && !self.stays_packed(bytes, 1) {
             self.become_object();
@@ -179,7 +183,8 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         }
     }
 
-    /// Insert an element beside the one at `index`, on one side of it, after [`make_room`](Self::make_room).
+    /// Inserts an element on the given `side` of the element at `index`. Call [`make_room`](Self::make_room)
+    /// first.
     pub fn insert(&mut self, index: usize, side: End, value: &[u8]) {
         let encoded = Encoded::new(value);
         if self.can_splice(encoded.size()) {
@@ -195,8 +200,8 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         self.len += 1;
     }
 
-    /// Put an element into the place of the one at `index`, which is below `len()`, after
-    /// [`make_room`](Self::make_room).
+    /// Replaces the element at `index`, which must be less than `len()`. Call [`make_room`](Self::make_room)
+    /// first.
     pub fn replace(&mut self, index: usize, value: &[u8]) {
         let encoded = Encoded::new(value);
         if self.can_splice(encoded.size()) {
@@ -209,7 +214,8 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         }
     }
 
-    /// Whether the list is packed and stays so with `added` bytes more; if not, it is an object afterwards.
+    /// Returns whether the list is packed and can hold `added` more bytes. If it cannot, converts it to a
+    /// list object.
     fn can_splice(&mut self, added: usize) -> bool {
         if let Some(ListRef::Packed(list)) = self.get() {
             let fits = list.bytes().len() + added <= PACKED_BYTES_MAX && list.len() < usize::from(u16::MAX);
@@ -221,7 +227,8 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         false
     }
 
-    /// Where in the bytes of a packed list an element begins, or the last one ends.
+    /// Returns the byte offset of element `index` in a packed list, or the end offset if `index` equals the
+    /// length.
     fn packed_place(&mut self, index: usize) -> Option<usize> {
         match self.get() {
             Some(ListRef::Packed(list)) => Some(list.place_of(index)),
@@ -229,15 +236,17 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         }
     }
 
-    /// Remove elements as [`remove_range`](Self::remove_range) does, after showing them to `visit`, towards an end.
+    /// Like [`remove_range`](Self::remove_range), but first passes each element to `visit`, iterating in the
+    /// direction `towards`.
     #[inline]
     pub fn take_range(&mut self, start: usize, count: usize, towards: End, visit: impl FnMut(Element<'_>)) {
         let first = if towards == End::Right { start } else { start + count.max(1) - 1 };
         self.cut(start, count, |list| list.iter(first, towards).take(count).for_each(visit));
     }
 
-    /// Remove `count` elements from `start` on, which lie within the list, without a look at them: that takes as long for
-    /// ten as for ten million. The key goes with its last element. To be followed by [`settle`](Self::settle).
+    /// Removes `count` elements starting at `start`; the range must be in bounds. The elements are not
+    /// visited, so the cost does not depend on `count`. Removing the last element deletes the key. Call
+    /// [`settle`](Self::settle) afterwards.
     pub fn remove_range(&mut self, start: usize, count: usize) {
         self.cut(start, count, |_| ());
     }
@@ -278,8 +287,8 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         }
     }
 
-    /// Remove the elements with a value, `limit` of them at most, those nearest to an end; returns how many. The key
-    /// goes with its last element. To be followed by [`settle`](Self::settle).
+    /// Removes up to `limit` elements equal to `value`, starting at the end `from`, and returns how many were
+    /// removed. Removing the last element deletes the key. Call [`settle`](Self::settle) afterwards.
     pub fn remove_equal(&mut self, value: &[u8], from: End, limit: usize) -> usize {
         self.may_be_small = true;
         let removed = if self.form == Form::Object {
@@ -306,7 +315,8 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         removed
     }
 
-    /// After elements were removed or exchanged: let a list that has become small say so, and pack it.
+    /// After removals or replacements, converts a list that has become small back to the `listpack` encoding,
+    /// and packs it if it fits.
     #[inline]
     pub fn settle(&mut self) {
         if self.form != Form::Object || !self.may_be_small {

@@ -1,4 +1,5 @@
-//! Lists. What adds and removes at the ends is in `push.rs` and `pop.rs`; BLPOP and the others that wait, in `blocking.rs`.
+//! List commands. Pushes are in `push.rs`, pops in `pop.rs`, and BLPOP and the other blocking commands in
+//! `blocking.rs`.
 
 mod blocking;
 mod edit;
@@ -18,7 +19,7 @@ use crate::config::EventClass;
 use crate::keyspace::HashedKey;
 use crate::resp::Reply;
 
-/// Tell that elements were removed from a list, of which `left` remain.
+/// Records a removal from a list, plus a `del` event if no elements remain.
 fn note_removed(call: &mut Call<'_>, event: &'static str, key: &HashedKey<'_>, left: usize) {
     call.changed(EventClass::LIST, event, key);
     if left == 0 {
@@ -26,7 +27,7 @@ fn note_removed(call: &mut Call<'_>, event: &'static str, key: &HashedKey<'_>, l
     }
 }
 
-/// Write an element as a bulk string.
+/// Writes an element as a bulk string.
 #[inline]
 fn reply_element(reply: &mut Reply, element: Element<'_>) {
     match element {
@@ -35,6 +36,6 @@ fn reply_element(reply: &mut Reply, element: Element<'_>) {
     }
 }
 
-/// The tables of this folder.
+/// The command tables of all submodules.
 pub(super) const TABLES: &[&[Command]] =
     &[blocking::TABLE, moving::TABLE, pop::TABLE, push::TABLE, range::TABLE, search::TABLE];

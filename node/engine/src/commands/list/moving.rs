@@ -1,4 +1,4 @@
-//! Lists: from one to another, and from the first of several that has elements.
+//! LMOVE, RPOPLPUSH and LMPOP.
 
 use super::edit::ListEdit;
 use super::pop::{note_popped, take};
@@ -29,10 +29,10 @@ fn reply_moved(call: &mut Call<'_>, from_end: End, to_end: End) -> CommandResult
     Ok(())
 }
 
-/// Argument `index` as the name of an end.
+/// Parses argument `index` as LEFT or RIGHT.
 ///
 /// # Errors
-/// It is another word.
+/// Any other argument is a syntax error.
 pub(super) fn end_named(call: &Call<'_>, index: usize) -> Result<End, CommandError> {
     if call.is_word(index, "LEFT") {
         Ok(End::Left)
@@ -43,11 +43,11 @@ pub(super) fn end_named(call: &Call<'_>, index: usize) -> Result<End, CommandErr
     }
 }
 
-/// Move an element from an end of a list to an end of another, or of the same one, and write it; false, and nothing
-/// written, if there is no such list.
+/// Pops an element from `from`, pushes it onto `to` (which may be the same list) and replies with it. Returns
+/// false, without replying, if the source does not exist.
 ///
 /// # Errors
-/// One of the keys holds something else.
+/// WRONGTYPE if either key holds another type.
 pub(super) fn move_element(
     call: &mut Call<'_>,
     from: &HashedKey<'_>,
@@ -66,7 +66,7 @@ pub(super) fn move_element(
     let index = if from_end == End::Left { 0 } else { length - 1 };
     let same = from.bytes == to.bytes;
     if same && length == 1 {
-        // To remove the key now would be to lose its expiry.
+        // Popping the only element would delete the key and lose its expiry.
         let element = source.get().and_then(|list| list.iter(0, End::Right).next());
         moved = element.map_or(moved, |element| element.to_vec());
     } else {
@@ -76,7 +76,7 @@ pub(super) fn move_element(
         }
         ListEdit::open(&mut call.keys, config, to)?.push(to_end, &[&moved]);
     }
-    // Both lists have changed, and that is one change.
+    // Both lists changed, but the move counts as a single change.
     let event = if to_end == End::Left { "lpush" } else { "rpush" };
     call.noted(EventClass::LIST, event, to);
     if same {
@@ -96,11 +96,11 @@ fn lmpop(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Take up to `count` elements from an end of a list, and write them behind the key; false, and nothing written, if
-/// there is no such list.
+/// Pops up to `count` elements from `end` and replies with the key and the elements. Returns false, without
+/// replying, if the list does not exist.
 ///
 /// # Errors
-/// The key holds something else.
+/// WRONGTYPE if the key holds another type.
 pub(super) fn pop_from(
     call: &mut Call<'_>,
     key: &HashedKey<'_>,
@@ -124,7 +124,7 @@ pub(super) fn pop_from(
     Ok(true)
 }
 
-/// The command that takes elements from an end of a list, and does not wait for any.
+/// Returns the name of the non-blocking pop command for `end`.
 pub(super) fn pop_name(end: End) -> &'static [u8] {
     if end == End::Left { b"LPOP" } else { b"RPOP" }
 }
@@ -134,7 +134,6 @@ pub(super) const MOVE: &[KeySpec] = &[
     KeySpec::one(2, KeyFlags::RW.union(KeyFlags::INSERT)),
 ];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("lmove", 5, Group::List, lmove)
         .flags(Flags::WRITE.union(Flags::DENYOOM))

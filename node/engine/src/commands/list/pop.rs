@@ -9,7 +9,7 @@ use crate::commands::call::{Call, CommandResult};
 use crate::keyspace::HashedKey;
 use crate::resp::{Reply, parse_i64};
 
-/// Tell that elements were taken from an end of a list, of which `left` remain.
+/// Records a pop from `end` of a list that now has `left` elements.
 pub(super) fn note_popped(call: &mut Call<'_>, end: End, key: &HashedKey<'_>, left: usize) {
     note_removed(call, if end == End::Left { "lpop" } else { "rpop" }, key, left);
 }
@@ -56,7 +56,8 @@ fn pop(call: &mut Call<'_>, end: End) -> CommandResult {
     Ok(())
 }
 
-/// Take `count` elements, which there must be, from an end of a list, and write them, without a header.
+/// Pops `count` elements from `end` and writes them without an array header. The list must have at least
+/// `count` elements.
 #[inline]
 pub(super) fn take(list: &mut ListEdit<'_, '_>, reply: &mut Reply, end: End, count: usize) {
     let (start, towards) = match end {
@@ -67,7 +68,7 @@ pub(super) fn take(list: &mut ListEdit<'_, '_>, reply: &mut Reply, end: End, cou
     list.settle();
 }
 
-/// A count that may be 0.
+/// Parses a non-negative count.
 fn positive(text: &[u8]) -> Result<usize, CommandError> {
     let count = parse_i64(text).and_then(|count| usize::try_from(count).ok());
     count.ok_or(CommandError::text("ERR value is out of range, must be positive"))
@@ -76,7 +77,6 @@ fn positive(text: &[u8]) -> Result<usize, CommandError> {
 const POP: Flags = Flags::WRITE.union(Flags::FAST);
 const TAKE: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE))];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("lpop", -2, Group::List, lpop)
         .flags(POP)

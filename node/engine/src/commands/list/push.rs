@@ -1,4 +1,4 @@
-//! LPUSH, RPUSH and the forms that need a list to exist.
+//! LPUSH, RPUSH, LPUSHX and RPUSHX.
 
 use super::edit::ListEdit;
 use crate::collections::list::End;
@@ -48,7 +48,7 @@ fn push(call: &mut Call<'_>, end: End, only_existing: bool) -> CommandResult {
     Ok(())
 }
 
-/// Tell that elements were added to a list.
+/// Records a push onto `end` of a list.
 fn note_pushed(call: &mut Call<'_>, end: End, key: &HashedKey<'_>) {
     let event = if end == End::Left { "lpush" } else { "rpush" };
     call.changed(EventClass::LIST, event, key);
@@ -57,7 +57,6 @@ fn note_pushed(call: &mut Call<'_>, end: End, key: &HashedKey<'_>) {
 const PUSH: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
 const INSERT: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::INSERT))];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("lpush", -3, Group::List, lpush)
         .flags(PUSH)

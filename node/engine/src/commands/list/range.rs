@@ -1,4 +1,4 @@
-//! Lists: their elements by index.
+//! Index-based list commands: LINDEX, LRANGE, LTRIM, LSET and LLEN.
 
 use super::edit::ListEdit;
 use super::value::ListRef;
@@ -9,13 +9,15 @@ use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::config::EventClass;
 
-/// The index among `length` elements that a number stands for, which counts from the end if it is negative.
+/// Resolves an index into a list of `length` elements; a negative index counts from the end. Returns `None`
+/// if it is out of range.
 pub(super) fn index_among(length: usize, number: i64) -> Option<usize> {
     let index = if number < 0 { number.checked_add(length as i64)? } else { number };
     usize::try_from(index).ok().filter(|index| *index < length)
 }
 
-/// First index and number of the elements among `length` that two numbers, both included, enclose.
+/// Clamps the inclusive range from `start` to `end` to `length` elements and returns its first index and its
+/// length. Negative indexes count from the end.
 pub(in crate::commands) fn range_among(length: usize, start: i64, end: i64) -> (usize, usize) {
     let length = length as i64;
     let from = if start < 0 { start.saturating_add(length).max(0) } else { start };
@@ -71,7 +73,7 @@ fn ltrim(call: &mut Call<'_>) -> CommandResult {
         if left < length {
             note_removed(call, "ltrim", &key, left);
         } else {
-            // As in Valkey, that counts as a change to clients that watch the key, but there is nothing to be saved.
+            // As in Valkey, a no-op LTRIM invalidates WATCH but does not increment the dirty counter.
             call.noted(EventClass::LIST, "ltrim", &key);
         }
     }
@@ -108,7 +110,6 @@ fn llen(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("lindex", 3, Group::List, lindex)
         .flags(Flags::READONLY)

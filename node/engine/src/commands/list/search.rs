@@ -1,4 +1,4 @@
-//! Lists: their elements by value.
+//! List commands that find elements by value: LREM, LINSERT and LPOS.
 
 use super::edit::ListEdit;
 use super::note_removed;
@@ -10,7 +10,7 @@ use crate::commands::call::{Call, CommandResult};
 use crate::config::EventClass;
 use crate::resp::parse_i64;
 
-/// A value to look for among elements.
+/// A value to search for in a list.
 struct Wanted<'a> {
     bytes: &'a [u8],
     integer: Option<i64>,
@@ -29,7 +29,7 @@ impl<'a> Wanted<'a> {
     }
 }
 
-/// Argument `index` as a number whose opposite exists too.
+/// Parses argument `index` as an integer that can be negated, which excludes `i64::MIN`.
 fn symmetric(call: &Call<'_>, index: usize) -> Result<i64, CommandError> {
     match call.integer(index)? {
         i64::MIN => Err(CommandError::text(
@@ -86,14 +86,14 @@ fn linsert(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// What LPOS's options say.
+/// The parsed LPOS options.
 struct Search {
     from: End,
-    /// Matches to be passed over.
+    /// Number of matches to skip.
     skip: usize,
-    /// None: one match, not in an array.
+    /// `None` means a single match, replied without an array.
     count: Option<usize>,
-    /// Elements to be looked at.
+    /// Maximum number of elements to compare (MAXLEN).
     length_max: usize,
 }
 
@@ -124,7 +124,7 @@ impl Search {
         Ok(search)
     }
 
-    /// The indexes of the matches, those that are asked for.
+    /// Returns the indexes of the matches that the options select.
     fn matches(&self, list: ListRef<'_>, wanted: &Wanted<'_>) -> Vec<usize> {
         let last = list.len() - 1;
         let start = if self.from == End::Left { 0 } else { last };
@@ -165,7 +165,6 @@ fn lpos(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("lrem", 4, Group::List, lrem)
         .flags(Flags::WRITE)

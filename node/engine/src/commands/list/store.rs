@@ -1,4 +1,4 @@
-//! Lists that commands make: stored under a key, in the place of whatever it held.
+//! Stores a command's result as a list, replacing any existing value at the key.
 
 use std::borrow::Cow;
 
@@ -9,8 +9,8 @@ use crate::commands::call::{Call, CommandResult};
 use crate::config::EventClass;
 use crate::keyspace::{NewExpiry, NewValue, ValueType};
 
-/// Store values as a list under the key in argument `index`, and reply how many they are. Without values, the key is
-/// removed.
+/// Stores `values` as a list at the key in argument `index` and replies with their count. If `values` is
+/// empty, deletes the key.
 pub(in crate::commands) fn store(
     call: &mut Call<'_>,
     index: usize,
@@ -40,7 +40,7 @@ pub(in crate::commands) fn store(
     Ok(())
 }
 
-/// Bytes that the values' elements would have in a listpack.
+/// Returns the number of bytes that `values` would take in a listpack.
 fn listpack_bytes(values: &[Cow<'_, [u8]>]) -> usize {
     values.iter().map(|value| Encoded::new(value).listpack_bytes()).sum()
 }
@@ -49,7 +49,8 @@ fn fill(call: &Call<'_>) -> Fill {
     Fill::new(call.server.config.packed.list_max_listpack_size)
 }
 
-/// The bytes of a packed list, unless there are too many, or it would not say "listpack".
+/// Encodes `values` as a packed list. Returns `None` if they exceed the packed size limit or the limit of the
+/// `listpack` encoding.
 fn packed(call: &Call<'_>, values: &[Cow<'_, [u8]>]) -> Option<Vec<u8>> {
     let count = u16::try_from(values.len()).ok()?;
     let size: usize = values.iter().map(|value| Encoded::new(value).size()).sum();
@@ -65,7 +66,7 @@ fn packed(call: &Call<'_>, values: &[Cow<'_, [u8]>]) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-/// A list that does not lie in its key's entry.
+/// Builds a list object, which is stored outside the key's entry.
 fn object(call: &mut Call<'_>, values: &[Cow<'_, [u8]>]) -> List {
     let fill = fill(call);
     let mut database = call.keys.database_mut();

@@ -1,11 +1,11 @@
-//! Lists under their keys, to be read, in either of their forms.
+//! Read access to the list stored at a key, in either its packed or its object representation.
 
 use crate::collections::list::packed::PackedList;
 use crate::collections::list::{End, Iter, List};
 use crate::command_table::CommandError;
 use crate::keyspace::{Collection, HashedKey, Keys, ValueType};
 
-/// A list, to be read.
+/// A read-only view of a list.
 #[derive(Clone, Copy)]
 pub(in crate::commands) enum ListRef<'a> {
     Packed(PackedList<'a>),
@@ -13,7 +13,7 @@ pub(in crate::commands) enum ListRef<'a> {
 }
 
 impl<'a> ListRef<'a> {
-    /// The list that a collection is.
+    /// Views `collection` as a list.
     #[inline]
     pub fn of(collection: Collection<'a>) -> Option<Self> {
         match collection {
@@ -22,16 +22,15 @@ impl<'a> ListRef<'a> {
         }
     }
 
-    /// The list of a key, for a command that reads it.
+    /// Looks up the list at `key` for a read command.
     ///
     /// # Errors
-    /// The key holds something else.
+    /// WRONGTYPE if the key holds another type.
     #[inline]
     pub fn read(keys: &'a mut Keys<'_>, key: &HashedKey<'_>) -> Result<Option<Self>, CommandError> {
         Ok(keys.collection(key, ValueType::List)?.and_then(Self::of))
     }
 
-    /// Number of elements.
     #[inline]
     pub fn len(self) -> usize {
         match self {
@@ -40,7 +39,7 @@ impl<'a> ListRef<'a> {
         }
     }
 
-    /// The elements from `index` on, towards an end.
+    /// Iterates from `index` in the direction `towards`.
     #[inline]
     pub fn iter(self, index: usize, towards: End) -> Iter<'a> {
         match self {

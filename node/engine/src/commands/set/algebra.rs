@@ -1,4 +1,4 @@
-//! Sets: intersections, unions and differences.
+//! SINTER, SUNION, SDIFF and their variants.
 
 use super::combine::{build, by_size, difference, intersect, sources, union};
 use super::reply_member;
@@ -65,7 +65,8 @@ fn sinterstore(call: &mut Call<'_>) -> CommandResult {
     let sources = sources(call, 2, call.args.len() - 2)?;
     let built = build(call, |database, slabs, mut builder| {
         let sets = by_size(database, &sources)?;
-        // An intersection with an integer set is one; others are tried when it is known what is in them.
+        // If the smallest set is an intset, so is the intersection. Otherwise, try converting to an intset
+        // once the members are known.
         let encoding = match sets.first()? {
             SetView::Ints(_) => SetEncoding::IntSet,
             SetView::Object(set) if set.encoding() == SetEncoding::IntSet => SetEncoding::IntSet,
@@ -110,7 +111,7 @@ fn sdiffstore(call: &mut Call<'_>) -> CommandResult {
     store(call, built, "sdiffstore")
 }
 
-/// Answer with a set and dispose of it.
+/// Replies with a temporary set, then frees it.
 fn reply_set(call: &mut Call<'_>, built: Option<BuiltSet>) -> CommandResult {
     let Some(built) = built else {
         call.reply.set(0);
@@ -125,7 +126,8 @@ fn reply_set(call: &mut Call<'_>, built: Option<BuiltSet>) -> CommandResult {
     Ok(())
 }
 
-/// Store a set under the key in argument 1, or remove the key if the set is empty; the answer is its size.
+/// Stores the set at the key in argument 1, or deletes the key if the set is empty. Replies with the set's
+/// size.
 fn store(call: &mut Call<'_>, built: Option<BuiltSet>, event: &'static str) -> CommandResult {
     let key = call.key(1);
     let count = built.as_ref().map_or(0, |built| built.view().len());
@@ -146,7 +148,6 @@ const STORED: &[KeySpec] =
     &[KeySpec::one(1, KeyFlags::OW.union(KeyFlags::UPDATE)), KeySpec::range(2, -1, 1, READ)];
 const UNORDERED: &[&str] = &["nondeterministic_output_order"];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("sinter", -2, Group::Set, sinter)
         .flags(Flags::READONLY)

@@ -1,4 +1,4 @@
-//! Intersections, unions and differences of sets, worked out.
+//! The algorithms for set intersection, union and difference.
 
 use super::edit::limits;
 use crate::collections::{BuiltSet, Member, SetBuilder, SetEncoding, SetView};
@@ -7,13 +7,13 @@ use crate::commands::call::Call;
 use crate::keyspace::{Database, HashedKey, ValueType};
 use crate::memory::SlabAllocator;
 
-/// A source: the key of a set, or none for an empty one.
+/// An input of a set operation: the set's key, or `None` if the key does not exist.
 pub(super) type Source<'k> = Option<HashedKey<'k>>;
 
-/// The keys in `count` arguments from `first` on, with none for those that do not exist.
+/// Looks up the `count` keys starting at argument `first`. Missing keys become `None`.
 ///
 /// # Errors
-/// WRONGTYPE if one holds something else than a set.
+/// WRONGTYPE if a key holds another type.
 pub(super) fn sources<'a>(
     call: &mut Call<'a>,
     first: usize,
@@ -28,13 +28,13 @@ pub(super) fn sources<'a>(
     Ok(sources)
 }
 
-/// The set of a source that exists.
+/// Returns the set at a key that is known to exist.
 fn view_of<'d>(database: &'d Database, key: &HashedKey<'_>) -> SetView<'d> {
     let entry = database.find(key).expect("the key was found before, and nothing was removed since");
     SetView::new(entry.collection())
 }
 
-/// Show `visit` the members that all sets have, until it says to stop.
+/// Calls `visit` for each member of the intersection, until it returns false.
 pub(super) fn intersect<'d>(sets: &[SetView<'d>], mut visit: impl FnMut(Member<'d>) -> bool) {
     let Some((smallest, others)) = sets.split_first() else { return };
     for member in smallest.members() {
@@ -44,7 +44,7 @@ pub(super) fn intersect<'d>(sets: &[SetView<'d>], mut visit: impl FnMut(Member<'
     }
 }
 
-/// The sets of sources that all exist, the smallest first; `None` if one does not.
+/// Returns the source sets sorted by ascending size, or `None` if any of them is missing.
 pub(super) fn by_size<'d>(database: &'d Database, sources: &[Source<'_>]) -> Option<Vec<SetView<'d>>> {
     let mut sets: Vec<SetView<'d>> =
         sources.iter().map(|source| source.map(|key| view_of(database, &key))).collect::<Option<_>>()?;
@@ -66,10 +66,12 @@ pub(super) fn union<'h>(
     builder
 }
 
-/// The members of the first source that no other has; `None` if that is certain to be empty.
+/// Returns the members of the first source that are in no other source, or `None` if the result is trivially
+/// empty.
 ///
-/// Either every member of the first set is looked for in the others, or the others' members are removed from a copy of
-/// it, whichever promises less work; Valkey chooses in the same way, and the encoding of the result depends on it.
+/// Either looks up each member of the first set in the others, or removes the others' members from a copy of
+/// it, whichever is estimated to be cheaper. The choice matches Valkey's, because it affects the encoding of
+/// the result.
 pub(super) fn difference<'h>(
     database: &Database,
     sources: &[Source<'_>],
@@ -109,7 +111,7 @@ pub(super) fn difference<'h>(
     Some(builder)
 }
 
-/// Build a set from others of the database.
+/// Runs `build` with the database and an empty `SetBuilder`, and returns the resulting set.
 pub(super) fn build(
     call: &mut Call<'_>,
     build: impl for<'h> FnOnce(&Database, &mut SlabAllocator, SetBuilder<'h>) -> Option<SetBuilder<'h>>,

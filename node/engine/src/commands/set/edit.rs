@@ -1,4 +1,4 @@
-//! How commands reach sets.
+//! Read and write access to the set stored at a key.
 
 use crate::collections::{PackedSet, SetEncoding, SetLimits, SetView};
 use crate::command_table::CommandError;
@@ -6,10 +6,10 @@ use crate::commands::edited::Edited;
 use crate::config::Config;
 use crate::keyspace::{Edit, Form, HashedKey, Keys, ValueType};
 
-/// The set under a key, to be read.
+/// Returns a read-only view of the set at `key`, or `None` if the key does not exist.
 ///
 /// # Errors
-/// WRONGTYPE if the key holds something else.
+/// WRONGTYPE if the key holds another type.
 #[inline]
 pub(super) fn read_set<'k>(
     keys: &'k mut Keys<'_>,
@@ -18,7 +18,7 @@ pub(super) fn read_set<'k>(
     Ok(keys.collection(key, ValueType::Set)?.map(SetView::new))
 }
 
-/// The limits of the small encodings.
+/// Returns the configured size limits of the intset and listpack encodings.
 pub(super) fn limits(config: &Config) -> SetLimits {
     SetLimits {
         intset_entries: config.packed.set_max_intset_entries as usize,
@@ -27,7 +27,7 @@ pub(super) fn limits(config: &Config) -> SetLimits {
     }
 }
 
-/// The set under a key, to be changed; a missing one is empty. After [`SetEdit::finish`] comes
+/// Write access to the set at a key. A missing key acts as an empty set. Call [`SetEdit::finish`], then
 /// [`end_edit`](crate::commands::edited::end_edit).
 pub(super) struct SetEdit<'k, 'a> {
     edit: Edit<'k, 'a, PackedSet>,
@@ -35,17 +35,18 @@ pub(super) struct SetEdit<'k, 'a> {
 }
 
 impl<'k, 'a> SetEdit<'k, 'a> {
-    /// Begin to change a set.
+    /// Opens the set at `key` for writing.
     ///
     /// # Errors
-    /// WRONGTYPE if the key holds something else.
+    /// WRONGTYPE if the key holds another type.
     #[inline]
     pub fn begin(keys: &'k mut Keys<'a>, key: HashedKey<'k>, config: &Config) -> Result<Self, CommandError> {
         let edit = Edit::begin(keys, key, || PackedSet::new(SetEncoding::IntSet))?;
         Ok(Self { edit, limits: limits(config) })
     }
 
-    /// Prepare for this number of members, counted before it is known which of them are new; `first` is one of them.
+    /// Chooses the encoding for `count` incoming members, of which `first` is one. Members that already exist
+    /// count too.
     pub fn expect_members(&mut self, first: &[u8], count: usize) {
         match self.edit.form() {
             Form::Packed(set) if set.view().is_empty() => {
@@ -62,7 +63,6 @@ impl<'k, 'a> SetEdit<'k, 'a> {
         }
     }
 
-    /// Number of members.
     pub fn len(&mut self) -> usize {
         match self.edit.form() {
             Form::Packed(set) => set.view().len(),
@@ -70,7 +70,6 @@ impl<'k, 'a> SetEdit<'k, 'a> {
         }
     }
 
-    /// Whether this is a member.
     pub fn contains(&mut self, member: &[u8]) -> bool {
         match self.edit.form() {
             Form::Packed(set) => set.view().contains(member),
@@ -78,12 +77,12 @@ impl<'k, 'a> SetEdit<'k, 'a> {
         }
     }
 
-    /// What is being changed.
+    /// Returns the set's underlying representation.
     pub fn form(&mut self) -> &mut Form<'k, PackedSet> {
         self.edit.form()
     }
 
-    /// Add a member; false if it is there already.
+    /// Adds a member. Returns false if it is already present.
     #[inline]
     pub fn add(&mut self, member: &[u8]) -> bool {
         match self.edit.form() {
@@ -99,7 +98,7 @@ impl<'k, 'a> SetEdit<'k, 'a> {
         }
     }
 
-    /// Remove a member; false if there is none.
+    /// Removes a member. Returns false if it is not present.
     #[inline]
     pub fn remove(&mut self, member: &[u8]) -> bool {
         match self.edit.form() {
@@ -111,7 +110,7 @@ impl<'k, 'a> SetEdit<'k, 'a> {
         }
     }
 
-    /// Store what was changed.
+    /// Writes the changes back to the keyspace.
     #[inline]
     #[must_use]
     pub fn finish(self) -> Edited {

@@ -1,4 +1,4 @@
-//! SADD, SREM and what is asked about members.
+//! SADD, SREM, SISMEMBER, SMISMEMBER, SCARD and SMEMBERS.
 
 use super::edit::{SetEdit, read_set};
 use super::{ACCESSED, ASKED, READ, WRITE, reply_member};
@@ -18,7 +18,7 @@ fn sadd(call: &mut Call<'_>) -> CommandResult {
     for member in members {
         added += i64::from(set.add(member));
     }
-    // Also a set to which nothing was added may have another encoding now.
+    // Finish even if nothing was added, because the encoding may have changed.
     let edited = set.finish();
     end_edit(call, &key, edited);
     if added > 0 {
@@ -85,7 +85,6 @@ fn smembers(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("sadd", -3, Group::Set, sadd)
         .flags(WRITE.union(Flags::DENYOOM))

@@ -1,4 +1,4 @@
-//! Sets.
+//! Set commands.
 
 mod algebra;
 mod combine;
@@ -13,7 +13,7 @@ use crate::command_table::{Flags, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::resp::Reply;
 
-/// Write a member as a bulk string.
+/// Writes a member as a bulk string.
 #[inline]
 fn reply_member(reply: &mut Reply, member: Member<'_>) {
     match member {
@@ -27,6 +27,6 @@ const READ: Flags = Flags::READONLY.union(Flags::FAST);
 const ASKED: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO)];
 const ACCESSED: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 
-/// The tables of this folder.
+/// The command tables of all submodules.
 pub(super) const TABLES: &[&[Command]] =
     &[algebra::TABLE, members::TABLE, random::TABLE, scan::TABLE, smove::TABLE];

@@ -1,4 +1,4 @@
-//! Sets: members drawn at random.
+//! SRANDMEMBER and SPOP.
 
 use super::edit::{SetEdit, limits, read_set};
 use super::reply_member;
@@ -13,10 +13,10 @@ use crate::config::EventClass;
 use crate::keyspace::{Form, HashedKey, NewExpiry};
 use crate::resp::{Reply, parse_i64};
 
-/// A set of which so many times more is taken than left is built anew from what is left, as Valkey does it: it may get
-/// another encoding by that.
+/// If SPOP removes at least this many times as many members as it leaves, the set is rebuilt from the
+/// remaining members, as in Valkey. That can change its encoding.
 const REBUILT_FACTOR: usize = 5;
-/// Members that one replicated command removes.
+/// Maximum number of members per replicated SREM.
 const MEMBERS_PER_COMMAND_MAX: usize = 1_024;
 
 /// SRANDMEMBER key [count]
@@ -50,12 +50,12 @@ fn srandmember(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Write `repeats` members, each drawn from all of them.
+/// Writes `repeats` random members, sampled with replacement.
 fn reply_repeats(reply: &mut Reply, set: &SetView<'_>, repeats: usize, rng: &mut Rng) {
     let length = set.len();
     let mut draw = || rng.below(length as u64) as usize;
     if let SetView::Members(_) = set {
-        // A member of a packed sequence is found by walking to it: once is enough.
+        // Indexing into a packed set is linear, so collect the members once.
         let members: Vec<Member<'_>> = set.members().collect();
         (0..repeats).for_each(|_| reply_member(reply, members[draw()]));
     } else {
@@ -63,7 +63,7 @@ fn reply_repeats(reply: &mut Reply, set: &SetView<'_>, repeats: usize, rng: &mut
     }
 }
 
-/// Write `count` different members; there are that many.
+/// Writes `count` distinct random members. The set must have at least that many.
 fn reply_distinct(reply: &mut Reply, set: &SetView<'_>, count: usize, rng: &mut Rng) {
     let length = set.len();
     if count == length {
@@ -108,11 +108,12 @@ fn spop(call: &mut Call<'_>) -> CommandResult {
     if count == 0 {
         return Ok(());
     }
-    // Replicas would draw other members. With a count, a set that goes as a whole needs no names.
+    // Replicas would pick different members, so replicate the result. If a count empties the set, deleting
+    // the key is enough.
     let goes_whole = count == length && wanted.is_some();
     let mut drawn = Drawn { is_replicated: call.is_replicated && !goes_whole, ..Drawn::default() };
     let edited = if count == length {
-        // The edit changed nothing: the set goes as a whole.
+        // The edit made no changes; the entire key is deleted instead.
         drop(set);
         pop_all(call, &key, &mut drawn);
         Edited::Emptied
@@ -135,17 +136,17 @@ fn spop(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Members that were drawn, to be replicated.
+/// The popped members, collected for replication.
 #[derive(Default)]
 struct Drawn {
     is_replicated: bool,
     bytes: Vec<u8>,
-    /// Where in `bytes` each of them ends.
+    /// The end offset of each member in `bytes`.
     ends: Vec<usize>,
 }
 
 impl Drawn {
-    /// Answer with a member that was drawn.
+    /// Writes a popped member to the reply and records it for replication.
     fn reply(&mut self, reply: &mut Reply, member: Member<'_>) {
         if self.is_replicated {
             self.bytes.extend_from_slice(member.text(&mut itoa::Buffer::new()));
@@ -154,7 +155,7 @@ impl Drawn {
         reply_member(reply, member);
     }
 
-    /// Tell that they were removed.
+    /// Replicates the removal of the recorded members as SREM.
     fn replicate(&self, call: &mut Call<'_>, key: &HashedKey<'_>) {
         let starts = std::iter::once(0).chain(self.ends.iter().copied());
         let members: Vec<&[u8]> =
@@ -166,14 +167,14 @@ impl Drawn {
     }
 }
 
-/// Answer with all members of a set that is there.
+/// Replies with all members of an existing set.
 fn pop_all(call: &mut Call<'_>, key: &HashedKey<'_>, drawn: &mut Drawn) {
     if let Some(entry) = call.keys.database().find(key) {
         SetView::new(entry.collection()).members().for_each(|member| drawn.reply(call.reply, member));
     }
 }
 
-/// Answer with `count` members and put a set of the others into the place of the one that is there.
+/// Replies with `count` random members and replaces the set with a new one built from the remaining members.
 fn pop_most(call: &mut Call<'_>, key: &HashedKey<'_>, count: usize, drawn: &mut Drawn) {
     let limits = limits(&call.server.config);
     let mut database = call.keys.database_mut();
@@ -197,7 +198,7 @@ fn pop_most(call: &mut Call<'_>, key: &HashedKey<'_>, count: usize, drawn: &mut 
     left.build().store(|value| call.keys.set(key, value, NewExpiry::Keep));
 }
 
-/// Answer with `count` members and remove them, some others staying.
+/// Removes `count` random members and replies with them. `count` must be less than the set's size.
 fn pop_some(set: &mut SetEdit<'_, '_>, count: usize, reply: &mut Reply, rng: &mut Rng, drawn: &mut Drawn) {
     match set.form() {
         Form::Packed(set) => {
@@ -215,7 +216,6 @@ fn pop_some(set: &mut SetEdit<'_, '_>, count: usize, reply: &mut Reply, rng: &mu
     }
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("spop", -2, Group::Set, spop)
         .flags(Flags::WRITE.union(Flags::FAST))
@@ -237,7 +237,7 @@ mod tests {
 
     use crate::testing::Node;
 
-    /// The elements of a reply that are members.
+    /// Returns the members in a reply.
     fn members(reply: &str) -> Vec<String> {
         reply.lines().filter(|line| !line.starts_with(['*', '$', '~'])).map(str::to_owned).collect()
     }

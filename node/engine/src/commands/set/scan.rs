@@ -32,7 +32,6 @@ fn sscan(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("sscan", -3, Group::Set, sscan)
     .flags(Flags::READONLY)
     .keys(ACCESSED)

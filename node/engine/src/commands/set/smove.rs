@@ -43,7 +43,6 @@ fn smove(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("smove", 4, Group::Set, smove)
     .flags(WRITE)
     .keys(&[

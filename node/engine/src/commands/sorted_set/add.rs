@@ -9,21 +9,21 @@ use crate::resp::parse_score;
 
 const NAN: CommandError = CommandError::text("ERR resulting score is not a number (NaN)");
 
-/// On which conditions ZADD adds and changes.
+/// The ZADD options.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::commands) struct Conditions {
     pub only_new: bool,
     pub only_existing: bool,
     pub only_greater: bool,
     pub only_less: bool,
-    /// Scores are added to the current ones.
+    /// INCR: add to the current score instead of replacing it.
     pub increment: bool,
-    /// The reply counts changed members too.
+    /// CH: the reply counts updated members as well as new ones.
     pub count_changed: bool,
 }
 
 impl Conditions {
-    /// Read the options from argument 2 on; returns where the scores begin.
+    /// Parses the options starting at argument 2 and returns the index of the first score.
     fn parse(&mut self, call: &Call<'_>) -> usize {
         let mut index = 2;
         while index < call.args.len() {
@@ -58,7 +58,7 @@ impl Conditions {
         Ok(())
     }
 
-    /// What becomes of a member.
+    /// Decides the outcome for one member, given its `old` score, if any.
     fn apply(&self, old: Option<f64>, score: f64) -> Outcome {
         let Some(old) = old else {
             return if self.only_existing { Outcome::Nothing } else { Outcome::Added(score) };
@@ -114,15 +114,15 @@ fn add(call: &mut Call<'_>, mut conditions: Conditions) -> CommandResult {
     if pairs == 1 {
         return add_pairs(call, &conditions, &[pair_at(first)?]);
     }
-    // All scores are read before anything is changed.
+    // Parse all scores before changing anything.
     let pairs: Result<Vec<_>, CommandError> = (0..pairs).map(|pair| pair_at(first + 2 * pair)).collect();
     add_pairs(call, &conditions, &pairs?)
 }
 
-/// Add members with scores to the sorted set in argument 1, and reply what came of it.
+/// Adds the (score, member) pairs to the sorted set in argument 1 and writes the ZADD reply.
 ///
 /// # Errors
-/// The key holds something else; a sum is not a number.
+/// Fails if the key holds another type or an increment produces NaN.
 pub(in crate::commands) fn add_pairs(
     call: &mut Call<'_>,
     conditions: &Conditions,
@@ -170,7 +170,6 @@ pub(in crate::commands) fn add_pairs(
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("zadd", -4, Group::SortedSet, zadd)
         .flags(Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST))

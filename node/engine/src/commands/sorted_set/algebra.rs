@@ -1,4 +1,5 @@
-//! Sorted sets: unions, intersections and differences, of sorted sets and of sets, whose members all have score 1.
+//! ZUNION, ZINTER, ZDIFF and their variants. Inputs may be sorted sets or plain sets; members of a plain set
+//! have score 1.
 
 use super::combine::{Operation, Purpose, Query};
 use super::store::store;
@@ -38,7 +39,7 @@ fn store_result(call: &mut Call<'_>, operation: Operation, event: &'static str) 
     Ok(())
 }
 
-/// Tell what was stored, as not everybody who follows knows how to get there.
+/// Replicates the stored result as DEL and ZADD, because not every replica supports AGGREGATE COUNT.
 fn replicate_stored(call: &mut Call<'_>, result: &[(Vec<u8>, f64)]) {
     let key = call.args.get(1);
     call.replicate(&[b"DEL", key]);
@@ -98,7 +99,6 @@ const STORED: &[KeySpec] = &[
     KeySpec::counted(2, 1, KeyFlags::RO.union(KeyFlags::ACCESS)),
 ];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("zunion", -3, Group::SortedSet, zunion)
         .usage(

@@ -1,4 +1,4 @@
-//! Sorted sets: taking from them, and waiting for something to take.
+//! Blocking sorted set commands: BZPOPMIN, BZPOPMAX and BZMPOP.
 
 use super::edit::ZsetEdit;
 use super::remove::{end_named, note_popped, pop_from, pop_name, take};
@@ -61,7 +61,6 @@ fn bzmpop(call: &mut Call<'_>) -> CommandResult {
 const FLAGS: Flags = Flags::WRITE.union(Flags::BLOCKING);
 const TAKEN: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE);
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("bzpopmin", -3, Group::SortedSet, bzpopmin)
         .flags(FLAGS.union(Flags::FAST))

@@ -1,4 +1,4 @@
-//! Ranges of a sorted set: by rank, by score and by member.
+//! Sorted set ranges: by rank, by score and lexicographical.
 
 use super::value::ZsetRef;
 use crate::collections::sorted_set::{Direction, Place, packed};
@@ -6,7 +6,7 @@ use crate::command_table::CommandError;
 use crate::commands::list::range::range_among;
 use crate::resp::{parse_double, parse_i64};
 
-/// Scores from one to another, either of which may be left out.
+/// A score range. Either bound may be exclusive.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct ScoreRange {
     min: f64,
@@ -16,17 +16,17 @@ pub(super) struct ScoreRange {
 }
 
 impl ScoreRange {
-    /// Read both ends: scores, with `(` in front of one that is left out.
+    /// Parses both bounds. A `(` prefix makes a bound exclusive.
     ///
     /// # Errors
-    /// Redis's, for what is no number.
+    /// Returns Redis's error if a bound is not a number.
     pub fn parse(min: &[u8], max: &[u8]) -> Result<Self, CommandError> {
         let end = |text: &[u8]| {
             let (excluded, text) = match text {
                 [b'(', rest @ ..] => (true, rest),
                 _ => (false, text),
             };
-            // The text ends at a NUL, as C's texts do, and no digits at all are zero.
+            // As in Redis, the text ends at the first NUL, and an empty bound means zero.
             let text = text.split(|byte| *byte == 0).next().unwrap_or(text);
             let score = if text.is_empty() { Some(0.0) } else { parse_double(text) };
             score.map(|score| (score, excluded)).ok_or(CommandError::text("ERR min or max is not a float"))
@@ -35,7 +35,7 @@ impl ScoreRange {
         Ok(Self { min, min_excluded, max, max_excluded })
     }
 
-    /// First rank and number of the members in the range.
+    /// Returns the first rank and the number of members in the range.
     pub fn among(&self, set: ZsetRef<'_>) -> (usize, usize) {
         if self.min > self.max || (self.min == self.max && (self.min_excluded || self.max_excluded)) {
             return (0, 0);
@@ -47,12 +47,12 @@ impl ScoreRange {
     }
 }
 
-/// An end of a range of members.
+/// One bound of a lexicographical range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum MemberEnd<'a> {
-    /// `-`: before all of them.
+    /// `-`: sorts before every member.
     Least,
-    /// `+`: behind all of them.
+    /// `+`: sorts after every member.
     Greatest,
     Included(&'a [u8]),
     Excluded(&'a [u8]),
@@ -69,7 +69,7 @@ impl<'a> MemberEnd<'a> {
         }
     }
 
-    /// Whether a member is not below this end.
+    /// Returns whether `member` satisfies this bound as a minimum.
     fn is_not_above(self, member: &[u8]) -> bool {
         match self {
             Self::Least => true,
@@ -79,7 +79,7 @@ impl<'a> MemberEnd<'a> {
         }
     }
 
-    /// Whether a member is not above this end.
+    /// Returns whether `member` satisfies this bound as a maximum.
     fn is_not_below(self, member: &[u8]) -> bool {
         match self {
             Self::Least => false,
@@ -90,7 +90,7 @@ impl<'a> MemberEnd<'a> {
     }
 }
 
-/// Members from one to another, in a set in which all have the same score.
+/// A lexicographical range, for a set whose members all have the same score.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MemberRange<'a> {
     min: MemberEnd<'a>,
@@ -98,10 +98,10 @@ pub(super) struct MemberRange<'a> {
 }
 
 impl<'a> MemberRange<'a> {
-    /// Read both ends: `-`, `+`, or a member behind `[`, or behind `(` if it is left out.
+    /// Parses both bounds: `-`, `+`, `[member` (inclusive) or `(member` (exclusive).
     ///
     /// # Errors
-    /// Redis's, for what is none of these.
+    /// Returns Redis's error for any other form.
     pub fn parse(min: &'a [u8], max: &'a [u8]) -> Result<Self, CommandError> {
         let (min, max) = (MemberEnd::parse(min), MemberEnd::parse(max));
         let (Some(min), Some(max)) = (min, max) else {
@@ -110,8 +110,8 @@ impl<'a> MemberRange<'a> {
         Ok(Self { min, max })
     }
 
-    /// First rank and number of the members in the range. If not all scores are equal there is no such range, and what
-    /// is found depends on the form of the set, as in Redis.
+    /// Returns the first rank and the number of members in the range. If the scores differ, the range is
+    /// ill-defined and the result depends on the set's representation, as in Redis.
     pub fn among(&self, set: ZsetRef<'_>, direction: Direction) -> (usize, usize) {
         match set {
             ZsetRef::Packed(bytes) => self.among_packed(bytes, direction),
@@ -133,7 +133,7 @@ impl<'a> MemberRange<'a> {
         }
     }
 
-    /// Look from the end where the direction begins for the first member inside, and go on to the last.
+    /// Scans a packed set in `direction` for the first member in the range, then continues to the last one.
     fn among_packed(&self, bytes: &[u8], direction: Direction) -> (usize, usize) {
         let members: Vec<&[u8]> = packed::members(bytes).map(|found| found.scored.member).collect();
         let (Some(lowest), Some(highest)) = (members.first(), members.last()) else { return (0, 0) };
@@ -171,26 +171,26 @@ impl<'a> MemberRange<'a> {
     }
 }
 
-/// A range of any kind.
+/// A range by rank, by score or lexicographical order.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Range<'a> {
-    /// Both ends included; negative ones count from the end where the direction leads.
+    /// Inclusive ranks, counted in the iteration direction. Negative ranks count back from the last member.
     Ranks(i64, i64),
     Scores(ScoreRange),
     Members(MemberRange<'a>),
 }
 
 impl Range<'_> {
-    /// Ranks from one text to another.
+    /// Parses a rank range.
     ///
     /// # Errors
-    /// They are no integers.
+    /// Fails if a rank is not an integer.
     pub fn ranks(start: &[u8], end: &[u8]) -> Result<Self, CommandError> {
         let number = |text| parse_i64(text).ok_or(CommandError::NOT_AN_INTEGER);
         Ok(Self::Ranks(number(start)?, number(end)?))
     }
 
-    /// First rank, counted from the lowest score, and number of the members in the range.
+    /// Returns the first rank, counted from the lowest score, and the number of members in the range.
     pub fn among(&self, set: ZsetRef<'_>, direction: Direction) -> (usize, usize) {
         match self {
             Self::Ranks(start, end) => {

@@ -1,4 +1,4 @@
-//! Unions, intersections and differences of sorted sets and sets: reading what is asked for, and working it out.
+//! Argument parsing and algorithms for the union, intersection and difference of sorted sets and sets.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -18,18 +18,18 @@ pub(super) enum Operation {
     Difference,
 }
 
-/// What to make of several scores of a member.
+/// The AGGREGATE option: how a member's scores from several inputs are combined.
 #[derive(Clone, Copy)]
 enum Aggregate {
     Sum,
     Min,
     Max,
-    /// The weights of the inputs that have the member.
+    /// The sum of the weights of the inputs that contain the member.
     Count,
 }
 
 impl Aggregate {
-    /// What an input makes of the score that a member has there.
+    /// Returns one input's contribution to a member's score.
     fn weigh(self, weight: f64, score: f64) -> f64 {
         if matches!(self, Self::Count) { weight } else { weight * score }
     }
@@ -44,23 +44,23 @@ impl Aggregate {
     }
 }
 
-/// Infinity less infinity, and infinity times zero, count as zero.
+/// Maps NaN to zero. NaN results from infinity minus infinity and from infinity times zero.
 fn zero_if_nan(score: f64) -> f64 {
     if score.is_nan() { 0.0 } else { score }
 }
 
-/// What the arguments say.
+/// The parsed arguments of a union, intersection or difference.
 pub(super) struct Query<'a> {
-    /// The keys that exist.
+    /// The input keys; `None` for a key that does not exist.
     sources: Vec<Option<HashedKey<'a>>>,
     weights: Vec<f64>,
     aggregate: Aggregate,
     pub with_scores: bool,
-    /// 0: none.
+    /// The LIMIT of ZINTERCARD; 0 means unlimited.
     limit: usize,
 }
 
-/// What may be asked for beside the keys.
+/// How the command uses the result, which determines the options that it accepts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
     Reply,
@@ -69,7 +69,7 @@ pub(super) enum Purpose {
 }
 
 impl<'a> Query<'a> {
-    /// Read the arguments from the number of keys, argument `first`, on.
+    /// Parses the arguments, starting with `numkeys` at index `first`.
     pub fn parse(
         call: &mut Call<'a>,
         first: usize,
@@ -146,7 +146,8 @@ impl<'a> Query<'a> {
         Ok(())
     }
 
-    /// The sources that exist with their weights; none if one of several that all have to exist does not.
+    /// Returns the existing inputs with their weights. Returns no inputs if a missing key makes the result
+    /// empty.
     fn inputs<'d>(&self, database: &'d Database, operation: Operation) -> Vec<(Input<'d>, f64)> {
         let mut inputs = Vec::with_capacity(self.sources.len());
         for (source, weight) in self.sources.iter().zip(&self.weights) {
@@ -163,7 +164,7 @@ impl<'a> Query<'a> {
         inputs
     }
 
-    /// The members of the result, in no particular order.
+    /// Returns the members of the result, in no particular order.
     pub fn result<'d>(&self, database: &'d Database, operation: Operation) -> Vec<(Cow<'d, [u8]>, f64)> {
         let inputs = self.inputs(database, operation);
         match operation {
@@ -180,12 +181,12 @@ impl<'a> Query<'a> {
         }
     }
 
-    /// Whether every server can be asked this, not only Redis from 8.8 on.
+    /// Returns whether every server supports this query. AGGREGATE COUNT requires Redis 8.8 or later.
     pub fn is_common(&self) -> bool {
         !matches!(self.aggregate, Aggregate::Count)
     }
 
-    /// How many members all of the sources have, as far as the limit.
+    /// Counts the members of the intersection, stopping at the limit.
     pub fn count(&self, database: &Database) -> usize {
         let mut count = 0;
         self.intersect(&self.inputs(database, Operation::Intersection), |_, _| {
@@ -208,7 +209,7 @@ impl<'a> Query<'a> {
         scores.into_iter().collect()
     }
 
-    /// Show `visit` the members that all inputs have, until it says to stop.
+    /// Calls `visit` for each member of the intersection, until it returns false.
     fn intersect<'d>(&self, inputs: &[(Input<'d>, f64)], mut visit: impl FnMut(Cow<'d, [u8]>, f64) -> bool) {
         let Some(((smallest, weight), others)) = inputs.split_first() else { return };
         smallest.for_each(&mut |member, score| {
@@ -222,7 +223,7 @@ impl<'a> Query<'a> {
     }
 }
 
-/// The members of the first input that no other has.
+/// Returns the members of the first input that are in no other input.
 fn difference<'d>(inputs: &[(Input<'d>, f64)]) -> Vec<(Cow<'d, [u8]>, f64)> {
     let mut result = Vec::new();
     if let Some(((first, _), others)) = inputs.split_first() {
@@ -236,7 +237,7 @@ fn difference<'d>(inputs: &[(Input<'d>, f64)]) -> Vec<(Cow<'d, [u8]>, f64)> {
     result
 }
 
-/// A sorted set, or a set.
+/// An input of the operation: a sorted set or a plain set.
 enum Input<'d> {
     Zset(ZsetRef<'d>),
     Set(SetView<'d>),
@@ -266,7 +267,7 @@ impl<'d> Input<'d> {
         }
     }
 
-    /// Show `visit` all members with their scores, until it says to stop.
+    /// Calls `visit` for each member and its score, until it returns false.
     fn for_each(&self, visit: &mut dyn FnMut(Cow<'d, [u8]>, f64) -> bool) {
         match self {
             Self::Zset(set) => {

@@ -1,4 +1,4 @@
-//! Sorted sets under their keys, to be changed, in either of their forms.
+//! Write access to the sorted set stored at a key, in either its packed or its object representation.
 
 use super::value::ZsetRef;
 use crate::collections::length::Prefix;
@@ -10,7 +10,7 @@ use crate::config::Config;
 use crate::keyspace::{Collection, HashedKey, Keys, NewExpiry, NewValue, Splice, ValueType};
 use crate::memory::SlabAllocator;
 
-/// Up to where a sorted set says "listpack".
+/// The limits up to which a sorted set reports the `listpack` encoding.
 #[derive(Clone, Copy)]
 pub(super) struct ZsetLimits {
     pub entries: usize,
@@ -18,7 +18,7 @@ pub(super) struct ZsetLimits {
 }
 
 impl ZsetLimits {
-    /// What the settings say.
+    /// Reads the limits from the configuration.
     pub fn of(config: &Config) -> Self {
         Self {
             entries: usize::try_from(config.packed.zset_max_listpack_entries).unwrap_or(0),
@@ -34,7 +34,7 @@ enum Form {
     Object,
 }
 
-/// A key's sorted set, to be changed.
+/// Write access to the sorted set at a key.
 pub(in crate::commands) struct ZsetEdit<'c, 'a> {
     keys: &'c mut Keys<'a>,
     key: HashedKey<'c>,
@@ -43,10 +43,10 @@ pub(in crate::commands) struct ZsetEdit<'c, 'a> {
 }
 
 impl<'c, 'a> ZsetEdit<'c, 'a> {
-    /// The sorted set of a key, or none yet.
+    /// Opens the sorted set at `key` for writing. A missing key acts as an empty set.
     ///
     /// # Errors
-    /// The key holds something else.
+    /// WRONGTYPE if the key holds another type.
     #[inline]
     pub fn open(keys: &'c mut Keys<'a>, config: &Config, key: &HashedKey<'c>) -> Result<Self, CommandError> {
         let form = match keys.collection_for_write(key, ValueType::SortedSet)? {
@@ -57,12 +57,12 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
         Ok(Self { keys, key: *key, limits: ZsetLimits::of(config), form })
     }
 
-    /// Whether there is no such key (any more).
+    /// Returns whether the key does not exist.
     pub fn is_missing(&self) -> bool {
         self.form == Form::Missing
     }
 
-    /// The sorted set as it is now.
+    /// Returns a read-only view of the set's current contents.
     pub fn get(&mut self) -> Option<ZsetRef<'_>> {
         match self.keys.peek(&self.key) {
             Some(entry) if self.form != Form::Missing => ZsetRef::of(entry.collection()),
@@ -75,8 +75,8 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
         self.keys.object_mut(&self.key)?.into_sorted_set()
     }
 
-    /// Get ready for `count` members to be added, of which one has `value_bytes`: a set that would not stay small says
-    /// "skiplist" even if they turn out to be in it already.
+    /// Chooses the encoding for `count` incoming members, one of which is `value_bytes` long. If they exceed
+    /// the listpack limits, the set switches to `skiplist` even if it already contains them.
     pub fn expect(&mut self, count: usize, value_bytes: usize) {
         let exceeds = count > self.limits.entries
             || (self.form == Form::Missing && value_bytes > self.limits.value_bytes);
@@ -85,7 +85,8 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
         }
     }
 
-    /// Give a member the score that `decide` returns for the current one; `None` leaves things as they are.
+    /// Calls `decide` with the member's current score and stores the score that it returns. `None` leaves the
+    /// set unchanged.
     #[inline]
     pub fn update(&mut self, member: &[u8], decide: impl FnOnce(Option<f64>) -> Option<f64>) {
         if self.form != Form::Object {
@@ -98,7 +99,7 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
         let mut is_new = false;
         set.update(slabs, member, |old| {
             is_new = old.is_none();
-            // What Redis's listpack holds has no negative zero.
+            // Adding 0.0 normalizes negative zero, which Redis's listpack cannot store.
             decide(old).map(|score| if skiplist { score } else { score + 0.0 })
         });
         if is_new && set.len() > len && (set.len() > limits.entries || member.len() > limits.value_bytes) {
@@ -116,7 +117,7 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
         let found =
             packed::members(bytes).inspect(|_| count += 1).find(|found| found.scored.member == member);
         let Some(score) = decide(found.map(|found| found.scored.score)) else { return };
-        // What Redis's listpack holds has no negative zero.
+        // Adding 0.0 normalizes negative zero, which Redis's listpack cannot store.
         let new = ScoredMember { score: score + 0.0, member };
         let place = packed::locate(bytes, &Place::At(new)).1;
         let old = found.map(|found| (found.start, found.end));
@@ -164,7 +165,7 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
         self.keys.splice(&self.key, Splice { at, remove, insert });
     }
 
-    /// Say "skiplist" from now on, however small the set is.
+    /// Permanently switches to the `skiplist` encoding, regardless of size.
     pub fn become_skiplist(&mut self) {
         if self.form == Form::Object {
             if let Some((set, _)) = self.object() {
@@ -175,7 +176,7 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
         }
     }
 
-    /// Let a packed set, or one that comes to be, be an object.
+    /// Converts a packed set to an object, creating an empty one if the key is missing.
     fn become_object(&mut self, skiplist: bool) {
         let bytes = match self.get() {
             Some(ZsetRef::Packed(bytes)) => bytes.to_vec(),
@@ -190,7 +191,7 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
         self.form = Form::Object;
     }
 
-    /// Remove a member; false if it is not there. To be followed by [`close`](Self::close).
+    /// Removes a member. Returns false if it is not present. Call [`close`](Self::close) afterwards.
     pub fn remove(&mut self, member: &[u8]) -> bool {
         if self.form == Form::Object {
             return self.object().is_some_and(|(set, slabs)| set.remove(slabs, member).is_some());
@@ -205,8 +206,8 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
         found.is_some()
     }
 
-    /// Remove `count` members from `rank` on, which there must be, after showing each to `visit`, in this direction. To
-    /// be followed by [`close`](Self::close).
+    /// Removes `count` members starting at `rank`; the range must be in bounds. Each member is first passed
+    /// to `visit`, in `direction` order. Call [`close`](Self::close) afterwards.
     pub fn remove_range(
         &mut self,
         rank: usize,
@@ -234,7 +235,7 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
         self.splice(start, end - start, &[]);
     }
 
-    /// After members were removed: let a key go with its last member; returns whether it is gone.
+    /// Deletes the key if the set is empty, and returns whether it did.
     pub fn close(&mut self) -> bool {
         let empty = match self.get() {
             Some(ZsetRef::Packed(bytes)) => bytes.is_empty(),

@@ -1,4 +1,4 @@
-//! Sorted sets.
+//! Sorted set commands.
 
 pub(super) mod add;
 mod algebra;
@@ -17,7 +17,7 @@ pub(super) mod value;
 use crate::commands::Command;
 use crate::resp::{Protocol, Reply};
 
-/// Write a member with its score: a pair in RESP3, one after the other in RESP2.
+/// Writes a member and its score: as a nested pair in RESP3, as two consecutive elements in RESP2.
 #[inline]
 fn reply_pair(reply: &mut Reply, member: &[u8], score: f64) {
     if reply.protocol == Protocol::Resp3 {
@@ -27,12 +27,12 @@ fn reply_pair(reply: &mut Reply, member: &[u8], score: f64) {
     reply.double(score);
 }
 
-/// Start the array of `count` pairs that [`reply_pair`] writes.
+/// Writes the array header for `count` calls of [`reply_pair`].
 fn begin_pairs(reply: &mut Reply, count: usize) {
     reply.array(if reply.protocol == Protocol::Resp3 { count } else { 2 * count });
 }
 
-/// The tables of this folder.
+/// The command tables of all submodules.
 pub(super) const TABLES: &[&[Command]] = &[
     add::TABLE,
     algebra::TABLE,

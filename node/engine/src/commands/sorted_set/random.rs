@@ -1,4 +1,4 @@
-//! Sorted sets: members at random, and all of them step by step.
+//! ZRANDMEMBER and ZSCAN.
 
 use super::value::ZsetRef;
 use super::{begin_pairs, reply_pair};
@@ -66,7 +66,7 @@ fn zscan(call: &mut Call<'_>) -> CommandResult {
     let cursor = cursor(call, 2)?;
     let key = call.key(1);
     let Some(set) = ZsetRef::read(&mut call.keys, &key)? else {
-        // The options of a scan over nothing are not looked at.
+        // The options are not validated if the key does not exist.
         call.reply.array(2);
         call.reply.bulk(b"0");
         call.reply.array(0);
@@ -80,7 +80,7 @@ fn zscan(call: &mut Call<'_>) -> CommandResult {
                 found.push(member);
             }
         }),
-        // A small one is given at once.
+        // A listpack-encoded set is returned in a single batch.
         _ => {
             found.extend(set.iter(0, Direction::Up).filter(|member| options.matches(member.member)));
             0
@@ -100,7 +100,6 @@ fn zscan(call: &mut Call<'_>) -> CommandResult {
 
 const READ: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("zrandmember", -2, Group::SortedSet, zrandmember)
         .usage("key [count [WITHSCORES]]")

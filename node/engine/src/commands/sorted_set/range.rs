@@ -1,4 +1,4 @@
-//! Sorted sets: their members in a range.
+//! ZRANGE and its variants.
 
 use super::bounds::{MemberRange, Range, ScoreRange};
 use super::store::store;
@@ -9,7 +9,7 @@ use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 
-/// By what a range is given.
+/// The kind of range.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum By {
     Rank,
@@ -17,27 +17,27 @@ enum By {
     Member,
 }
 
-/// What a command's name leaves to its options.
+/// The options that a command's name implies. A field that is `None` may be set by an argument.
 #[derive(Clone, Copy)]
 struct Given {
     by: Option<By>,
     direction: Option<Direction>,
-    /// The result is stored, so it has its scores anyway.
+    /// The result is stored with its scores, so WITHSCORES is not accepted.
     stores: bool,
 }
 
-/// What is asked for.
+/// A parsed range query.
 struct Query<'a> {
     range: Range<'a>,
     direction: Direction,
     with_scores: bool,
     offset: i64,
-    /// Negative: no limit.
+    /// A negative value means unlimited.
     limit: i64,
 }
 
 impl<'a> Query<'a> {
-    /// Read the arguments behind the key, which is argument `key`.
+    /// Parses the arguments that follow the key at index `key`.
     fn parse(call: &Call<'a>, key: usize, given: Given) -> Result<Self, CommandError> {
         let args = call.args;
         let Given { mut by, mut direction, stores } = given;
@@ -81,13 +81,13 @@ impl<'a> Query<'a> {
         Ok(Self { range, direction, with_scores, offset, limit })
     }
 
-    /// The rank to begin at and how many members to give, in this direction.
+    /// Returns the starting rank and the number of members to return in the query's direction.
     fn among(&self, set: ZsetRef<'_>) -> (usize, usize) {
         let (first, count) = self.range.among(set, self.direction);
         let skipped = if let Ok(offset) = usize::try_from(self.offset) {
             offset
         } else if set.is_skiplist() {
-            // Redis's skip list takes a negative offset as a place counted from the range's other end.
+            // Redis's skiplist treats a negative offset as counting from the other end of the range.
             usize::try_from(self.offset.saturating_add(count as i64)).unwrap_or(count)
         } else {
             count
@@ -166,7 +166,6 @@ fn zrangestore(call: &mut Call<'_>) -> CommandResult {
 
 const READ: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("zrange", -4, Group::SortedSet, zrange)
         .flags(Flags::READONLY)

@@ -1,4 +1,4 @@
-//! Sorted sets: ranks of members, and how many are in a range.
+//! ZRANK, ZREVRANK, ZCOUNT and ZLEXCOUNT.
 
 use super::bounds::{MemberRange, Range, ScoreRange};
 use super::value::ZsetRef;
@@ -70,7 +70,6 @@ fn count(call: &mut Call<'_>, range: Range<'_>) -> CommandResult {
 const READ: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 const FAST_READ: Flags = Flags::READONLY.union(Flags::FAST);
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("zrank", -3, Group::SortedSet, zrank)
         .flags(FAST_READ)

@@ -1,4 +1,4 @@
-//! Sorted sets: removing members by range, and from either end.
+//! Commands that remove sorted set members: ZREM, ZREMRANGEBY*, ZPOPMIN, ZPOPMAX and ZMPOP.
 
 use super::bounds::{MemberRange, Range, ScoreRange};
 use super::edit::ZsetEdit;
@@ -75,7 +75,7 @@ fn pop(call: &mut Call<'_>, from: Direction) -> CommandResult {
         begin_pairs(call.reply, count);
         take(&mut set, length, from, count, |found| reply_pair(call.reply, found.member, found.score));
     } else {
-        // One that was not asked for by number stands alone in both protocols.
+        // Without a count, the reply is a flat pair in both RESP2 and RESP3.
         call.reply.array(2);
         take(&mut set, length, from, count, |found| {
             call.reply.bulk(found.member);
@@ -87,7 +87,8 @@ fn pop(call: &mut Call<'_>, from: Direction) -> CommandResult {
     Ok(())
 }
 
-/// Take `count` of the `length` members of a sorted set, from the lowest scores up or from the highest down.
+/// Pops `count` members from a set of `length` members, lowest scores first for `Direction::Up` and highest
+/// first for `Direction::Down`.
 pub(super) fn take(
     set: &mut ZsetEdit<'_, '_>,
     length: usize,
@@ -99,7 +100,7 @@ pub(super) fn take(
     set.remove_range(first, count, from, visit);
 }
 
-/// Tell that members were taken from an end of a sorted set, which may be gone now.
+/// Records a pop from a sorted set. `gone` is true if the pop deleted the key.
 pub(super) fn note_popped(call: &mut Call<'_>, from: Direction, key: &HashedKey<'_>, gone: bool) {
     note_removed(call, if from == Direction::Up { "zpopmin" } else { "zpopmax" }, key, gone);
 }
@@ -112,10 +113,10 @@ fn zmpop(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Whether argument `index` says to take from the lowest scores up, or from the highest down.
+/// Parses argument `index` as MIN or MAX.
 ///
 /// # Errors
-/// It says neither.
+/// Any other argument is a syntax error.
 pub(super) fn end_named(call: &Call<'_>, index: usize) -> Result<Direction, CommandError> {
     if call.is_word(index, "MIN") {
         Ok(Direction::Up)
@@ -126,11 +127,11 @@ pub(super) fn end_named(call: &Call<'_>, index: usize) -> Result<Direction, Comm
     }
 }
 
-/// Take up to `count` members from an end of a sorted set, and write them behind the key; false, and nothing written,
-/// if there is no such set.
+/// Pops up to `count` members from one end and replies with the key and the members. Returns false, without
+/// replying, if the set does not exist.
 ///
 /// # Errors
-/// The key holds something else.
+/// WRONGTYPE if the key holds another type.
 pub(super) fn pop_from(
     call: &mut Call<'_>,
     key: &HashedKey<'_>,
@@ -147,7 +148,7 @@ pub(super) fn pop_from(
     call.reply.bulk(key.bytes);
     call.reply.array(count);
     take(&mut set, length, from, count, |found| {
-        // Pairs in both protocols.
+        // Nested pairs in both RESP2 and RESP3.
         call.reply.array(2);
         call.reply.bulk(found.member);
         call.reply.double(found.score);
@@ -160,7 +161,7 @@ pub(super) fn pop_from(
     Ok(true)
 }
 
-/// The command that takes members from an end of a sorted set, and does not wait for any.
+/// Returns the name of the non-blocking pop command for this end of the set.
 pub(super) fn pop_name(from: Direction) -> &'static [u8] {
     if from == Direction::Up { b"ZPOPMIN" } else { b"ZPOPMAX" }
 }
@@ -169,7 +170,7 @@ const REMOVE: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::DELETE
 const TAKEN: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE);
 const TAKE: &[KeySpec] = &[KeySpec::one(1, TAKEN)];
 
-/// Tell that members were removed from a sorted set, which may be gone.
+/// Records a removal from a sorted set, plus a `del` event if the key was deleted.
 pub(super) fn note_removed(call: &mut Call<'_>, event: &'static str, key: &HashedKey<'_>, gone: bool) {
     call.changed(EventClass::SORTED_SET, event, key);
     if gone {
@@ -199,7 +200,6 @@ fn zrem(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("zremrangebyrank", 4, Group::SortedSet, zremrangebyrank)
         .flags(Flags::WRITE)

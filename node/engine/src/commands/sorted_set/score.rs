@@ -43,7 +43,6 @@ fn zcard(call: &mut Call<'_>) -> CommandResult {
 const READ: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 const FAST_READ: Flags = Flags::READONLY.union(Flags::FAST);
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("zscore", 3, Group::SortedSet, zscore)
         .flags(FAST_READ)

@@ -1,4 +1,4 @@
-//! Sorted sets that commands make: stored under a key, in the place of whatever it held.
+//! Stores a command's result as a sorted set, replacing any existing value at the key.
 
 use super::edit::ZsetLimits;
 use crate::collections::sorted_set::{ScoredMember, SortedSet, packed};
@@ -7,8 +7,8 @@ use crate::commands::call::{Call, CommandResult};
 use crate::config::EventClass;
 use crate::keyspace::{NewExpiry, NewValue, ValueType};
 
-/// Store members, which need not be in order and are all different, under the key in argument `index`, and reply how
-/// many they are. Without members, the key is removed.
+/// Stores `members` at the key in argument `index` and replies with their count. The members must be distinct
+/// but need not be sorted. If there are none, deletes the key.
 pub(in crate::commands) fn store<'m>(
     call: &mut Call<'_>,
     index: usize,

@@ -1,10 +1,10 @@
-//! Sorted sets under their keys, to be read, in either of their forms.
+//! Read access to the sorted set stored at a key, in either its packed or its object representation.
 
 use crate::collections::sorted_set::{Direction, IndexIter, Place, ScoredMember, SortedSet, packed};
 use crate::command_table::CommandError;
 use crate::keyspace::{Collection, HashedKey, Keys, ValueType};
 
-/// A sorted set, to be read.
+/// A read-only view of a sorted set.
 #[derive(Clone, Copy)]
 pub(in crate::commands) enum ZsetRef<'a> {
     Packed(&'a [u8]),
@@ -12,7 +12,7 @@ pub(in crate::commands) enum ZsetRef<'a> {
 }
 
 impl<'a> ZsetRef<'a> {
-    /// The sorted set that a collection is.
+    /// Views `collection` as a sorted set.
     #[inline]
     pub fn of(collection: Collection<'a>) -> Option<Self> {
         match collection {
@@ -21,16 +21,15 @@ impl<'a> ZsetRef<'a> {
         }
     }
 
-    /// The sorted set of a key, for a command that reads it.
+    /// Looks up the sorted set at `key` for a read command.
     ///
     /// # Errors
-    /// The key holds something else.
+    /// WRONGTYPE if the key holds another type.
     #[inline]
     pub fn read(keys: &'a mut Keys<'_>, key: &HashedKey<'_>) -> Result<Option<Self>, CommandError> {
         Ok(keys.collection(key, ValueType::SortedSet)?.and_then(Self::of))
     }
 
-    /// Number of members.
     pub fn len(self) -> usize {
         match self {
             Self::Packed(bytes) => packed::count(bytes),
@@ -38,12 +37,12 @@ impl<'a> ZsetRef<'a> {
         }
     }
 
-    /// Whether it says "skiplist".
+    /// Returns whether the set reports the `skiplist` encoding.
     pub fn is_skiplist(self) -> bool {
         matches!(self, Self::Object(set) if set.skiplist)
     }
 
-    /// The score of a member.
+    /// Returns the score of `member`, or `None` if it is not in the set.
     #[inline]
     pub fn score(self, member: &[u8]) -> Option<f64> {
         match self {
@@ -52,7 +51,7 @@ impl<'a> ZsetRef<'a> {
         }
     }
 
-    /// Number of members before a place.
+    /// Returns the number of members that sort before `place`.
     pub fn rank(self, place: &Place<'_>) -> usize {
         match self {
             Self::Packed(bytes) => packed::locate(bytes, place).0,
@@ -60,7 +59,7 @@ impl<'a> ZsetRef<'a> {
         }
     }
 
-    /// The members from `rank` on.
+    /// Iterates from `rank` in the given direction.
     pub fn iter(self, rank: usize, direction: Direction) -> ZsetIter<'a> {
         match (self, direction) {
             (Self::Packed(bytes), Direction::Up) => {

@@ -1,4 +1,4 @@
-//! What the stream commands share: ids among arguments, streams under keys, entries in replies.
+//! Helpers shared by the stream commands: ID parsing, key lookup and reply encoding.
 
 use crate::collections::stream::{Element, Entry, Group, ID_TEXT_BYTES_MAX, Log, ParsedId, Stream, StreamId};
 use crate::collections::{Object, ObjectMut};
@@ -10,17 +10,17 @@ use crate::resp::Reply;
 const INVALID_ID: CommandError =
     CommandError::text("ERR Invalid stream ID specified as stream command argument");
 
-/// An id in any form, `ms-*` included.
+/// Parses a stream ID in any form, including `ms-*`.
 pub(super) fn parsed_id(text: &[u8]) -> Result<ParsedId, CommandError> {
     ParsedId::parse(text).ok_or(INVALID_ID)
 }
 
-/// An id as `ms-seq` or `ms`, which gets the number `missing_seq`.
+/// Parses `ms-seq`, or `ms` with `missing_seq` as the sequence number.
 pub(super) fn strict_id(text: &[u8], missing_seq: u64) -> Result<StreamId, CommandError> {
     parsed_id(text)?.with_seq(missing_seq).ok_or(INVALID_ID)
 }
 
-/// The same, or `-` or `+` for the lowest or the highest id.
+/// Like `strict_id`, but also accepts `-` and `+` for the lowest and highest ID.
 pub(super) fn id_or_edge(text: &[u8], missing_seq: u64) -> Result<StreamId, CommandError> {
     match text {
         b"-" => Ok(StreamId::MIN),
@@ -29,7 +29,7 @@ pub(super) fn id_or_edge(text: &[u8], missing_seq: u64) -> Result<StreamId, Comm
     }
 }
 
-/// The id at which an interval starts; `(` in front excludes the id.
+/// Parses the start of an interval. A `(` prefix makes it exclusive.
 pub(super) fn interval_start(text: &[u8]) -> Result<StreamId, CommandError> {
     match excluded(text) {
         Some(text) => {
@@ -39,7 +39,7 @@ pub(super) fn interval_start(text: &[u8]) -> Result<StreamId, CommandError> {
     }
 }
 
-/// The id at which an interval ends; `(` in front excludes the id.
+/// Parses the end of an interval. A `(` prefix makes it exclusive.
 pub(super) fn interval_end(text: &[u8]) -> Result<StreamId, CommandError> {
     match excluded(text) {
         Some(text) => strict_id(text, u64::MAX)?
@@ -53,10 +53,10 @@ fn excluded(text: &[u8]) -> Option<&[u8]> {
     text.strip_prefix(b"(").filter(|rest| !rest.is_empty())
 }
 
-/// The stream under a key, to be read.
+/// Looks up the stream at `key` for reading.
 ///
 /// # Errors
-/// WRONGTYPE.
+/// WRONGTYPE if the key holds another type.
 pub(super) fn stream<'a>(
     keys: &'a mut Keys<'_>,
     key: &HashedKey<'_>,
@@ -67,10 +67,10 @@ pub(super) fn stream<'a>(
     })
 }
 
-/// The stream under a key, to be changed.
+/// Looks up the stream at `key` for writing.
 ///
 /// # Errors
-/// WRONGTYPE.
+/// WRONGTYPE if the key holds another type.
 #[inline]
 pub(super) fn stream_mut<'a>(
     keys: &'a mut Keys<'_>,
@@ -85,10 +85,10 @@ pub(super) fn stream_mut<'a>(
     })
 }
 
-/// The group in an argument of a stream, to be changed, with the stream's log.
+/// Looks up the log and the consumer group `group` of the stream at `key` for writing.
 ///
 /// # Errors
-/// WRONGTYPE.
+/// WRONGTYPE if the key holds another type.
 pub(super) fn log_and_group<'a>(
     keys: &'a mut Keys<'_>,
     key: &HashedKey<'_>,
@@ -98,10 +98,10 @@ pub(super) fn log_and_group<'a>(
     Ok(groups.get_mut(group).map(|group| (log, group)))
 }
 
-/// The same for a command that counts as one that reads, though it changes the group.
+/// Like `log_and_group`, but counts the lookup as a read, even though the command modifies the group.
 ///
 /// # Errors
-/// WRONGTYPE.
+/// WRONGTYPE if the key holds another type.
 pub(super) fn group_read<'a>(
     keys: &'a mut Keys<'_>,
     key: &HashedKey<'_>,
@@ -110,36 +110,37 @@ pub(super) fn group_read<'a>(
     if stream(keys, key)?.is_none() { Ok(None) } else { log_and_group(keys, key, group) }
 }
 
-/// There is no such key, or the stream has no such group.
+/// Returns the NOGROUP error for a missing key or consumer group.
 pub(super) fn no_key_or_group(key: &[u8], group: &[u8]) -> CommandError {
     quoting(&[b"NOGROUP No such key '", key, b"' or consumer group '", group, b"'"])
 }
 
-/// The stream has no such group.
+/// Returns the NOGROUP error for a missing consumer group.
 pub(super) fn no_group(key: &[u8], group: &[u8]) -> CommandError {
     quoting(&[b"NOGROUP No such consumer group '", group, b"' for key name '", key, b"'"])
 }
 
-/// An error that quotes a client's bytes; like C's strings, they end at a zero byte.
+/// Concatenates `pieces`, which may include client input, into an error. As in Redis, each piece is cut at
+/// its first NUL.
 pub(super) fn quoting(pieces: &[&[u8]]) -> CommandError {
     let until_zero = |piece: &&[u8]| piece.split(|byte| *byte == 0).next().unwrap_or_default().to_vec();
     CommandError::new(pieces.iter().flat_map(until_zero).collect::<Vec<u8>>())
 }
 
-/// Write an id.
+/// Writes a stream ID as a bulk string.
 #[inline]
 pub(super) fn reply_id(reply: &mut Reply, id: StreamId) {
     reply.bulk(id.write(&mut [0; ID_TEXT_BYTES_MAX]));
 }
 
-/// Write an entry: its id and its fields.
+/// Writes an entry as an `[id, fields]` array.
 #[inline]
 pub(super) fn reply_entry(reply: &mut Reply, entry: Entry<'_>) {
     reply.array(2);
     reply_id_and_fields(reply, entry);
 }
 
-/// The same without what says that these are two.
+/// Writes an entry's ID and fields without the enclosing array header.
 #[inline]
 pub(super) fn reply_id_and_fields(reply: &mut Reply, entry: Entry<'_>) {
     reply_id(reply, entry.id);
@@ -158,7 +159,7 @@ fn reply_element(reply: &mut Reply, element: Element<'_>) {
     }
 }
 
-/// Write entries as an array; returns how many.
+/// Writes entries as an array and returns their count.
 pub(super) fn reply_entries<'e>(reply: &mut Reply, entries: impl Iterator<Item = Entry<'e>>) -> usize {
     let begun = reply.begin();
     let mut count = 0;
@@ -170,7 +171,7 @@ pub(super) fn reply_entries<'e>(reply: &mut Reply, entries: impl Iterator<Item =
     count
 }
 
-/// The number behind COUNT in argument `index`; one below zero counts as 0.
+/// Parses the value of COUNT at argument `index`. A negative value is treated as 0.
 pub(super) fn count_option(call: &Call<'_>, index: usize) -> Result<usize, CommandError> {
     Ok(call.integer(index)?.max(0) as usize)
 }

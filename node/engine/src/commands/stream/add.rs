@@ -22,17 +22,17 @@ const TOO_LARGE: CommandError = CommandError::text("ERR Elements are too large t
 const NOT_ABOVE: CommandError =
     CommandError::text("ERR The ID specified in XADD is equal or smaller than the target stream top item");
 
-/// What XADD is to do, before its fields.
+/// The XADD options and ID, which precede the fields.
 struct Addition<'a> {
-    /// Whether a stream that is missing is created.
+    /// Whether to create the stream if it is missing. NOMKSTREAM clears this.
     create: bool,
-    /// `None`: the next id at the current time.
+    /// `None` for `*`: generate the ID from the current time.
     id: Option<ParsedId>,
     trim: Option<Trim>,
     references: Option<References>,
-    /// IDMP: the producer is given the entry's id again if it has added it before.
+    /// IDMP or IDMPAUTO: if the producer has already added this entry, reply with its existing ID.
     origin: Option<Origin<'a>>,
-    /// The argument with the first field's name.
+    /// Index of the first field name.
     first_field: usize,
 }
 
@@ -62,7 +62,8 @@ fn xadd(call: &mut Call<'_>) -> CommandResult {
         return Ok(());
     }
     if own_id.is_some() && addition.id.is_none() && call.keys.are_done_again() {
-        // Redis replicates what it has added with its id, and what it had already as it came.
+        // Redis replicates an added entry with its explicit ID and a duplicate verbatim. A replayed `*` is
+        // therefore a duplicate.
         call.reply.null();
         return Ok(());
     }
@@ -106,7 +107,7 @@ fn xadd(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Tell the id that the entry has got, and how far the stream was trimmed.
+/// Replicates XADD with the assigned ID and an exact trimming threshold.
 fn replicate_added(call: &mut Call<'_>, addition: &Addition<'_>, id: StreamId, trimmed: &Trimmed) {
     if !call.is_replicated {
         return;
@@ -142,7 +143,7 @@ fn replicate_added(call: &mut Call<'_>, addition: &Addition<'_>, id: StreamId, t
     trimmed.replicate_references(call, args.get(1));
 }
 
-/// Read XADD's options and id.
+/// Parses the options and ID of XADD.
 fn read_addition<'a>(call: &Call<'a>) -> Result<Addition<'a>, CommandError> {
     let mut options = TrimOptions::default();
     let (mut create, mut id, mut origin) = (true, None, None);
@@ -182,7 +183,7 @@ fn block_limits(call: &Call<'_>) -> BlockLimits {
     }
 }
 
-/// The id that a new entry gets, which may be too low.
+/// Computes the ID of a new entry. An explicit ID may be too low; `Log::append` checks that.
 fn next_id(log: &Log, asked: Option<ParsedId>, now_ms: u64) -> Result<StreamId, CommandError> {
     let next = log.last_id.next().ok_or(EXHAUSTED)?;
     Ok(match asked {
@@ -201,7 +202,6 @@ fn next_id(log: &Log, asked: Option<ParsedId>, now_ms: u64) -> Result<StreamId, 
     })
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("xadd", -5, Group::Stream, xadd)
     .flags(STORE)
     .keys(&[KeySpec::one(1, UPDATE).notes("It may trim what is there.")])

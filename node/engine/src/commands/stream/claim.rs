@@ -13,22 +13,22 @@ use crate::config::EventClass;
 use crate::keyspace::HashedKey;
 use crate::resp::{Reply, parse_i64};
 
-/// XAUTOCLAIM looks at so many entries for each that it may claim.
+/// XAUTOCLAIM scans at most this many pending entries per entry requested.
 const ATTEMPTS_PER_CLAIM: usize = 10;
-/// How many entries XAUTOCLAIM claims by default.
+/// The default COUNT of XAUTOCLAIM.
 const COUNT_DEFAULT: usize = 100;
-/// The most that can be asked for: Redis multiplies the number by sixteen.
+/// The largest COUNT allowed, because Redis multiplies it by 16.
 const COUNT_MAX: i64 = i64::MAX / 16;
 
-/// Argument `index` as an integer.
+/// Parses argument `index` as an integer.
 ///
 /// # Errors
-/// `message` if it is none.
+/// Returns `message` if it is not an integer.
 fn integer(call: &Call<'_>, index: usize, message: &'static str) -> Result<i64, CommandError> {
     parse_i64(call.args.get(index)).ok_or(CommandError::text(message))
 }
 
-/// XCLAIM's options.
+/// The parsed XCLAIM options.
 struct Options {
     delivered_ms: i64,
     deliveries: Option<u64>,
@@ -38,7 +38,7 @@ struct Options {
 }
 
 impl Options {
-    /// Read the options from argument `first` on.
+    /// Parses the options starting at argument `first`.
     fn parse(call: &Call<'_>, first: usize) -> Result<Self, CommandError> {
         let now_ms = call.now.unix_ms();
         let mut options = Self {
@@ -73,7 +73,8 @@ impl Options {
                 return Err(quoting(&[b"ERR Unrecognized XCLAIM option '", call.args.get(value - 1), b"'"]));
             }
         }
-        // A client whose clock is wrong is helped more by a time that is possible than by an error.
+        // The client's clock may be skewed, so replace an impossible delivery time with the current time
+        // instead of failing.
         let latest_ms = if call.keys.go_by_clock() { now_ms } else { i64::MAX };
         if !(0..=latest_ms).contains(&options.delivered_ms) {
             options.delivered_ms = now_ms;
@@ -82,7 +83,7 @@ impl Options {
     }
 }
 
-/// The consumer of this name, who asks for something now, and whether it is new.
+/// Finds or creates the consumer `name` and updates its seen time. Also returns whether it was created.
 fn find_or_add(group: &mut Group, name: &[u8], now_ms: i64) -> (ConsumerKey, bool) {
     let known = group.find(name);
     let consumer = known.unwrap_or_else(|| group.add_consumer(name, now_ms));
@@ -90,7 +91,7 @@ fn find_or_add(group: &mut Group, name: &[u8], now_ms: i64) -> (ConsumerKey, boo
     (consumer, known.is_none())
 }
 
-/// Count changes, and note a consumer that is new.
+/// Adds `changes` to the dirty counter and publishes an event if the consumer was created.
 fn finish(call: &mut Call<'_>, key: &HashedKey<'_>, changes: u64, is_new: bool) {
     call.dirty += changes;
     if is_new {
@@ -210,7 +211,7 @@ fn xautoclaim(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The first pending entry from an id on.
+/// Returns the first pending entry with an ID of at least `start`.
 fn first_pending(group: &Group, start: Option<StreamId>) -> Option<(StreamId, Pending)> {
     group.pending_range(start?..).next().map(|(id, pending)| (id, *pending))
 }
@@ -227,7 +228,6 @@ const fn row(name: &'static str, handler: Handler, key_flags: &'static [KeySpec]
         .tips(&["nondeterministic_output"])
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     row("xclaim", xclaim, &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))])
         .usage(

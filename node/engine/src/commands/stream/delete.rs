@@ -14,7 +14,7 @@ fn xdel(call: &mut Call<'_>) -> CommandResult {
         call.reply.integer(0);
         return Ok(());
     };
-    // All ids are read before the first entry is deleted: an error is to change nothing.
+    // Validate all IDs first, so that an error leaves the stream unchanged.
     for text in args.iter_from(2) {
         strict_id(text, 0)?;
     }
@@ -30,7 +30,6 @@ fn xdel(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("xdel", -3, Group::Stream, xdel)
     .flags(Flags::WRITE.union(Flags::FAST))
     .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::DELETE))])

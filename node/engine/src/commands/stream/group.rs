@@ -10,7 +10,8 @@ use crate::commands::call::{Call, CommandResult};
 use crate::commands::{Handler, help};
 use crate::config::EventClass;
 
-/// CREATE and SETID take each option once: more arguments are refused, when nothing else is wrong.
+/// CREATE and SETID accept each option once. Extra arguments are rejected only after the other checks have
+/// passed.
 const CREATE_ARGS_MAX: usize = 8;
 const SETID_ARGS_MAX: usize = 7;
 
@@ -45,7 +46,7 @@ impl Options {
     }
 }
 
-/// What a container's subcommand answers to arguments that it does not know.
+/// Returns the error for a subcommand that was given unrecognized arguments.
 pub(super) fn unknown_subcommand(call: &Call<'_>) -> CommandError {
     let container = call.spec.name.split('|').next().unwrap_or_default().to_ascii_uppercase();
     let name = call.args.get(1);
@@ -119,10 +120,10 @@ fn setid(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Do something to the group in the arguments; `change` gets the stream's last id with it.
+/// Calls `change` with the stream's last ID and the consumer group named by the arguments.
 ///
 /// # Errors
-/// Redis's if there is no such stream or group.
+/// Returns Redis's error if the stream or the group does not exist.
 fn with_group<T>(
     call: &mut Call<'_>,
     change: impl FnOnce(StreamId, &mut Group) -> Result<T, CommandError>,
@@ -145,7 +146,7 @@ fn destroy(call: &mut Call<'_>) -> CommandResult {
     if let Some(group) = removed {
         call.keys.dispose(Object::Stream(Box::new(Stream::of_group(group))));
         call.notified(EventClass::STREAM, "xgroup-destroy", &key);
-        // Clients that wait for the group get an error.
+        // Wake the clients blocked on this group, so that they get an error.
         call.server.blocking.touch(call.keys.db, &key);
     }
     Ok(())
@@ -190,7 +191,7 @@ fn xack(call: &mut Call<'_>) -> CommandResult {
         call.reply.integer(0);
         return Ok(());
     };
-    // All ids are read before the first one counts: an error is to change nothing.
+    // Validate all IDs first, so that an error leaves the group unchanged.
     for text in args.iter_from(3) {
         strict_id(text, 0)?;
     }
@@ -218,7 +219,6 @@ const DELETE: &[KeySpec] = &[KeySpec::one(2, KeyFlags::RW.union(KeyFlags::DELETE
 const UPDATE: &[KeySpec] = &[KeySpec::one(2, KeyFlags::RW.union(KeyFlags::UPDATE))];
 const NONE: Flags = Flags::empty();
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::container(
         "xgroup",

@@ -1,4 +1,5 @@
-//! Entries that are added once, however often they are sent: IDMP and IDMPAUTO of XADD, XCFGSET.
+//! Idempotent producers: the IDMP and IDMPAUTO options of XADD, XCFGSET and XIDMPRECORD. A retried entry is
+//! added only once.
 
 use std::ops::Range;
 
@@ -24,17 +25,17 @@ pub(super) const TWO_ORIGINS: CommandError =
 const OTHER_ENTRY: CommandError =
     CommandError::text("ERR IID already exists for this producer with a different stream ID");
 
-/// Who adds an entry, and under which id of its own.
+/// The producer ID and idempotent ID that identify an entry for deduplication.
 pub(super) struct Origin<'a> {
     pub producer: &'a [u8],
-    /// `None`: the entry's contents stand for it.
+    /// `None` for IDMPAUTO, which derives the ID from the entry's contents.
     own_id: Option<&'a [u8]>,
-    /// The arguments that say so.
+    /// The argument range of the option.
     pub words: Range<usize>,
 }
 
 impl<'a> Origin<'a> {
-    /// Read IDMP or IDMPAUTO in argument `index`, if it is there.
+    /// Parses the IDMP or IDMPAUTO option at argument `index`, if present.
     pub fn read(call: &Call<'a>, index: usize) -> Result<Option<Self>, CommandError> {
         let (name, count) = if call.is_word(index, "idmp") {
             ("IDMP", 2)
@@ -57,12 +58,12 @@ impl<'a> Origin<'a> {
         Err(CommandError::new(format!("ERR syntax error, {name} requires a non-empty {what}")))
     }
 
-    /// The producer's own id for an entry with these words.
+    /// Returns the idempotent ID: the explicit one, or a hash of the entry's field-value pairs.
     pub fn own_id<'w>(&self, mut words: impl Iterator<Item = &'w [u8]>) -> Vec<u8> {
         if let Some(own_id) = self.own_id {
             return own_id.to_vec();
         }
-        // A sum, as the order of the fields says nothing.
+        // Sum the hashes of the pairs, so that field order does not matter.
         let (mut sum, mut pair) = (0u128, Vec::new());
         while let (Some(name), Some(value)) = (words.next(), words.next()) {
             pair.clear();
@@ -118,7 +119,7 @@ fn xcfgset(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// XIDMPRECORD key producer-id idempotent-id stream-id: what replicas are told after an XADD with IDMP.
+/// XIDMPRECORD key producer-id idempotent-id stream-id: sent to replicas after an XADD with IDMP.
 fn xidmprecord(call: &mut Call<'_>) -> CommandResult {
     let (key, is_done_again) = (call.key(1), call.keys.are_done_again());
     let (producer, own_id) = (call.args.get(2), call.args.get(3));
@@ -130,7 +131,7 @@ fn xidmprecord(call: &mut Call<'_>) -> CommandResult {
         return Err(CommandError::text("ERR idempotent ID must be non-empty"));
     }
     let stream = stream_mut(&mut call.keys, &key)?.ok_or(CommandError::NO_SUCH_KEY)?;
-    // From a file or another node it may be an entry that has gone since.
+    // When replayed from the AOF or another node, the entry may have been deleted since.
     if !stream.log.contains(id) && !is_done_again {
         return Err(CommandError::text("ERR No such message in stream"));
     }
@@ -148,13 +149,13 @@ fn xidmprecord(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Replicate a command by its own name: those who don't know it have to be found.
+/// Replicates the command under its canonical `name`, so that replication can detect commands that some
+/// replicas do not support.
 pub(super) fn replicate_by_name(call: &mut Call<'_>, name: &[u8]) {
     let words: Vec<&[u8]> = std::iter::once(name).chain(call.args.iter_from(1)).collect();
     call.replicate(&words);
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("xcfgset", -2, Group::Stream, xcfgset)
         .flags(Flags::WRITE.union(Flags::FAST))

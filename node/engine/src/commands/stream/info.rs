@@ -9,7 +9,7 @@ use crate::commands::call::{Call, CommandResult};
 use crate::commands::{Handler, help};
 use crate::resp::Reply;
 
-/// How many entries, and pending entries of each list, FULL shows by default.
+/// The default number of entries, and of items in each pending entries list, that FULL returns.
 const FULL_COUNT_DEFAULT: usize = 10;
 
 /// XINFO STREAM key [FULL [COUNT count]]
@@ -35,7 +35,7 @@ fn stream_info(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The limit of FULL; `None` without FULL.
+/// Parses `FULL [COUNT count]` and returns the limit, or `None` without FULL.
 fn full_limit(call: &Call<'_>) -> Result<Option<usize>, CommandError> {
     let count = call.args.len();
     if count == 3 {
@@ -58,7 +58,7 @@ fn full_limit(call: &Call<'_>) -> Result<Option<usize>, CommandError> {
     }))
 }
 
-/// Write what STREAM shows first, with and without FULL.
+/// Writes the fields that XINFO STREAM starts with, with or without FULL.
 fn counts(reply: &mut Reply, stream: &Stream, now_ms: i64) {
     let log = &stream.log;
     let numbers = |reply: &mut Reply, numbers: &[(&str, u64)]| {
@@ -101,7 +101,8 @@ fn entry_or_null(reply: &mut Reply, entry: Option<Entry<'_>>) {
     }
 }
 
-/// Write all about a stream, with up to `limit` of its entries and of each list of pending ones.
+/// Writes the XINFO STREAM FULL reply, with at most `limit` entries and at most `limit` items per pending
+/// entries list.
 fn full(reply: &mut Reply, stream: &Stream, limit: usize, now_ms: i64) {
     let Stream { log, groups, .. } = stream;
     reply.map(15);
@@ -134,7 +135,7 @@ fn full(reply: &mut Reply, stream: &Stream, limit: usize, now_ms: i64) {
     }
 }
 
-/// Write how far a group has got.
+/// Writes a group's `last-delivered-id`, `entries-read` and `lag`.
 fn progress(reply: &mut Reply, group: &Group, log: &Log) {
     reply.bulk(b"last-delivered-id");
     reply_id(reply, group.last_id);
@@ -215,7 +216,6 @@ const fn row(name: &'static str, arity: i32, handler: Handler) -> Command {
 
 const KEY: &[KeySpec] = &[KeySpec::one(2, KeyFlags::RO.union(KeyFlags::ACCESS))];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::container(
     "xinfo",
     CommandGroup::Stream,

@@ -1,4 +1,4 @@
-//! Streams.
+//! Stream commands.
 
 mod access;
 mod add;
@@ -24,13 +24,13 @@ use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::keyspace::{HashedKey, NewExpiry, NewValue};
 
-/// Put a new stream under a key that does not exist.
+/// Stores a new stream at `key`, which must not exist.
 fn store(call: &mut Call<'_>, key: &HashedKey<'_>, stream: Box<Stream>) {
     let object = Box::new(Object::Stream(stream));
     call.keys.set(key, NewValue::Object(object), NewExpiry::None);
 }
 
-/// A stream without entries, which remembers its producers as the settings say.
+/// Creates an empty stream with the configured IDMP duration and size limit.
 fn new_stream(call: &Call<'_>) -> Box<Stream> {
     let config = &call.server.config;
     let memory = Memory {
@@ -41,7 +41,8 @@ fn new_stream(call: &Call<'_>) -> Box<Stream> {
     Box::new(Stream { producers, ..Stream::default() })
 }
 
-/// CLUSTER IMPORTLINK SEEN key group consumer seen active: no command of a client's says that.
+/// CLUSTER IMPORTLINK SEEN key group consumer seen active: sets a consumer's seen and active times, which no
+/// client command can do.
 pub(super) fn set_seen(call: &mut Call<'_>) -> CommandResult {
     let (key, args) = (call.key(3), call.args);
     let (seen_ms, active_ms) = (call.integer(6)?, call.integer(7)?);
@@ -57,7 +58,7 @@ pub(super) fn set_seen(call: &mut Call<'_>) -> CommandResult {
 const STORE: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
 const UPDATE: KeyFlags = KeyFlags::RW.union(KeyFlags::UPDATE);
 
-/// The tables of this folder.
+/// The command tables of all submodules.
 pub(super) const TABLES: &[&[Command]] = &[
     add::TABLE,
     claim::TABLE,

@@ -1,4 +1,4 @@
-//! XNACK: giving back what a consumer has got.
+//! XNACK: releases pending entries back to their consumer group.
 
 use std::ops::Range;
 
@@ -12,13 +12,13 @@ use crate::commands::call::{Call, CommandResult};
 const NOT_POSITIVE: CommandError = CommandError::text("ERR numids must be a positive integer");
 const WRONG_COUNT: CommandError = CommandError::text("ERR number of IDs doesn't match numids");
 
-/// How a consumer failed.
+/// The kind of failure, which determines the entry's new delivery count.
 #[derive(Clone, Copy)]
 enum Mode {
-    /// Not by the entry: its last delivery does not count.
+    /// The failure was unrelated to the entry, so the last delivery is not counted.
     Silent,
     Fail,
-    /// The entry can't be dealt with by anybody.
+    /// No consumer can process the entry.
     Fatal,
 }
 
@@ -32,7 +32,7 @@ impl Mode {
         }
     }
 
-    /// How often an entry counts as delivered then.
+    /// Returns the entry's new delivery count.
     fn deliveries(self, before: u64) -> u64 {
         match self {
             Self::Silent => before.saturating_sub(1),
@@ -42,17 +42,17 @@ impl Mode {
     }
 }
 
-/// What stands behind the mode.
+/// The arguments that follow the mode.
 #[derive(Default)]
 struct Options {
-    /// The arguments that are ids.
+    /// The argument range of the IDs.
     ids: Range<usize>,
     deliveries: Option<u64>,
     force: bool,
 }
 
 impl Options {
-    /// Read the options, but for the ids. Of several lists of ids, the last one counts.
+    /// Parses the options, but not the IDs themselves. If IDS is repeated, the last list wins.
     fn parse(call: &Call<'_>, first: usize) -> Result<Self, CommandError> {
         let mut options = Self::default();
         let mut index = first;
@@ -109,14 +109,13 @@ fn xnack(call: &mut Call<'_>) -> CommandResult {
     if released > 0 {
         call.dirty += released;
         replicate_by_name(call, b"XNACK");
-        // Who waits for idle entries gets these at once.
+        // Wake clients blocked with CLAIM: released entries can be claimed immediately.
         call.server.blocking.touch(call.keys.db, &key);
     }
     call.reply.integer(released as i64);
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("xnack", -7, Group::Stream, xnack)
     .flags(Flags::WRITE.union(Flags::FAST))
     .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))])

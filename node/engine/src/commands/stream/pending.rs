@@ -7,7 +7,7 @@ use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::resp::Reply;
 
-/// Which pending entries are asked for.
+/// The filter of the extended form of XPENDING.
 struct Query<'a> {
     idle_ms: i64,
     start: StreamId,
@@ -17,7 +17,7 @@ struct Query<'a> {
 }
 
 impl<'a> Query<'a> {
-    /// Read `[IDLE min-idle-time] start end count [consumer]`.
+    /// Parses `[IDLE min-idle-time] start end count [consumer]`.
     fn parse(call: &Call<'a>) -> Result<Self, CommandError> {
         let args = call.args;
         let (mut first, mut idle_ms) = (3, 0);
@@ -52,7 +52,8 @@ fn xpending(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Write how many entries are pending, between which ids, and for whom.
+/// Writes the summary form: the number of pending entries, their lowest and highest ID, and the count per
+/// consumer.
 fn summary(reply: &mut Reply, group: &Group) {
     reply.array(4);
     reply.integer(group.pending_count() as i64);
@@ -76,7 +77,7 @@ fn summary(reply: &mut Reply, group: &Group) {
     reply.end_array(begun, count);
 }
 
-/// Write pending entries.
+/// Writes the extended form: the pending entries that match `query`.
 fn list(reply: &mut Reply, group: &Group, query: &Query<'_>, now_ms: i64) {
     let Query { idle_ms, start, end, count, consumer } = *query;
     let is_idle = |pending: &Pending| pending.is_idle(now_ms, idle_ms);
@@ -118,7 +119,6 @@ fn list(reply: &mut Reply, group: &Group, query: &Query<'_>, now_ms: i64) {
     reply.end_array(begun, written);
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("xpending", -3, CommandGroup::Stream, xpending)
     .flags(Flags::READONLY)
     .keys(&[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))])

@@ -1,4 +1,4 @@
-//! Streams: reading ranges of entries.
+//! XRANGE, XREVRANGE and XLEN.
 
 use super::access::{count_option, interval_end, interval_start, reply_entries, stream};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
@@ -52,7 +52,6 @@ fn xlen(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("xrange", -4, Group::Stream, xrange)
         .flags(Flags::READONLY)

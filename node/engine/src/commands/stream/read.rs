@@ -14,7 +14,8 @@ use crate::config::EventClass;
 use crate::keyspace::{HashedKey, ValueType};
 use crate::resp::{Deferred, Protocol, Reply};
 
-/// How often a client that waits for idle entries looks for them at most while there are none pending.
+/// Minimum interval at which a client blocked with CLAIM checks for idle entries while the group has none
+/// pending.
 const LOOK_EVERY_MS: i64 = 100;
 
 /// XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]
@@ -62,7 +63,8 @@ fn read(call: &mut Call<'_>, request: &Request<'_>) -> CommandResult {
             let key = call.key(request.first_key + stream);
             idle_enough_ms(call, &key, group, min_idle_ms)
         });
-        // No key is changed when an entry has been idle for long enough, or is given to another consumer.
+        // An entry can become idle, or be delivered to another consumer, without a key change to wake this
+        // client. Schedule a retry.
         let wait_ms = due_ms.min().map(|due_ms| due_ms.saturating_sub(call.now.unix_ms()).max(1) as u64);
         let due_us =
             wait_ms.map(|wait_ms| call.now.monotonic_us.saturating_add(wait_ms.saturating_mul(1_000)));
@@ -71,18 +73,20 @@ fn read(call: &mut Call<'_>, request: &Request<'_>) -> CommandResult {
     Ok(())
 }
 
-/// When an entry of a group may first have been pending for so long, as a Unix time in milliseconds.
+/// Returns the earliest Unix time in milliseconds at which a pending entry of `group` can have been idle for
+/// `min_idle_ms`.
 fn idle_enough_ms(call: &mut Call<'_>, key: &HashedKey<'_>, group: &[u8], min_idle_ms: i64) -> i64 {
     let found = log_and_group(&mut call.keys, key, group).ok().flatten();
     let first = found.and_then(|(log, group)| group.by_idleness().find(|(id, _)| log.contains(*id)));
     match first {
         Some((_, pending)) => pending.delivered_ms().saturating_add(min_idle_ms),
-        // One that another consumer gets from now on.
+        // Nothing is pending, so the earliest candidate is an entry delivered to another consumer from now
+        // on.
         None => call.now.unix_ms().saturating_add(min_idle_ms.max(LOOK_EVERY_MS)),
     }
 }
 
-/// The streams in the reply so far: an array of pairs in RESP2, a map in RESP3.
+/// The outer level of the reply, which lists the streams: an array of pairs in RESP2, a map in RESP3.
 #[derive(Default)]
 struct Served {
     begun: Option<Deferred>,
@@ -90,7 +94,7 @@ struct Served {
 }
 
 impl Served {
-    /// Write a stream's key; its entries follow.
+    /// Writes a stream's key. The caller writes its entries next.
     fn begin(&mut self, reply: &mut Reply, key: &[u8]) {
         if self.begun.is_none() {
             self.begun = Some(reply.begin());
@@ -102,7 +106,7 @@ impl Served {
         reply.bulk(key);
     }
 
-    /// Write what is around the streams.
+    /// Completes the outer array or map.
     fn end(self, reply: &mut Reply) {
         match self.begun {
             Some(begun) if reply.protocol == Protocol::Resp2 => reply.end_array(begun, self.count),
@@ -112,7 +116,7 @@ impl Served {
     }
 }
 
-/// Read a stream for no group; one without such entries is left out.
+/// Reads one stream for XREAD. A stream without matching entries is omitted from the reply.
 fn read_after(
     call: &mut Call<'_>,
     served: &mut Served,
@@ -131,8 +135,8 @@ fn read_after(
     Ok(())
 }
 
-/// Read a stream for a consumer of a group. One without new entries is left out; of those that the consumer got before,
-/// also when there are none.
+/// Reads one stream for XREADGROUP. With `>`, a stream without new entries is omitted. When reading the
+/// consumer's history, the stream is included even if there are no entries.
 fn read_for_group(
     call: &mut Call<'_>,
     served: &mut Served,
@@ -166,7 +170,7 @@ fn read_for_group(
     Ok(())
 }
 
-/// A consumer that reads.
+/// The state of one consumer's read from one stream.
 struct Reader<'a> {
     log: &'a Log,
     group: &'a mut Group,
@@ -176,7 +180,8 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Write the entries that the group has not got yet; false if there are none.
+    /// Writes the entries claimed with CLAIM, then those not yet delivered to the group. Returns false if
+    /// there are none.
     fn read_new(
         &mut self,
         reply: &mut Reply,
@@ -216,14 +221,15 @@ impl Reader<'_> {
         true
     }
 
-    /// Entries that the group has had pending for so long, whoever has them.
+    /// Returns up to `limit` pending entries, of any consumer, that have been idle for at least
+    /// `min_idle_ms`.
     fn idle(&mut self, min_idle_ms: i64, limit: usize) -> Vec<(StreamId, Pending)> {
         let pending = self.group.by_idleness();
         let idle = pending.take_while(|(_, pending)| pending.is_idle(self.now_ms, min_idle_ms));
         idle.filter(|(id, _)| self.log.contains(*id)).take(limit).collect()
     }
 
-    /// Take such entries over, and write them.
+    /// Claims the `idle` entries for this consumer and writes them.
     fn claim(&mut self, reply: &mut Reply, idle: &[(StreamId, Pending)]) {
         let consumer = self.consumer;
         let claim = Claim { consumer, delivered_ms: self.now_ms, deliveries: None, silent: false };
@@ -237,7 +243,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Write the entries that the consumer has got and not acknowledged, with null for those that are deleted.
+    /// Writes the consumer's own pending entries. Deleted entries have null fields.
     fn read_again(&mut self, reply: &mut Reply, after: StreamId, limit: usize) {
         let Some(start) = after.next() else {
             reply.array(0);
@@ -262,7 +268,7 @@ impl Reader<'_> {
     }
 }
 
-/// Write an entry with the time since its last delivery, and how often it was delivered before.
+/// Writes an entry with its idle time and its previous delivery count.
 fn reply_delivered(reply: &mut Reply, entry: Entry<'_>, idle_ms: i64, deliveries: u64) {
     reply.array(4);
     reply_id_and_fields(reply, entry);
@@ -281,7 +287,6 @@ const fn keys_after_streams(from: i32) -> KeySpec {
 
 const READ: Flags = Flags::BLOCKING;
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("xread", -4, CommandGroup::Stream, xread)
         .flags(READ.union(Flags::READONLY))

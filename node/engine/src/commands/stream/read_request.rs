@@ -1,4 +1,4 @@
-//! What XREAD and XREADGROUP are asked for.
+//! Argument parsing for XREAD and XREADGROUP.
 
 use super::access::{count_option, quoting, stream, strict_id};
 use crate::collections::stream::{Log, StreamId};
@@ -7,19 +7,19 @@ use crate::commands::call::Call;
 use crate::commands::timeout::Timeout;
 use crate::resp::parse_i64;
 
-/// What is asked for, in the order in which Redis looks at it.
+/// A parsed XREAD or XREADGROUP. Arguments are validated in the same order as in Redis.
 pub(super) struct Request<'a> {
-    /// The argument with the first key; as many ids follow the keys.
+    /// Index of the first key. The keys are followed by the same number of IDs.
     pub first_key: usize,
     pub stream_count: usize,
-    /// Entries of each stream at most.
+    /// Maximum number of entries per stream.
     pub limit: usize,
-    /// The group and the consumer.
+    /// The group name and consumer name, for XREADGROUP.
     pub reader: Option<(&'a [u8], &'a [u8])>,
     pub no_ack: bool,
-    /// CLAIM: also what the group has had pending for so long.
+    /// CLAIM: also claim pending entries that have been idle for this long.
     pub min_idle_ms: Option<i64>,
-    /// How long to wait for entries; `None`: not at all.
+    /// The BLOCK timeout; `None` means that the command does not block.
     pub timeout: Option<Timeout>,
 }
 
@@ -27,15 +27,15 @@ pub(super) struct Request<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Start {
     After(StreamId),
-    /// `>`: after what the group has got.
+    /// `>`: after the group's last delivered ID.
     New,
 }
 
 impl<'a> Request<'a> {
-    /// Read the arguments.
+    /// Parses the arguments. `grouped` is true for XREADGROUP.
     ///
     /// # Errors
-    /// Redis's, for what can't be read and for what only XREADGROUP takes.
+    /// Returns Redis's errors for invalid arguments, and for XREADGROUP options given to XREAD.
     pub fn parse(call: &Call<'a>, grouped: bool) -> Result<Self, CommandError> {
         let args = call.args;
         let mut request = Self {
@@ -120,7 +120,8 @@ fn only_for_groups(option: &str) -> CommandError {
     ))
 }
 
-/// Where the client wants to read a stream from; checks that the key, and the group, are there.
+/// Resolves the start ID of stream number `index`. For XREADGROUP, also checks that the key and the group
+/// exist.
 pub(super) fn start_of(
     call: &mut Call<'_>,
     request: &Request<'_>,
@@ -144,7 +145,7 @@ pub(super) fn start_of(
         return match text {
             b">" => Ok(Start::New),
             b"$" | b"+" => Err(meaningless(char::from(text[0]))),
-            // Redis's own mark for `>`.
+            // Redis represents `>` internally as the maximum ID, so treat that ID the same way.
             _ => Ok(Some(strict_id(text, 0)?)
                 .filter(|id| *id < StreamId::MAX)
                 .map_or(Start::New, Start::After)),
@@ -170,13 +171,13 @@ fn meaningless(symbol: char) -> CommandError {
     ))
 }
 
-/// The id after which there is only the last entry.
+/// Returns the ID just before the last entry, so that reading after it yields only that entry.
 fn before_last(log: &Log) -> StreamId {
     let last = log.range_backward(StreamId::MIN, StreamId::MAX).next();
     last.and_then(|entry| entry.id.previous()).unwrap_or(log.last_id)
 }
 
-/// Where streams are read from, to be known when the command runs again: `$` means something else then.
+/// Encodes the resolved start IDs for the retry of a blocked command, when `$` would resolve to a later ID.
 pub(super) fn memo_of(starts: &[Start]) -> Vec<u64> {
     let numbers = |start: &Start| match start {
         Start::After(id) => [id.ms, id.seq],
@@ -185,7 +186,7 @@ pub(super) fn memo_of(starts: &[Start]) -> Vec<u64> {
     starts.iter().flat_map(numbers).collect()
 }
 
-/// The start of a stream in a memo.
+/// Returns the start ID of stream number `index` that the first attempt saved.
 fn remembered(call: &Call<'_>, index: usize) -> Option<StreamId> {
     let numbers = call.memo()?.get(2 * index..2 * index + 2)?;
     Some(StreamId::new(numbers[0], numbers[1]))

@@ -1,11 +1,11 @@
-//! How reading and claiming are replicated: by what they did to the group, not as they were asked for.
+//! Replicates group reads and claims by their effects on the consumer group, not as the original commands.
 
 use crate::collections::stream::{Group, ID_TEXT_BYTES_MAX, Pending, StreamId};
 use crate::commands::call::Call;
 
 use super::trim::IDS_PER_COMMAND_MAX;
 
-/// A group of a stream, and one of its consumers, by their names.
+/// The names of a stream key, a consumer group and a consumer.
 #[derive(Clone, Copy)]
 pub(super) struct Names<'a> {
     pub key: &'a [u8],
@@ -13,13 +13,14 @@ pub(super) struct Names<'a> {
     pub consumer: &'a [u8],
 }
 
-/// What a command has done to a group: collected while it runs, replicated at its end.
+/// A command's changes to a consumer group. They are collected while the command runs and replicated at the
+/// end.
 pub(super) struct GroupChanges {
     is_replicated: bool,
     claimed: Vec<(StreamId, Pending)>,
     forgotten: Vec<StreamId>,
     consumer_is_new: bool,
-    /// The group's last id, and how many entries it had read then.
+    /// The group's last delivered ID and entries-read counter after the command.
     last_id: StreamId,
     entries_read: Option<u64>,
     was_last_id: StreamId,
@@ -27,7 +28,7 @@ pub(super) struct GroupChanges {
 }
 
 impl GroupChanges {
-    /// Begin to collect what happens to `group`; nothing unless it `is_replicated`.
+    /// Starts recording changes to `group`. Records no entries unless `is_replicated` is true.
     pub fn begin(is_replicated: bool, group: &Group, consumer_is_new: bool) -> Self {
         Self {
             is_replicated,
@@ -41,7 +42,7 @@ impl GroupChanges {
         }
     }
 
-    /// The consumer has got this entry now.
+    /// Records that the entry was delivered to, or claimed by, the consumer.
     pub fn note_claimed(&mut self, group: &Group, id: StreamId) {
         if self.is_replicated
             && let Some(pending) = group.pending(id)
@@ -50,19 +51,19 @@ impl GroupChanges {
         }
     }
 
-    /// The entry is no longer pending.
+    /// Records that the entry was removed from the pending entries list.
     pub fn note_forgotten(&mut self, id: StreamId) {
         if self.is_replicated {
             self.forgotten.push(id);
         }
     }
 
-    /// Note how far the group has come in the end.
+    /// Records the group's final position.
     pub fn end(&mut self, group: &Group) {
         (self.last_id, self.entries_read) = (group.last_id, group.entries_read);
     }
 
-    /// Replicate all of that instead of the command.
+    /// Replicates the recorded changes instead of the command.
     pub fn replicate(&self, call: &mut Call<'_>, names: Names<'_>) {
         call.replicate_nothing();
         if !self.is_replicated {
@@ -84,7 +85,7 @@ impl GroupChanges {
             words.extend(ids.iter().map(Vec::as_slice));
             call.replicate(&words);
         }
-        // XCLAIM carries the last id, but not how many entries had been read by then.
+        // XCLAIM carries the last delivered ID, but not the entries-read counter.
         let is_replicated_already = !self.claimed.is_empty() && self.entries_read == self.had_read;
         if self.last_id != self.was_last_id && !is_replicated_already {
             let read = self.entries_read.map_or_else(|| "-1".to_owned(), |read| read.to_string());
@@ -93,7 +94,7 @@ impl GroupChanges {
         }
     }
 
-    /// Replicate entries that the consumer got at the same time and as often.
+    /// Replicates entries that share a delivery time and delivery count as one XCLAIM.
     fn replicate_claimed(&self, call: &mut Call<'_>, names: Names<'_>, claimed: &[(StreamId, Pending)]) {
         let Some((_, pending)) = claimed.first() else { return };
         let ids = texts(claimed.iter().map(|(id, _)| *id));

@@ -32,7 +32,8 @@ fn xsetid(call: &mut Call<'_>) -> CommandResult {
         }
         index += 2;
     }
-    // From a client, 0-0 says nothing; from a primary or a file, that nothing was deleted.
+    // From a client, 0-0 means "leave unchanged". From the primary or the AOF, it means that nothing has been
+    // deleted.
     let says_none = call.keys.are_done_again();
     let max_deleted_id = max_deleted_id.filter(|id| says_none || *id != StreamId::MIN);
     let key = call.key(1);
@@ -46,7 +47,8 @@ fn xsetid(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// See that a stream's last id may be set to `id`, and the number of entries ever added to `entries_added`.
+/// Checks that `id` is a valid last ID for the stream, and `entries_added` a valid count of all entries ever
+/// added.
 fn check_new_last_id(log: &Log, id: StreamId, entries_added: Option<u64>) -> CommandResult {
     if id < log.max_deleted_id {
         return Err(CommandError::text(
@@ -67,7 +69,6 @@ fn check_new_last_id(log: &Log, id: StreamId, entries_added: Option<u64>) -> Com
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("xsetid", -3, Group::Stream, xsetid)
     .flags(STORE)
     .keys(&[KeySpec::one(1, UPDATE)])

@@ -1,4 +1,4 @@
-//! XTRIM, and the options about trimming that XADD has as well.
+//! XTRIM, and the trimming options that it shares with XADD.
 
 use super::access::{stream_mut, strict_id};
 use crate::collections::Object;
@@ -10,17 +10,17 @@ use crate::config::EventClass;
 use crate::keyspace::Keys;
 use crate::resp::parse_i64;
 
-/// Approximate trimming removes at most so many full blocks at once, unless a limit was given,
+/// Without LIMIT, approximate trimming removes at most this many full blocks per call.
 const BLOCKS_TRIMMED_MAX: i64 = 100;
-/// so many entries if the size of blocks is not limited,
+/// The default LIMIT, in entries, if the number of entries per block is unlimited.
 const UNLIMITED_TRIMMED_MAX: i64 = 10_000;
-/// and so many entries in any case.
+/// The upper bound on the default LIMIT, in entries.
 const TRIMMED_MAX: i64 = 1_000_000;
 
-/// Ids that one replicated command may have.
+/// Maximum number of IDs per replicated command.
 pub(super) const IDS_PER_COMMAND_MAX: usize = 1_024;
 
-/// The options about trimming as they are read.
+/// The trimming options parsed so far.
 #[derive(Debug, Default)]
 pub(super) struct TrimOptions {
     bound: Option<Bound>,
@@ -30,7 +30,8 @@ pub(super) struct TrimOptions {
     pub references: Option<References>,
 }
 
-/// The word for what is done about groups that have a deleted entry pending, if it is one.
+/// Parses KEEPREF, DELREF or ACKED, which control what happens to consumer groups' references to a deleted
+/// entry.
 pub(super) fn references_word(word: &[u8]) -> Option<References> {
     let words = [
         (b"KEEPREF" as &[u8], References::Keep),
@@ -41,10 +42,11 @@ pub(super) fn references_word(word: &[u8]) -> Option<References> {
 }
 
 impl TrimOptions {
-    /// Read the option at argument `index`; returns the argument behind it, or `None` if it is no option about trimming.
+    /// Parses the option at argument `index`. Returns the index of the next argument, or `None` if it is not
+    /// a trimming option.
     ///
     /// # Errors
-    /// Redis's, for numbers that are none or negative, and for a second bound.
+    /// Returns Redis's errors for invalid or negative numbers, and for a second MAXLEN or MINID.
     pub fn read(&mut self, call: &Call<'_>, index: usize) -> Result<Option<usize>, CommandError> {
         if self.references.is_none()
             && let Some(references) = references_word(call.args.get(index))
@@ -79,7 +81,7 @@ impl TrimOptions {
         Ok(None)
     }
 
-    /// Read the `~` or `=` that may follow a bound's name; returns the argument of the bound's value.
+    /// Parses the optional `~` or `=` after MAXLEN or MINID. Returns the index of the threshold.
     fn read_approximation(&mut self, call: &Call<'_>, index: usize) -> Result<usize, CommandError> {
         if self.bound.is_some() {
             return Err(CommandError::text(
@@ -92,14 +94,16 @@ impl TrimOptions {
         Ok(index + 1 + usize::from(self.approximate || is_exact))
     }
 
-    /// What the options ask for together; `None`: nothing.
+    /// Validates the options and combines them. Returns `None` if no trimming was requested.
     ///
     /// # Errors
-    /// Redis's, for a limit that limits nothing, and for no bound if one is `needed`.
+    /// Returns Redis's errors for LIMIT without approximate trimming, and for a missing MAXLEN or MINID if
+    /// one is `needed`.
     pub fn finish(mut self, call: &Call<'_>, needed: bool) -> Result<Option<Trim>, CommandError> {
         let block_entries = call.server.config.packed.stream_node_max_entries;
         if !self.approximate && !call.keys.go_by_clock() {
-            // Valkey replicates what it has trimmed within a limit with that limit and an exact bound.
+            // Valkey replicates a limited trim with an exact threshold but keeps the LIMIT. Ignore it on
+            // replay.
             self.limit = None;
         }
         let Some(bound) = self.bound else {
@@ -139,16 +143,16 @@ impl TrimOptions {
     }
 }
 
-/// What trimming a stream has come to.
+/// The result of trimming a stream.
 #[derive(Default)]
 pub(super) struct Trimmed {
     /// Number of entries that were removed.
     pub removed: u64,
-    /// To be given to [`dispose`].
+    /// The detached entries, to be freed with [`dispose`].
     pub remains: Option<Log>,
-    /// Entries that groups have forgotten, by the groups' names.
+    /// Entries removed from pending entries lists, each with its group's name.
     acknowledged: Vec<(Vec<u8>, StreamId)>,
-    /// Entries that went from behind others that a group needs.
+    /// Entries deleted individually because they follow an entry that a group still needs.
     deleted: Vec<StreamId>,
     by_length: bool,
     length: u64,
@@ -159,8 +163,8 @@ pub(super) struct Trimmed {
 }
 
 impl Trimmed {
-    /// The option, and its value, by which exact trimming comes to the same, but for entries that went from behind others: how
-    /// blocks are cut is each node's own matter.
+    /// Returns the option and threshold of an equivalent exact trim, not counting the entries in `deleted`.
+    /// Approximate trimming cannot be replicated, because block boundaries differ between nodes.
     pub fn exact_bound(&self) -> (&'static [u8], Vec<u8>) {
         if self.by_length || self.length == 0 {
             (b"MAXLEN", self.length.to_string().into_bytes())
@@ -169,14 +173,15 @@ impl Trimmed {
         }
     }
 
-    /// Replicate what an exact bound does not say, in words that every server with streams knows.
+    /// Replicates the effects that the exact threshold does not cover, using commands that every server with
+    /// streams supports.
     pub fn replicate_references(&self, call: &mut Call<'_>, key: &[u8]) {
         replicate_forgotten(call, key, &self.acknowledged);
         if self.deleted.is_empty() {
             return;
         }
         replicate_ids(call, &[b"XDEL", key], &self.deleted);
-        // To be trimmed is not to be deleted.
+        // XDEL advances the max deleted ID, but trimming must not, so restore it.
         let [last_id, max_deleted_id] = [self.last_id, self.max_deleted_id].map(|id| id.to_string());
         let added = self.entries_added.to_string();
         let facts = [b"ENTRIESADDED", added.as_bytes(), b"MAXDELETEDID", max_deleted_id.as_bytes()];
@@ -184,7 +189,7 @@ impl Trimmed {
     }
 }
 
-/// Replicate that groups have forgotten entries. These are in the order of the groups' names.
+/// Replicates removals from pending entries lists as XACK. `forgotten` must be sorted by group name.
 pub(super) fn replicate_forgotten(call: &mut Call<'_>, key: &[u8], forgotten: &[(Vec<u8>, StreamId)]) {
     for of_group in forgotten.chunk_by(|(one, _), (other, _)| one == other) {
         let ids: Vec<StreamId> = of_group.iter().map(|(_, id)| *id).collect();
@@ -192,7 +197,7 @@ pub(super) fn replicate_forgotten(call: &mut Call<'_>, key: &[u8], forgotten: &[
     }
 }
 
-/// Replicate a command on entries: the words in front of their ids, and the ids. Nothing, if there are none.
+/// Replicates the command `words` followed by `ids`, in batches. Does nothing if `ids` is empty.
 pub(super) fn replicate_ids(call: &mut Call<'_>, words: &[&[u8]], ids: &[StreamId]) {
     if !call.is_replicated {
         return;
@@ -204,7 +209,7 @@ pub(super) fn replicate_ids(call: &mut Call<'_>, words: &[&[u8]], ids: &[StreamI
     }
 }
 
-/// Trim a stream.
+/// Trims a stream and collects the data needed to replicate the result.
 pub(super) fn trim(stream: &mut Stream, trim: &Trim, references: Option<References>) -> Trimmed {
     let references = references.unwrap_or_default();
     let done = stream.trim(trim, references);
@@ -222,7 +227,7 @@ pub(super) fn trim(stream: &mut Stream, trim: &Trim, references: Option<Referenc
     }
 }
 
-/// Free what trimming left, in slices.
+/// Frees the trimmed entries incrementally.
 pub(super) fn dispose(keys: &mut Keys<'_>, remains: Option<Log>) {
     if let Some(log) = remains {
         keys.dispose(Object::Stream(Box::new(Stream::of_log(log))));
@@ -258,7 +263,6 @@ fn xtrim(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("xtrim", -4, Group::Stream, xtrim)
     .flags(Flags::WRITE)
     .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::DELETE))])

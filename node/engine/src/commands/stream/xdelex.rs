@@ -1,4 +1,4 @@
-//! XDELEX and XACKDEL: deleting entries with a view to the groups that may still need them.
+//! XDELEX and XACKDEL: delete entries, taking consumer groups' references to them into account.
 
 use std::ops::Range;
 
@@ -15,25 +15,25 @@ const NOT_POSITIVE: CommandError = CommandError::text("ERR Number of IDs must be
 const WRONG_COUNT: CommandError =
     CommandError::text("ERR The `numids` parameter must match the number of arguments");
 
-/// What a command answers for an id.
+/// The reply code for one ID.
 #[derive(Clone, Copy)]
 enum Outcome {
-    /// There is no such entry, or none that the group has pending.
+    /// The entry does not exist or, for XACKDEL, is not pending in the group.
     Missing = -1,
     Deleted = 1,
-    /// Groups need it still.
+    /// A consumer group still needs the entry.
     Kept = 2,
 }
 
-/// The arguments behind the key and the group.
+/// The arguments that follow the key and the group.
 struct Request {
     references: References,
-    /// The arguments that are ids.
+    /// The argument range of the IDs.
     ids: Range<usize>,
 }
 
 impl Request {
-    /// Read the arguments, but for the ids. Of several lists of ids, the last one counts.
+    /// Parses the options, but not the IDs themselves. If IDS is repeated, the last list wins.
     fn parse(call: &Call<'_>, first: usize) -> Result<Self, CommandError> {
         let (mut references, mut ids) = (None, None);
         let mut index = first;
@@ -59,16 +59,16 @@ impl Request {
     }
 }
 
-/// What has been done, for replicas.
+/// The command's changes, collected for replication.
 #[derive(Default)]
 struct Done {
     deleted: Vec<StreamId>,
-    /// Entries that groups have forgotten, by the groups' names.
+    /// Entries removed from pending entries lists, each with its group's name.
     acknowledged: Vec<(Vec<u8>, StreamId)>,
 }
 
 impl Done {
-    /// Delete an entry, as far as its references allow.
+    /// Deletes an entry if the reference policy allows it.
     fn delete(&mut self, stream: &mut Stream, id: StreamId, references: References) -> Outcome {
         if references == References::Respect && stream.is_needed(id) {
             return Outcome::Kept;
@@ -83,7 +83,8 @@ impl Done {
         Outcome::Missing
     }
 
-    /// Count the changes, and replicate them in words that every server with streams knows.
+    /// Updates the dirty counter and replicates the changes as XACK and XDEL, which every server with streams
+    /// supports.
     fn report(mut self, call: &mut Call<'_>, key: &HashedKey<'_>) {
         call.replicate_nothing();
         let changes = self.deleted.len() + self.acknowledged.len();
@@ -115,15 +116,15 @@ fn xackdel(call: &mut Call<'_>) -> CommandResult {
         }
         done.acknowledged.push((name.to_vec(), id));
         match done.delete(stream, id, references) {
-            // The entry itself was deleted before.
+            // The entry had already been deleted from the stream.
             Outcome::Missing => Outcome::Deleted,
             outcome => outcome,
         }
     })
 }
 
-/// Do something with each entry that is asked for, and answer what became of it. Ids are looked at only if there is a stream,
-/// and the group.
+/// Applies `one` to each ID and replies with the outcomes. The IDs are only parsed if the stream and the
+/// group exist.
 fn process(
     call: &mut Call<'_>,
     group: Option<&[u8]>,
@@ -150,7 +151,6 @@ fn process(
 const FLAGS: Flags = Flags::WRITE.union(Flags::FAST);
 const DELETE: KeyFlags = KeyFlags::RW.union(KeyFlags::DELETE);
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("xdelex", -5, Group::Stream, xdelex)
         .flags(FLAGS)
@@ -174,7 +174,8 @@ pub(super) const TABLE: &[Command] = &[
 mod tests {
     use crate::testing::Node;
 
-    /// A stream with the entries 1-0 to 4-0, of which one group has got two and another all.
+    /// Returns a node whose stream has entries 1-0 to 4-0. Group `slow` has read two of them and group `fast`
+    /// all four.
     fn node() -> Node {
         let mut node = Node::alone();
         for id in 1..=4 {

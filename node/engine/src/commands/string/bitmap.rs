@@ -1,4 +1,4 @@
-//! Bitmaps: strings as sequences of bits.
+//! Bitmap commands: SETBIT, GETBIT, BITCOUNT and BITPOS.
 
 use crate::bits;
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
@@ -10,12 +10,12 @@ use crate::resp::parse_i64;
 
 const INVALID_OFFSET: CommandError = CommandError::text("ERR bit offset is not an integer or out of range");
 
-/// Argument `index` as the number of a bit.
+/// Parses argument `index` as a bit offset.
 pub(super) fn bit_offset(call: &Call<'_>, index: usize) -> Result<u64, CommandError> {
     checked_offset(call, parse_i64(call.args.get(index)))
 }
 
-/// See that a bit would lie in a string no longer than `proto-max-bulk-len` allows.
+/// Checks that `offset` is non-negative and lies within a string of at most `proto-max-bulk-len` bytes.
 pub(super) fn checked_offset(call: &Call<'_>, offset: Option<i64>) -> Result<u64, CommandError> {
     let offset = offset.and_then(|offset| u64::try_from(offset).ok()).ok_or(INVALID_OFFSET)?;
     if offset / 8 < call.server.config.proto_max_bulk_len { Ok(offset) } else { Err(INVALID_OFFSET) }
@@ -67,17 +67,17 @@ fn getbit(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The part of a string that a command is about.
+/// The range argument of BITCOUNT and BITPOS.
 #[derive(Clone, Copy)]
 struct Range {
     start: i64,
     end: i64,
-    /// Whether these are numbers of bits, not of bytes.
+    /// True if `start` and `end` are bit indexes rather than byte indexes.
     in_bits: bool,
 }
 
 impl Range {
-    /// Read `[start [end [BYTE | BIT]]]` from argument `first` on.
+    /// Parses `[start [end [BYTE | BIT]]]` starting at argument `first`.
     fn parse(call: &Call<'_>, first: usize) -> Result<Self, CommandError> {
         let has = |index: usize| index < call.args.len();
         if has(first + 3) {
@@ -99,7 +99,8 @@ impl Range {
         Ok(range)
     }
 
-    /// The first and the last bit in a string of so many bytes; `None` if there are none.
+    /// Returns the first and last bit of the range in a string of `length` bytes, or `None` if the range is
+    /// empty.
     fn bits(self, length: usize) -> Option<(u64, u64)> {
         let total = if self.in_bits { 8 * length as i64 } else { length as i64 };
         let from_start = |index: i64| if index < 0 { total.saturating_add(index).max(0) } else { index };
@@ -119,7 +120,8 @@ fn bitcount(call: &mut Call<'_>) -> CommandResult {
     let count = match call.keys.read(&key) {
         Some(entry) => {
             let bytes = bytes_of(string_value(&entry)?);
-            // BITPOS cuts such a range to the string's first byte, as if it had one.
+            // A reversed negative range is empty here. BITPOS instead clamps it to the first byte if both
+            // indexes are out of range.
             let is_reversed = range.start < 0 && range.end < 0 && range.start > range.end;
             let bits = range.bits(bytes.len()).filter(|_| !is_reversed);
             bits.map_or(0, |(first, last)| bits::count_between(&bytes, first, last))
@@ -141,13 +143,13 @@ fn bitpos(call: &mut Call<'_>) -> CommandResult {
     let has_end = call.args.len() > 4;
     let key = call.key(1);
     let Some(entry) = call.keys.read(&key) else {
-        // A string that is not there is one of zeros without end.
+        // A missing key acts as an infinite string of zeros.
         call.reply.integer(if bit { -1 } else { 0 });
         return Ok(());
     };
     let bytes = bytes_of(string_value(&entry)?);
     let position = range.bits(bytes.len()).and_then(|(first, last)| {
-        // Zeros follow behind the string, unless the range has an end.
+        // Without an explicit end, the string is treated as padded with zeros.
         let behind = (!bit && !has_end).then_some(last + 1);
         bits::find_between(&bytes, bit, first, last).or(behind)
     });
@@ -157,7 +159,6 @@ fn bitpos(call: &mut Call<'_>) -> CommandResult {
 
 const READ: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("setbit", 4, Group::Bitmap, setbit)
         .flags(Flags::WRITE.union(Flags::DENYOOM))

@@ -13,7 +13,7 @@ const INVALID_TYPE: CommandError = CommandError::text(
     "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.",
 );
 
-/// A kind of integer.
+/// An integer type: its signedness and its width in bits.
 #[derive(Clone, Copy)]
 struct FieldType {
     signed: bool,
@@ -21,7 +21,7 @@ struct FieldType {
 }
 
 impl FieldType {
-    /// Read `i1` to `i64` or `u1` to `u63`.
+    /// Parses `i1` to `i64` or `u1` to `u63`.
     fn parse(text: &[u8]) -> Result<Self, CommandError> {
         let (signed, digits) = match text {
             [b'i', digits @ ..] => (true, digits),
@@ -35,13 +35,14 @@ impl FieldType {
         }
     }
 
-    /// The integer that these bits are.
+    /// Interprets the low `width` bits as an integer of this type.
     fn number(self, bits: u64) -> i64 {
         let unused = 64 - self.width;
         if self.signed { (bits << unused) as i64 >> unused } else { (bits << unused >> unused) as i64 }
     }
 
-    /// The integer for `value`, which may be too large or too small; `None` on an overflow that is to fail.
+    /// Fits `value` into this type according to `overflow`. Returns `None` if it overflows under
+    /// `OVERFLOW FAIL`.
     fn fit(self, value: i128, overflow: Overflow) -> Option<i64> {
         let (min, max) = if self.signed {
             (-1i128 << (self.width - 1), (1i128 << (self.width - 1)) - 1)
@@ -57,7 +58,7 @@ impl FieldType {
     }
 }
 
-/// What is done about results that are too large or too small.
+/// The OVERFLOW behaviour for out-of-range results.
 #[derive(Clone, Copy)]
 enum Overflow {
     Wrap,
@@ -72,7 +73,7 @@ enum Action {
     IncrementBy(i64),
 }
 
-/// One of the operations of a command.
+/// One GET, SET or INCRBY operation of a command.
 #[derive(Clone, Copy)]
 struct Operation {
     field: FieldType,
@@ -82,7 +83,7 @@ struct Operation {
 }
 
 impl Operation {
-    /// The bytes that a string needs to hold the field.
+    /// Returns the string length in bytes needed to hold the field.
     fn length(&self) -> usize {
         ((self.offset + u64::from(self.field.width) - 1) / 8 + 1) as usize
     }
@@ -91,13 +92,13 @@ impl Operation {
         self.field.number(read_field(bytes, self.offset, self.field.width))
     }
 
-    /// Carry the operation out on a string that is long enough. Returns what it answers, `None` if it failed, and
-    /// whether the field has changed.
+    /// Executes the operation on a string that is long enough. Returns the reply value (`None` on an overflow
+    /// under FAIL) and whether the field changed.
     fn run(&self, bytes: &mut [u8]) -> (Option<i64>, bool) {
         let old = self.old(bytes);
         let new = match self.action {
             Action::Get => return (Some(old), false),
-            // A negative number is taken for a large one where there are no negative ones.
+            // For an unsigned field, a negative value is reinterpreted as a large `u64`.
             Action::Set(value) if self.field.signed => i128::from(value),
             Action::Set(value) => i128::from(value as u64),
             Action::IncrementBy(increment) => i128::from(old) + i128::from(increment),
@@ -109,7 +110,7 @@ impl Operation {
     }
 }
 
-/// Read the operations.
+/// Parses the operations.
 fn parse(call: &Call<'_>) -> Result<Vec<Operation>, CommandError> {
     let mut operations = Vec::new();
     let mut overflow = Overflow::Wrap;
@@ -144,11 +145,11 @@ fn parse(call: &Call<'_>) -> Result<Vec<Operation>, CommandError> {
     Ok(operations)
 }
 
-/// Argument `index` as the number of a field's first bit, or with `#` in front as the number of the field itself.
+/// Parses argument `index` as a bit offset. With a `#` prefix, the number is multiplied by the field width.
 fn field_offset(call: &Call<'_>, index: usize, field: FieldType) -> Result<u64, CommandError> {
     match call.args.get(index) {
         [b'#', digits @ ..] => {
-            // The product of a large number is cut to 64 bits, as in Redis.
+            // As in Redis, the product wraps at 64 bits.
             let offset = parse_i64(digits).map(|number| number.wrapping_mul(i64::from(field.width)));
             checked_offset(call, offset)
         }
@@ -176,7 +177,7 @@ fn bitfield_ro(call: &mut Call<'_>) -> CommandResult {
     read(call, &operations)
 }
 
-/// Answer operations that are all GET.
+/// Executes operations that are all GETs.
 fn read(call: &mut Call<'_>, operations: &[Operation]) -> CommandResult {
     let key = call.key(1);
     let found = call.keys.read(&key);
@@ -187,7 +188,7 @@ fn read(call: &mut Call<'_>, operations: &[Operation]) -> CommandResult {
     Ok(())
 }
 
-/// Carry operations out on a string that is lengthened to `length` bytes first.
+/// Grows the string to at least `length` bytes, then executes the operations.
 fn write(call: &mut Call<'_>, operations: &[Operation], length: usize) -> CommandResult {
     let key = call.key(1);
     let old_length = match call.keys.read_for_write(&key) {
@@ -200,7 +201,7 @@ fn write(call: &mut Call<'_>, operations: &[Operation], length: usize) -> Comman
     let changes = call.keys.database_mut().edit_bytes(&key, length, |bytes| {
         let mut changes = 0;
         for operation in operations {
-            // Only a GET may reach behind the end; it finds zeros there.
+            // Only a GET can extend past the end of the string, where it reads zeros.
             let (answer, changed) = match operation.action {
                 Action::Get => (Some(operation.old(bytes)), false),
                 _ => operation.run(bytes),
@@ -224,7 +225,7 @@ fn write(call: &mut Call<'_>, operations: &[Operation], length: usize) -> Comman
 const READ: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
 const WRITTEN: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE);
 
-/// BITFIELD only reads the key if it has no operation but GET. What is not well formed counts as a write.
+/// Returns the key, as read-only if every operation is a GET. Malformed arguments count as a write.
 fn bitfield_key(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
     let mut index = 2;
     while index < args.len() {
@@ -239,7 +240,6 @@ fn bitfield_key(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
     Ok(vec![(1, READ)])
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("bitfield", -2, Group::Bitmap, bitfield)
         .flags(Flags::WRITE.union(Flags::DENYOOM))

@@ -8,15 +8,15 @@ use crate::commands::text::{bytes_of, string_value};
 use crate::config::EventClass;
 use crate::keyspace::{HashedKey, NewExpiry, NewValue};
 
-/// What is made of the strings.
+/// How BITOP combines its source strings.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Combination {
     Not,
-    /// Each is combined with what those before it have made.
+    /// Folds the sources from left to right with the operation.
     InOrder(Operation),
-    /// The others are joined, and that is combined with the first.
+    /// ORs all sources except the first, then combines the result with the first.
     OthersWithFirst(Operation),
-    /// Bits that exactly one has.
+    /// The bits that are set in exactly one source.
     One,
 }
 
@@ -35,7 +35,7 @@ impl Combination {
         WORDS.iter().find(|(name, _)| word.eq_ignore_ascii_case(name)).map(|(_, combination)| *combination)
     }
 
-    /// Whether every server knows it, not only Redis from 8.2 on.
+    /// Returns whether every server supports this operator. The others require Redis 8.2 or later.
     fn is_common(self) -> bool {
         match self {
             Self::Not | Self::InOrder(Operation::And | Operation::Or | Operation::Xor) => true,
@@ -43,7 +43,7 @@ impl Combination {
         }
     }
 
-    /// Combine strings, of which there is at least one.
+    /// Combines the source strings. There is at least one.
     fn of(self, call: &mut Call<'_>) -> Result<Vec<u8>, CommandError> {
         let (mut result, mut first, mut repeated) = (Vec::new(), Vec::new(), Vec::new());
         for index in 3..call.args.len() {
@@ -94,7 +94,7 @@ fn bitop(call: &mut Call<'_>) -> CommandResult {
     let target = call.key(2);
     store(call, &target, &result);
     if call.dirty > 0 && !combination.is_common() {
-        // Not everybody who follows knows how to get there.
+        // Replicate the result, because not every replica supports this operator.
         match &result[..] {
             [] => call.replicate(&[b"DEL", target.bytes]),
             result => call.replicate(&[b"SET", target.bytes, result]),
@@ -104,10 +104,10 @@ fn bitop(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Store a result, or remove what was there before if it is empty.
+/// Stores the result, or deletes the key if the result is empty.
 fn store(call: &mut Call<'_>, key: &HashedKey<'_>, result: &[u8]) {
     if !result.is_empty() {
-        // Raw, as in Redis: OBJECT ENCODING shows it.
+        // Store as raw, so that OBJECT ENCODING matches Redis.
         call.keys.set(key, NewValue::Raw(result), NewExpiry::None);
         call.changed(EventClass::STRING, "set", key);
     } else if call.keys.remove(key) {
@@ -115,7 +115,6 @@ fn store(call: &mut Call<'_>, key: &HashedKey<'_>, result: &[u8]) {
     }
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("bitop", -4, Group::Bitmap, bitop)
     .flags(Flags::WRITE.union(Flags::DENYOOM))
     .keys(&[

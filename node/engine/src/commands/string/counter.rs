@@ -1,4 +1,4 @@
-//! Strings that are numbers.
+//! INCR, DECR, INCRBY, DECRBY and INCRBYFLOAT.
 
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
@@ -42,7 +42,7 @@ fn add(call: &mut Call<'_>, increment: i64) -> CommandResult {
         None => (0, NewExpiry::None),
     };
     let new = old.checked_add(increment).ok_or(CommandError::OVERFLOW)?;
-    // The look-up above has handled expiry.
+    // The lookup above has already removed the key if it had expired.
     let mut database = call.keys.database_mut();
     if expiry == NewExpiry::None || !database.set_int_in_place(&key, new) {
         database.set_edited(&key, NewValue::Int(new), expiry);
@@ -65,10 +65,10 @@ fn incrbyfloat(call: &mut Call<'_>) -> CommandResult {
         .ok_or(CommandError::text("ERR increment would produce NaN or Infinity"))?;
     let mut text = Vec::new();
     new.push_to(&mut text);
-    // Redis keeps the digits as they are, also those of a whole number: OBJECT ENCODING shows it.
+    // As in Redis, store the result as text even if it is an integer, so that OBJECT ENCODING matches.
     call.keys.database_mut().set(&key, NewValue::Bytes(&text), expiry);
     call.changed(EventClass::STRING, "incrbyfloat", &key);
-    // Decimals may be added otherwise elsewhere.
+    // Replicate the result, because floating-point addition may round differently on a replica.
     call.replicate(&[b"SET", key.bytes, &text, b"KEEPTTL"]);
     call.reply.bulk(&text);
     Ok(())
@@ -85,7 +85,6 @@ fn number_of(value: Value<'_>) -> Result<LongDouble, CommandError> {
 const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
 const KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE))];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("incr", 2, Group::String, incr)
         .flags(WRITE)

@@ -1,4 +1,4 @@
-//! Removing a key only if it holds what the client thinks, and digests to compare instead of long strings.
+//! DELEX (compare-and-delete) and DIGEST, which lets clients compare a hash instead of a long value.
 
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
@@ -19,7 +19,7 @@ fn delex(call: &mut Call<'_>) -> CommandResult {
     if args.len() != 2 && args.len() != 4 {
         return Err(CommandError::wrong_arity(call.spec.name));
     }
-    // The condition is looked at last, as in Redis.
+    // As in Redis, the condition is validated last.
     let holds = match call.keys.read_for_write(&key) {
         None => false,
         Some(_) if args.len() == 2 => true,
@@ -47,7 +47,6 @@ fn digest_of(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("delex", -2, Group::String, delex)
         .flags(Flags::WRITE.union(Flags::FAST))

@@ -1,4 +1,4 @@
-//! DELIFEQ removes a key if it holds the string that the client expects.
+//! DELIFEQ: deletes a key if its value equals the given string.
 
 use crate::command_table::{Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
@@ -22,7 +22,6 @@ fn delifeq(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("delifeq", 3, Group::String, delifeq)
     .flags(Flags::WRITE.union(Flags::FAST))
     .keys(&[KeySpec::one(1, KeyFlags::RM.union(KeyFlags::DELETE))])

@@ -1,4 +1,4 @@
-//! GET and its relatives, which give a string and may change its key's expiry or remove it.
+//! GET, GETEX and GETDEL.
 
 use super::{READ, SWAP};
 use crate::command_table::{Flags, Group, KeyFlags, KeySpec};
@@ -16,7 +16,7 @@ pub(super) fn get(call: &mut Call<'_>) -> CommandResult {
     reply_with(call, &key)
 }
 
-/// Answer with the value of a key, or null.
+/// Replies with the string value of `key`, or null if the key does not exist.
 #[inline]
 pub(super) fn reply_with(call: &mut Call<'_>, key: &HashedKey<'_>) -> CommandResult {
     match call.keys.read(key) {
@@ -67,7 +67,6 @@ fn getdel(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("get", 2, Group::String, get)
         .flags(Flags::READONLY.union(Flags::FAST))

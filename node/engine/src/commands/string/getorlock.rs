@@ -1,7 +1,9 @@
-//! GETORLOCK is GET, and stores a lock under a key that is missing: of all clients that miss it, one is told to load the value.
+//! GETORLOCK: a GET that stores a lock on a miss, so that only one of the clients that miss the key loads the
+//! value.
 //!
-//! It is a read, and so is never refused or kept waiting for being a write. The lock is stored only where the client's own
-//! SET would be run and answered at once. Elsewhere the answer is a plain miss, and the client's SET finds out why.
+//! It is a read command, so it is never rejected or delayed as a write would be. The lock is stored only if a
+//! SET from the same client would be executed and answered immediately. Otherwise the reply is a plain miss,
+//! and the client learns the reason from its own SET.
 
 use super::READ;
 use super::set::{replicate_set, store};
@@ -22,7 +24,7 @@ fn getorlock(call: &mut Call<'_>) -> CommandResult {
     if let Some(entry) = call.keys.read(&key) {
         return reply_value(call.reply, &entry);
     }
-    // SET may have been renamed, or another command to it.
+    // SET may have been renamed, or another command may have been renamed to SET.
     let set = call.server.command(call.session, b"set").filter(|set| set.spec.name == "set");
     if set.is_some_and(|set| is_allowed(call, set) && is_prompt(call, set)) {
         store(call, 1, 2, expiry);
@@ -34,8 +36,9 @@ fn getorlock(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Whether the dispatcher would neither refuse nor redirect the client's SET. Nothing is counted or logged if it would, as
-/// the client has sent none. Our arguments stand for SET's: key and value are in the same places.
+/// Returns whether the dispatcher would accept a SET from this client without an error or redirect. A denial
+/// is not counted or logged, because the client sent no SET. The GETORLOCK arguments stand in for those of
+/// SET, since the key and value have the same positions.
 fn is_allowed(call: &Call<'_>, set: Entry) -> bool {
     let (server, session, keyspace) = (&*call.server, &*call.session, &*call.keys.keyspace);
     let is_served = || {
@@ -44,12 +47,13 @@ fn is_allowed(call: &Call<'_>, set: Entry) -> bool {
     };
     session.user.check(&Request::new(set, call.args, session.db, keyspace.database_count())).is_ok()
         && (!server.identity.cluster || is_served())
-        // What could be evicted was, before this command.
+        // Eviction has already run before this command.
         && !memory_limit::is_exceeded(keyspace, server)
         && server.permit_now::<false>(session, call.reply.protocol, set.spec, set.spec.flags).is_ok()
 }
 
-/// Whether neither the client's SET nor its reply would wait. An image keeps no SET waiting: it needs no key that is new.
+/// Returns whether a SET from this client would run and be answered without delay. A snapshot never delays
+/// this SET, because it does not include new keys.
 fn is_prompt(call: &Call<'_>, set: Entry) -> bool {
     let server = &*call.server;
     !(server.is_paused_for(set.spec.flags, call.slot)
@@ -57,10 +61,10 @@ fn is_prompt(call: &Call<'_>, set: Entry) -> bool {
         || server.defers_writes(call.session))
 }
 
-/// Scripts and transactions are checked as a whole, by the flags of their commands: one that only reads must stay so.
+/// Not allowed in scripts or transactions. They are checked up front by their commands' flags, so a read-only
+/// one must never write.
 const ALONE: Flags = Flags::NOSCRIPT.union(Flags::NO_MULTI);
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("getorlock", 4, Group::String, getorlock)
     .flags(Flags::READONLY.union(Flags::FAST).union(ALONE))
     .keys(&[KeySpec::one(1, READ).notes("The lock is stored only for who may SET the key.")])

@@ -17,7 +17,7 @@ impl From<Corrupt> for CommandError {
     }
 }
 
-/// The bytes and the form of a HyperLogLog.
+/// Returns the bytes and the encoding of a HyperLogLog.
 ///
 /// # Errors
 /// WRONGTYPE for any other value.
@@ -30,7 +30,7 @@ pub(super) fn bytes_of<'a>(entry: &EntryRef<'a>) -> Result<(&'a [u8], Form), Com
     Ok((bytes, hll::form(bytes).ok_or(NO_HYPERLOGLOG)?))
 }
 
-/// Store a HyperLogLog.
+/// Stores a HyperLogLog, preserving the key's expiry.
 pub(super) fn store(call: &mut Call<'_>, key: &HashedKey<'_>, bytes: &[u8]) {
     call.keys.set(key, NewValue::Raw(bytes), NewExpiry::Keep);
 }
@@ -62,7 +62,7 @@ fn pfadd(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Add the elements to a dense HyperLogLog; returns how many changed it.
+/// Adds the elements to a dense HyperLogLog in place. Returns how many of them updated a register.
 fn add_in_place(call: &mut Call<'_>, key: &HashedKey<'_>) -> u64 {
     let elements = call.args.iter_from(2);
     call.keys.database_mut().edit_bytes(key, 0, |bytes| {
@@ -74,8 +74,8 @@ fn add_in_place(call: &mut Call<'_>, key: &HashedKey<'_>) -> u64 {
     })
 }
 
-/// Add the elements to a copy of a HyperLogLog, which is stored then. `updates` counts what has changed already; returns
-/// the sum.
+/// Adds the elements to a copy of a HyperLogLog and stores the copy. Returns `updates` plus the number of
+/// elements that updated a register.
 fn add_to_copy(
     call: &mut Call<'_>,
     key: &HashedKey<'_>,
@@ -90,7 +90,8 @@ fn add_to_copy(
     if updates > 0 && added.is_ok() {
         hll::forget_count(&mut bytes);
     }
-    // Also when nothing has changed, or an element met corrupt registers: the value is raw now, and keeps what was added.
+    // Store even if nothing changed or the registers are corrupt: the value becomes raw, and elements added
+    // before the error are retained.
     store(call, key, &bytes);
     added.map(|()| updates).map_err(|error: Corrupt| error.into())
 }
@@ -111,7 +112,7 @@ fn pfcount(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Tell the number that one HyperLogLog remembers, or compute it and let it remember.
+/// Replies with the cached cardinality of one HyperLogLog, computing and caching it if it is stale.
 fn count_one(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
     let Some(entry) = call.keys.read(&key) else {
@@ -121,7 +122,7 @@ fn count_one(call: &mut Call<'_>) -> CommandResult {
     let (bytes, _) = bytes_of(&entry)?;
     let remembered = hll::remembered_count(bytes);
     let counted = remembered.map_or_else(|| hll::count(bytes), Ok);
-    // Whatever comes of it, the value is raw now: OBJECT ENCODING shows it.
+    // The value becomes raw regardless of the outcome, which is visible in OBJECT ENCODING.
     call.keys.database_mut().edit_bytes(&key, 0, |bytes| {
         if let (None, Ok(count)) = (remembered, counted) {
             hll::remember_count(bytes, count);
@@ -158,7 +159,6 @@ fn pfmerge(call: &mut Call<'_>) -> CommandResult {
 
 const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM);
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("pfadd", -2, Group::HyperLogLog, pfadd)
         .flags(WRITE.union(Flags::FAST))

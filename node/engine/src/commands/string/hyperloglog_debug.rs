@@ -1,4 +1,4 @@
-//! HyperLogLog from the inside: PFDEBUG, PFSELFTEST.
+//! HyperLogLog debugging commands: PFDEBUG and PFSELFTEST.
 
 use super::hyperloglog::{bytes_of, store};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
@@ -14,7 +14,7 @@ fn pfdebug(call: &mut Call<'_>) -> CommandResult {
     };
     let (bytes, form) = bytes_of(&entry)?;
     let bytes = bytes.to_vec();
-    // As with PFCOUNT, the value is raw now.
+    // As with PFCOUNT, the value becomes raw.
     call.keys.database_mut().edit_bytes(&key, 0, |_| ());
     match call.args.get(1).to_ascii_lowercase().as_slice() {
         b"encoding" => call.reply.simple(if form == Form::Dense { "dense" } else { "sparse" }),
@@ -40,7 +40,7 @@ fn pfdebug(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Change the HyperLogLog of argument 2 into the dense form; false if it has it already.
+/// Converts the HyperLogLog in argument 2 to the dense encoding. Returns false if it is already dense.
 fn make_dense(call: &mut Call<'_>) -> Result<bool, CommandError> {
     let key = call.key(2);
     let Some(entry) = call.keys.read_for_write(&key) else { return Ok(false) };
@@ -59,7 +59,6 @@ fn pfselftest(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("pfdebug", 3, Group::HyperLogLog, pfdebug)
         .flags(Flags::WRITE.union(Flags::DENYOOM).union(Flags::ADMIN))

@@ -1,4 +1,4 @@
-//! INCREX: counting within bounds, with an expiry, as limiters of rates do it.
+//! INCREX: an increment with bounds and an expiry, as used by rate limiters.
 
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
@@ -18,7 +18,7 @@ const NO_FLOAT: CommandError = CommandError::text("ERR Increment is not a valid 
 const INFINITE_INCREMENT: CommandError = CommandError::text("ERR BYFLOAT increment cannot be Infinity");
 const INFINITE: CommandError = CommandError::text("ERR increment would produce NaN or Infinity");
 
-/// What the arguments say.
+/// The parsed INCREX options.
 #[derive(Default)]
 struct Options<'a> {
     condition: Condition<'a>,
@@ -26,10 +26,10 @@ struct Options<'a> {
     by_float: Option<LongDouble>,
     lower: Option<&'a [u8]>,
     upper: Option<&'a [u8]>,
-    /// A result beyond the bounds becomes the bound, instead of being refused.
+    /// SATURATE: clamp an out-of-bounds result instead of rejecting the increment.
     saturate: bool,
     expiry: ExpiryOption,
-    /// ENX: a key that expires already keeps its time.
+    /// ENX: set the expiry only if the key has none.
     only_if_lasting: bool,
 }
 
@@ -47,7 +47,8 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// Read an option, whose value would be in argument `value`; returns how many arguments it takes.
+    /// Parses one option and returns the number of arguments consumed. `value` is the index of the next
+    /// argument, if any.
     fn read(&mut self, args: Args<'a>, word: &[u8], value: Option<usize>) -> Result<usize, CommandError> {
         let value = value.ok_or(CommandError::SYNTAX);
         if let Some(form) = TimeForm::from_word(word) {
@@ -79,7 +80,7 @@ impl<'a> Options<'a> {
         Ok(2)
     }
 
-    /// Read an option without a value, in capitals; each may stand there once.
+    /// Parses an uppercased option that takes no value. Each may appear only once.
     fn read_flag(&mut self, flag: &[u8]) -> Result<(), CommandError> {
         match flag {
             b"NX" if self.condition == Condition::default() => self.condition = Condition::Missing,
@@ -93,20 +94,20 @@ impl<'a> Options<'a> {
     }
 }
 
-/// A number that is counted, with the arithmetic of its kind.
+/// The arithmetic that INCREX needs, for integers and for floating-point numbers.
 trait Number: Copy + Ord {
     const LOWEST: Self;
     const HIGHEST: Self;
     const INVALID: CommandError;
     const INVALID_LOWER: CommandError;
     const INVALID_UPPER: CommandError;
-    /// The applied increment is too large to be answered.
+    /// The error for an applied increment that is too large to represent in the reply.
     const TOO_FAR: CommandError;
 
     fn zero() -> Self;
     fn parse(text: &[u8]) -> Option<Self>;
     fn of(value: Value<'_>) -> Option<Self>;
-    /// The sum, or `Err` with the end of the range that it lies beyond.
+    /// Returns the sum or, on overflow, `Err` with the type's limit in that direction.
     fn add(self, other: Self) -> Result<Self, Self>;
     fn difference(self, other: Self) -> Option<Self>;
     fn text(self) -> Vec<u8>;
@@ -247,8 +248,8 @@ fn count<N: Number>(
     Ok(())
 }
 
-/// Store the sum, and replicate it as a plain SET: decimals may be added otherwise elsewhere, and not every server that
-/// reads the stream knows INCREX.
+/// Stores the result and replicates it as a plain SET: floating-point addition may round differently on a
+/// replica, and not every replica supports INCREX.
 fn store(call: &mut Call<'_>, key: &HashedKey<'_>, text: &[u8], expiry: NewExpiry, event: &'static str) {
     let value = parse_i64(text).map_or(NewValue::Bytes(text), NewValue::Int);
     call.keys.database_mut().set(key, value, expiry);
@@ -264,7 +265,7 @@ fn store(call: &mut Call<'_>, key: &HashedKey<'_>, text: &[u8], expiry: NewExpir
     }
 }
 
-/// Answer with the number that the key holds now, and by how much it has changed.
+/// Replies with the key's current value and the increment that was applied.
 fn reply(call: &mut Call<'_>, value: &[u8], applied: &[u8], options: &Options<'_>) {
     call.reply.array(2);
     for text in [value, applied] {
@@ -276,7 +277,6 @@ fn reply(call: &mut Call<'_>, value: &[u8], applied: &[u8], options: &Options<'_
     }
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("increx", -2, Group::String, increx)
     .flags(Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST))
     .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE))])

@@ -5,10 +5,11 @@ use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::text::{bytes_of, string_value};
 
-/// What Redis allocates for a pair of positions; its limit on memory is ours, though ours is a 32nd of it.
+/// Bytes that Redis allocates per table cell. The memory limit is applied as in Redis, although this table
+/// needs only 1/32 as much.
 const REDIS_CELL_BYTES: u64 = 4;
 
-/// What LCS is to answer with.
+/// The parsed LCS options.
 #[derive(Default)]
 struct Options {
     length_only: bool,
@@ -62,7 +63,7 @@ fn lcs(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The string under the key in argument `index`; empty if there is none.
+/// Returns the string at the key in argument `index`, or an empty string if the key does not exist.
 fn operand(call: &mut Call<'_>, index: usize) -> Result<Vec<u8>, CommandError> {
     let key = call.key(index);
     match call.keys.read(&key) {
@@ -98,7 +99,7 @@ fn parse(call: &Call<'_>) -> Result<Options, CommandError> {
     Ok(options)
 }
 
-/// A run of equal bytes: where it begins in both strings.
+/// A run of matching bytes: its start offset in each string, and its length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Match {
     a: usize,
@@ -106,11 +107,12 @@ struct Match {
     length: usize,
 }
 
-/// The dynamic programme's table, of which only the way back is kept: a bit for every pair of positions.
+/// The dynamic programming table. Only the backtracking direction is stored, as one bit per cell.
 struct Table {
     length: u32,
-    /// For prefixes of `a` and `b`, row by row: the bit says that leaving out the last byte of `a` costs less than
-    /// leaving out the last of `b`. Empty if only the length is wanted.
+    /// One bit per pair of prefixes of `a` and `b`, in row-major order. It is set if dropping the last byte
+    /// of `a` leaves a longer common subsequence than dropping the last byte of `b`. Empty if only the length
+    /// is needed.
     up: Vec<u64>,
     columns: usize,
 }
@@ -122,10 +124,11 @@ impl Table {
         if keep_way {
             table.up = vec![0; (a.len() * columns).div_ceil(64)];
         }
-        // Lengths for the row above, and for this one as far as it has been calculated.
+        // Holds the lengths of the current row up to the current column, and those of the previous row after
+        // it.
         let mut above = vec![0u32; columns + 1];
         for (row, byte) in a.iter().enumerate() {
-            // Lengths above to the left, and to the left.
+            // The lengths in the upper-left and left cells.
             let (mut diagonal, mut left) = (0, 0);
             for (column, other) in b.iter().enumerate() {
                 let up = above[column + 1];
@@ -142,7 +145,7 @@ impl Table {
         table
     }
 
-    /// The runs of equal bytes that make up the subsequence, last one first.
+    /// Backtracks to find the matching runs that form the subsequence, last run first.
     fn matches(&self, a: &[u8], b: &[u8]) -> Vec<Match> {
         let mut matches: Vec<Match> = Vec::new();
         let (mut row, mut column) = (a.len(), b.len());
@@ -166,7 +169,6 @@ impl Table {
     }
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("lcs", -3, Group::String, lcs)
     .flags(Flags::READONLY)
     .keys(&[KeySpec::range(1, 1, 1, KeyFlags::RO.union(KeyFlags::ACCESS))])

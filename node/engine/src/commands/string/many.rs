@@ -1,4 +1,4 @@
-//! Strings: several keys at once.
+//! Multi-key string commands: MGET, MSET, MSETNX and MSETEX.
 
 use super::set::store;
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
@@ -9,7 +9,7 @@ use crate::commands::text::reply_value;
 use crate::keyspace::{NewExpiry, ValueType};
 use crate::resp::parse_i64;
 
-/// Keys whose cache misses are waited for together.
+/// Number of keys prefetched per batch, so that their CPU cache misses overlap.
 const PREFETCH_KEYS: usize = 16;
 
 /// MGET key [key ...]
@@ -66,7 +66,8 @@ fn whole_pairs(call: &Call<'_>) -> CommandResult {
     if call.args.len().is_multiple_of(2) { Err(CommandError::wrong_arity(call.spec.name)) } else { Ok(()) }
 }
 
-/// Whether NX or XX holds for the keys in every second argument from `first` to `end`.
+/// Returns whether the NX or XX condition holds for every key in the key-value pairs in arguments
+/// `first..end`.
 fn holds_for_all(call: &mut Call<'_>, condition: Condition<'_>, first: usize, end: usize) -> bool {
     let wanted = match condition {
         Condition::Missing => false,
@@ -89,7 +90,7 @@ fn msetex(call: &mut Call<'_>) -> CommandResult {
         call.reply.integer(0);
         return Ok(());
     }
-    // Unlike SET, it stores even what expires at once.
+    // Unlike SET, MSETEX stores the keys even if the expiry is in the past.
     for index in (2..end).step_by(2) {
         store(call, index, index + 1, expiry);
     }
@@ -100,7 +101,8 @@ fn msetex(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Tell what MSETEX has stored, whose pairs end before argument `end`, in words that older servers know as well.
+/// Replicates MSETEX with commands that older servers also support. `end` is the index after the last
+/// key-value pair.
 fn replicate_stored(call: &mut Call<'_>, end: usize, expiry: NewExpiry) {
     let pairs: Vec<&[u8]> = call.args.iter_from(2).take(end - 2).collect();
     if expiry == NewExpiry::Keep {
@@ -119,7 +121,7 @@ fn replicate_stored(call: &mut Call<'_>, end: usize, expiry: NewExpiry) {
     }
 }
 
-/// The argument behind as many keys and values as the first argument says there are.
+/// Parses `numkeys` and returns the index after the last key-value pair.
 fn end_of_pairs(call: &Call<'_>) -> Result<usize, CommandError> {
     let pairs = parse_i64(call.args.get(1))
         .and_then(|pairs| i32::try_from(pairs).ok())
@@ -133,7 +135,6 @@ const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM);
 const UPDATE: KeyFlags = KeyFlags::OW.union(KeyFlags::UPDATE);
 const SPLIT: &[&str] = &["request_policy:multi_shard", "response_policy:all_succeeded"];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("mget", -2, Group::String, mget)
         .flags(Flags::READONLY.union(Flags::FAST))

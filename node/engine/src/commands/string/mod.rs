@@ -1,4 +1,4 @@
-//! Strings. GET and SET are in files of their own, other commands beside their relatives.
+//! String commands, including bitmaps and HyperLogLogs. Related commands share a file.
 
 mod bitmap;
 mod bitmap_field;
@@ -23,7 +23,7 @@ const READ: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
 const SWAP: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE);
 const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM);
 
-/// The tables of this folder.
+/// The command tables of all submodules.
 pub(super) const TABLES: &[&[Command]] = &[
     bitmap::TABLE,
     bitmap_field::TABLE,

@@ -1,4 +1,4 @@
-//! Strings: parts of values.
+//! Substring commands: APPEND, SETRANGE, GETRANGE and STRLEN.
 
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
@@ -54,7 +54,7 @@ fn setrange(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// See that a string of `length` and `more` bytes is not longer than `proto-max-bulk-len` allows.
+/// Checks that a string of `length + more` bytes does not exceed `proto-max-bulk-len`.
 fn check_length(call: &Call<'_>, length: u64, more: usize) -> CommandResult {
     let total = length.checked_add(more as u64);
     if total.is_some_and(|total| total <= call.server.config.proto_max_bulk_len) {
@@ -77,7 +77,7 @@ fn getrange(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The bytes from `start` to `end`, both included; negative ones count from the end.
+/// Returns the bytes from `start` to `end`, inclusive. Negative indexes count from the end.
 fn slice(bytes: &[u8], start: i64, end: i64) -> &[u8] {
     let length = bytes.len() as i64;
     if (start < 0 && end < 0 && start > end) || length == 0 {
@@ -102,7 +102,6 @@ fn strlen(call: &mut Call<'_>) -> CommandResult {
 const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM);
 const READ: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("append", 3, Group::String, append)
         .flags(WRITE.union(Flags::FAST))

@@ -1,4 +1,4 @@
-//! SET and its relatives, which store a whole string.
+//! SET, SETNX, SETEX, PSETEX and GETSET.
 
 use super::get::{get, reply_with};
 use super::{SWAP, WRITE};
@@ -36,7 +36,8 @@ fn set(call: &mut Call<'_>) -> CommandResult {
         NewExpiry::At(deadline_ms) if call.keys.is_over(deadline_ms) => remove_as_expired(call, &key),
         _ => {
             store(call, 1, 2, expiry);
-            // Conditions that not all servers know are left out: any of them may read the stream, or a file of it.
+            // Drop conditions that some servers do not support, since any server may read the replication
+            // stream or the AOF.
             let has_rare_condition = matches!(options.condition, Condition::Compares(_));
             if options.get || has_rare_condition || matches!(expiry, NewExpiry::At(_)) {
                 replicate_set(call, 2, expiry, options.expiry.replicated_word(call.args));
@@ -49,13 +50,13 @@ fn set(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// SET only reads the key if it is to answer with the old value.
+/// Returns the key of SET and its flags. The key needs read access only when the GET option is given.
 fn set_key(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
     let reads = args.iter_from(3).any(|word| word.eq_ignore_ascii_case(b"GET"));
     Ok(vec![(1, if reads { SWAP } else { KeyFlags::OW.union(KeyFlags::UPDATE) })])
 }
 
-/// Whether the condition for storing a value holds.
+/// Returns whether the SET condition is met.
 fn holds(call: &mut Call<'_>, key: &HashedKey<'_>, condition: Condition<'_>) -> Result<bool, CommandError> {
     if condition == Condition::Always {
         return Ok(true);
@@ -69,7 +70,7 @@ fn holds(call: &mut Call<'_>, key: &HashedKey<'_>, condition: Condition<'_>) -> 
     })
 }
 
-/// Store an argument under a key.
+/// Stores argument `value` at the key in argument `key`.
 #[inline]
 pub(super) fn store(call: &mut Call<'_>, key: usize, value: usize, expiry: NewExpiry) {
     let key = call.key(key);
@@ -80,8 +81,8 @@ pub(super) fn store(call: &mut Call<'_>, key: usize, value: usize, expiry: NewEx
     }
 }
 
-/// Tell that an argument was stored under the first key: as it would be stored at any time, and without an answer.
-/// `word` introduces a deadline.
+/// Replicates argument `value` as a plain SET of the key in argument 1: with an absolute expiry, and without
+/// conditions or GET. `word` is the keyword that precedes the deadline.
 pub(super) fn replicate_set(call: &mut Call<'_>, value: usize, expiry: NewExpiry, word: &[u8]) {
     if !call.is_replicated {
         return;
@@ -136,7 +137,6 @@ fn getset(call: &mut Call<'_>) -> CommandResult {
 
 const STORE: &[KeySpec] = &[KeySpec::one(1, KeyFlags::OW.union(KeyFlags::UPDATE))];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("set", -3, Group::String, set)
         .flags(WRITE)
