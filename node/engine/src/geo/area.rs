@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cells_of_a_search_hold_every_point_of_its_shape() {
+    fn covering_cells_contain_every_point_of_the_shape() {
         let mut state = 1u64;
         let mut next = || {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bits_are_spread_and_gathered_again() {
+    fn gather_is_the_inverse_of_spread() {
         for number in [0, 1, 2, 0x1234_5678, u32::MAX] {
             assert_eq!(gather(spread(number)), number);
             assert_eq!(gather(spread(number) << 1 >> 1), number);
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_lie_side_by_side_and_go_round_the_map() {
+    fn neighbours_are_adjacent_and_wrap_around_the_map() {
         let cell = Cell::of(Point::new(13.0, 38.0).unwrap(), 10);
         assert_eq!(cell.neighbour(1, 0).bounds().longitude.0, cell.bounds().longitude.1);
         assert_eq!(cell.neighbour(0, -1).bounds().latitude.1, cell.bounds().latitude.0);

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_point_comes_back_from_its_score_and_has_its_geohash() {
+    fn point_round_trips_through_its_score_and_has_the_expected_geohash() {
         let palermo = Point::new(13.361389, 38.115556).unwrap();
         assert_eq!(palermo.score(), 3_479_099_956_230_698.0);
         assert_eq!(palermo.geohash(), "sqc8b49rny0");
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn there_are_no_points_beyond_the_map() {
+    fn out_of_range_coordinates_are_rejected() {
         assert_eq!(Point::new(180.1, 0.0), None);
         assert_eq!(Point::new(0.0, -85.06), None);
         assert_eq!(Point::new(f64::NAN, 0.0), None);

@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_in_a_notch_is_not_inside() {
+    fn point_in_a_concave_notch_is_outside() {
         let arrow = polygon(&[(0.0, 0.0), (10.0, 10.0), (0.0, 20.0), (5.0, 10.0)]);
         let contains = |longitude, latitude| arrow.contains(Point { longitude, latitude });
         assert!(contains(6.0, 10.0) && contains(3.0, 5.0));
@@ -82,13 +82,13 @@ mod tests {
     }
 
     #[test]
-    fn the_center_of_a_square_at_the_equator_is_its_middle() {
+    fn centroid_of_a_square_on_the_equator_is_its_midpoint() {
         let center = polygon(&[(10.0, -1.0), (12.0, -1.0), (12.0, 1.0), (10.0, 1.0)]).center();
         assert!((center.longitude - 11.0).abs() < 1e-9 && center.latitude.abs() < 1e-9, "{center:?}");
     }
 
     #[test]
-    fn two_corners_enclose_nothing() {
+    fn polygon_with_two_vertices_is_rejected() {
         assert_eq!(Polygon::new(vec![Point { longitude: 0.0, latitude: 0.0 }; 2]), None);
     }
 }

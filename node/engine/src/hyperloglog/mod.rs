@@ -71,7 +71,7 @@ fn header(form: Form) -> Vec<u8> {
 
 /// Returns the cached cardinality, unless it is stale.
 pub fn remembered_count(bytes: &[u8]) -> Option<u64> {
-    let count = bytes[COUNT_AT..HEADER_BYTES].try_into().expect("it has eight bytes");
+    let count = bytes[COUNT_AT..HEADER_BYTES].try_into().expect("the cached cardinality is eight bytes long");
     (bytes[HEADER_BYTES - 1] & STALE == 0).then(|| u64::from_le_bytes(count))
 }
 
@@ -214,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn elements_count_within_the_errors_that_are_promised() {
+    fn estimate_stays_within_the_error_bound() {
         let mut log = empty();
         for number in 1..=100_000u64 {
             add(&mut log, &number.to_le_bytes(), 3_000).unwrap();
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn sparse_and_dense_hold_the_same_registers() {
+    fn sparse_and_dense_encodings_hold_the_same_registers() {
         let (mut sparse, mut dense) = (empty(), empty());
         for number in 0..2_000u32 {
             let element = number.to_string();
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn registers_that_do_not_add_up_are_corrupt() {
+    fn sparse_runs_with_the_wrong_register_total_are_corrupt() {
         let whole = empty();
         for registers in [
             &[][..],

@@ -19,22 +19,26 @@ pub fn self_test() -> Result<(), String> {
         let element = number.to_le_bytes();
         let raised = [&mut sparse, &mut dense].map(|log| add(log, &element, 3_000));
         if raised[0].is_err() || raised[0] != raised[1] {
-            return Err(format!("the forms differ in element {number}"));
+            return Err(format!("sparse and dense encodings disagree on element {number}"));
         }
         if number.is_power_of_two() || number == ELEMENTS {
             let same = |log: &[u8]| registers(log).ok().map(|registers: Box<Registers>| registers.to_vec());
             if same(&sparse) != same(&dense) {
-                return Err(format!("the forms hold different registers after {number} elements"));
+                return Err(format!(
+                    "sparse and dense encodings hold different registers after {number} elements"
+                ));
             }
-            let counted = count(&dense).map_err(|_| "the dense form is corrupt".to_owned())?;
+            let counted = count(&dense).map_err(|_| "the dense encoding is corrupt".to_owned())?;
             let allowed = (ERRORS_MAX * STANDARD_ERROR * f64::from(number)).ceil();
             if counted.abs_diff(number.into()) as f64 > allowed {
-                return Err(format!("{number} elements are counted as {counted}"));
+                return Err(format!(
+                    "the estimate for {number} elements is {counted}, which is outside the error bound"
+                ));
             }
         }
     }
     if (form(&sparse), form(&dense)) != (Some(Form::Dense), Some(Form::Dense)) {
-        return Err("the sparse form has not become dense".to_owned());
+        return Err("the sparse encoding was not converted to dense".to_owned());
     }
     Ok(())
 }
@@ -42,7 +46,7 @@ pub fn self_test() -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn all_is_well() {
+    fn self_test_passes() {
         assert_eq!(super::self_test(), Ok(()));
     }
 }

@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn digits_are_read_scaled_divided_and_printed() {
+    fn bigint_parses_scales_divides_and_formats() {
         let mut big = Big::from_digits(b"123456789012345678901234567890");
         big.scale(25);
         let mut text = Vec::new();

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn sums_are_those_of_x87_printed_with_seventeen_decimals() {
+    fn sums_match_x87_when_printed_with_17_decimals() {
         // Taken from a Redis-compatible server on x86-64.
         for (a, b, expected) in [
             ("10.5", "0.1", "10.6"),
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn products_are_rounded_up() {
+    fn ceil_product_rounds_up() {
         for (text, expected) in [
             ("0", Some(0)),
             ("1", Some(1_000)),
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_ordered_from_the_lowest_to_the_highest() {
+    fn ordering_matches_numeric_order() {
         let numbers = ["-inf", "-1e4000", "-2", "-1.5", "0", "1e-4000", "1.5", "2", "3", "1e4000", "inf"];
         let numbers = numbers.map(|text| LongDouble::parse(text.as_bytes()).unwrap());
         assert!(numbers.is_sorted());
@@ -256,14 +256,14 @@ mod tests {
     }
 
     #[test]
-    fn infinite_sums_are_refused() {
+    fn infinite_sums_are_rejected() {
         assert_eq!(sum("1e4932", "1e4932"), None);
         assert_eq!(sum("inf", "-inf"), None);
         assert_eq!(sum("1", "-Infinity"), None);
     }
 
     #[test]
-    fn a_difference_of_neighbours_is_exact() {
+    fn sums_near_2_pow_64_are_exact_or_round_half_to_even() {
         assert_eq!(sum("18446744073709551615", "-18446744073709551614").as_deref(), Some("1"));
         assert_eq!(sum("18446744073709551616", "-1").as_deref(), Some("18446744073709551615"));
         assert_eq!(sum("18446744073709551616", "1").as_deref(), Some("18446744073709551616"));

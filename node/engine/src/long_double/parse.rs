@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_read_in_all_forms_of_c() {
+    fn all_strtold_number_forms_are_parsed() {
         for text in
             ["8", "+8", "8.", "08.00", "80e-1", ".8e1", "0.008E+3", "0x8", "0X.8p4", "0x1p3", "0x80p-4"]
         {
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_number_or_too_large_or_small_is_refused() {
+    fn invalid_overflowing_and_underflowing_input_is_rejected() {
         let long = format!("{}1", "0".repeat(TEXT_BYTES_MAX));
         for text in [
             "",
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn short_and_long_division_agree() {
+    fn fast_path_and_bigint_division_agree() {
         let digits = b"123456789";
         for exponent in -18..0 {
             let short = from_decimal(false, digits, exponent);

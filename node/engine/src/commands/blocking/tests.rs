@@ -51,7 +51,7 @@ fn connect<const COUNT: usize>(host: &mut Host) -> [Wire; COUNT] {
 }
 
 #[test]
-fn timeouts_are_read_as_valkey_reads_them() {
+fn timeout_parsing_matches_valkey() {
     let now = crate::clock::Now { unix_us: 1_700_000_000_000_000, monotonic_us: 5 };
     let seconds = |text: &str| Timeout::from_seconds(text.as_bytes(), now).map(|timeout| timeout.deadline_us);
     assert_eq!(seconds("0"), Ok(None));
@@ -75,7 +75,7 @@ fn timeouts_are_read_as_valkey_reads_them() {
 }
 
 #[test]
-fn those_who_wait_are_served_in_order_of_arrival_and_before_the_next_command() {
+fn blocked_clients_are_served_in_fifo_order_before_the_next_command() {
     let mut host = Host::alone();
     let [mut first, mut second, mut third, mut writer] = connect(&mut host);
     assert_eq!(host.run(&mut first, "WAITGETDEL other k 0\nPING"), "");
@@ -90,7 +90,7 @@ fn those_who_wait_are_served_in_order_of_arrival_and_before_the_next_command() {
 }
 
 #[test]
-fn a_transaction_is_over_before_anybody_is_served() {
+fn blocked_clients_are_served_only_after_exec_completes() {
     let mut host = Host::alone();
     let [mut waiting, mut writer] = connect(&mut host);
     host.run(&mut waiting, "WAITGETDEL a b 0");
@@ -108,7 +108,7 @@ fn a_transaction_is_over_before_anybody_is_served() {
 }
 
 #[test]
-fn a_wait_ends_at_its_deadline_and_not_at_the_next_tick() {
+fn block_times_out_at_its_deadline_not_at_the_next_tick() {
     let mut host = Host::alone();
     let [mut long, mut short] = connect(&mut host);
     host.run(&mut long, "WAITGETDEL k 60");
@@ -121,7 +121,7 @@ fn a_wait_ends_at_its_deadline_and_not_at_the_next_tick() {
 }
 
 #[test]
-fn other_clients_end_a_wait_by_its_id_once() {
+fn client_unblock_unblocks_a_client_only_once() {
     let mut host = Host::alone();
     let [mut waiting, mut other] = connect(&mut host);
     for (how, expected) in [
@@ -142,7 +142,7 @@ fn other_clients_end_a_wait_by_its_id_once() {
 }
 
 #[test]
-fn clients_that_want_to_know_hear_when_a_key_is_gone() {
+fn key_removal_wakes_only_clients_that_wait_for_removal() {
     for end in ["DEL k", "FLUSHALL", "SWAPDB 0 1", "RENAME k j", "SET k v PX 1"] {
         let mut host = Host::alone();
         let [mut gone, mut filled, mut writer] = connect(&mut host);
@@ -158,7 +158,7 @@ fn clients_that_want_to_know_hear_when_a_key_is_gone() {
 }
 
 #[test]
-fn a_key_whose_time_is_over_serves_nobody_and_is_left_to_who_looks_it_up() {
+fn expired_key_does_not_wake_blocked_clients_and_is_removed_lazily() {
     let mut host = Host::alone();
     host.core.server.config.enable_debug_command = crate::config::DebugAccess::Everybody;
     host.core.server.housekeeping.active_expiry = false;
@@ -173,7 +173,7 @@ fn a_key_whose_time_is_over_serves_nobody_and_is_left_to_who_looks_it_up() {
 }
 
 #[test]
-fn a_wait_that_is_paused_goes_on_until_its_deadline() {
+fn blocking_command_delayed_by_client_pause_still_times_out() {
     let mut host = Host::alone();
     let [mut waiting, mut other] = connect(&mut host);
     host.run(&mut other, "CLIENT PAUSE 100000 WRITE");
@@ -184,7 +184,7 @@ fn a_wait_that_is_paused_goes_on_until_its_deadline() {
 }
 
 #[test]
-fn ten_thousand_waiters_on_a_key_leave_without_a_trace() {
+fn unblocking_ten_thousand_clients_leaves_no_state_behind() {
     let mut node = Node::alone();
     let key = node.core.keyspace.hash_key(b"k");
     let mut sessions: Vec<_> = (0..10_000u32)
@@ -215,7 +215,7 @@ fn ten_thousand_waiters_on_a_key_leave_without_a_trace() {
 }
 
 #[test]
-fn clients_that_are_killed_or_hang_up_do_not_wait_any_more() {
+fn killed_or_disconnected_clients_are_no_longer_blocked() {
     let mut host = Host::alone();
     let mut waiting: Vec<Wire> = (0..100).map(|_| host.connect()).collect();
     let mut killer = host.connect();
@@ -236,7 +236,7 @@ fn clients_that_are_killed_or_hang_up_do_not_wait_any_more() {
 }
 
 #[test]
-fn many_that_are_killed_together_are_closed_some_at_a_time() {
+fn mass_client_kill_closes_connections_in_batches() {
     const WAITING: usize = 400;
     let mut host = Host::alone();
     let mut waiting: Vec<Wire> = (0..WAITING).map(|_| host.connect()).collect();
@@ -258,7 +258,7 @@ fn many_that_are_killed_together_are_closed_some_at_a_time() {
     assert_eq!(run(&mut host, "SET k v"), "+OK\r\n");
     // Killed clients consume no keys, have no further commands executed and do not delay other clients.
     let mut left = host.core.server.clients.len();
-    assert!(left > WAITING / 2, "{left} left");
+    assert!(left > WAITING / 2, "only {left} clients are still open");
     assert_eq!(host.core.server.blocking.clients_len(), 0);
     for wire in waiting.iter_mut().rev().take(10) {
         wire.send("SET k w");
@@ -266,7 +266,7 @@ fn many_that_are_killed_together_are_closed_some_at_a_time() {
     while left > 1 {
         assert_eq!(run(&mut host, "GET k"), "$1\r\nv\r\n");
         let closed = left - host.core.server.clients.len();
-        assert!((1..=100).contains(&closed), "{closed} closed at once");
+        assert!((1..=100).contains(&closed), "{closed} clients were closed in one step");
         left -= closed;
     }
     assert!(waiting.iter_mut().all(|wire| wire.received() == "<closed>"));
@@ -274,7 +274,7 @@ fn many_that_are_killed_together_are_closed_some_at_a_time() {
 }
 
 #[test]
-fn who_waits_for_a_key_that_has_moved_is_sent_after_it() {
+fn client_blocked_on_a_migrated_slot_gets_moved_redirect() {
     let mut host = Host::member(16_384);
     let [mut moved, mut stays] = connect(&mut host);
     // Key `c` is in slot 7365 and key `b` is in slot 3300.

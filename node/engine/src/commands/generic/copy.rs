@@ -58,12 +58,12 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::WRITE.union(Flags::DENYOOM))
         .keys(&[KeySpec::one(1, READ), KeySpec::one(2, KeyFlags::OW.union(KeyFlags::UPDATE))])
         .usage("source destination [DB destination-db] [REPLACE]")
-        .about("6.2.0", "Store a copy of a value under another key."),
+        .about("6.2.0", "Copy a key's value to another key."),
     Command::new("move", 3, Group::Generic, move_key)
         .flags(Flags::WRITE.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE))])
         .usage("key db")
-        .about("1.0.0", "Move a key to another database."),
+        .about("1.0.0", "Transfer a key from the selected database to another one."),
 ];
 
 #[cfg(test)]
@@ -71,7 +71,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn copies_and_moves_go_between_databases_and_take_the_expiry_along() {
+    fn copy_and_move_across_databases_preserve_the_ttl() {
         let mut node = Node::alone();
         node.expect(&[
             ("SET a v EX 100", "+OK\r\n"),

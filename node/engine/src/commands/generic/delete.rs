@@ -28,11 +28,11 @@ pub(super) const TABLE: &[Command] = &[
         .keys(REMOVED)
         .tips(SUMMED)
         .usage("key [key ...]")
-        .about("1.0.0", "Remove keys."),
+        .about("1.0.0", "Delete the given keys."),
     Command::new("unlink", -2, Group::Generic, del)
         .flags(Flags::WRITE.union(Flags::FAST))
         .keys(REMOVED)
         .tips(SUMMED)
         .usage("key [key ...]")
-        .about("4.0.0", "Remove keys, without waiting until their memory is free."),
+        .about("4.0.0", "Delete the given keys and free their memory in the background."),
 ];

@@ -21,7 +21,7 @@ pub(super) const TABLE: &[Command] = &[Command::new("dump", 2, Group::Generic, d
     .keys(&[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))])
     .tips(&["nondeterministic_output"])
     .usage("key")
-    .about("2.6.0", "Give a value as bytes that another server can restore.")];
+    .about("2.6.0", "Serialize a key's value for use with RESTORE.")];
 
 #[cfg(test)]
 mod tests {
@@ -38,7 +38,7 @@ mod tests {
     }
 
     #[test]
-    fn a_payload_ends_with_its_version_and_checksum() {
+    fn payload_ends_with_rdb_version_and_checksum() {
         let mut node = Node::alone();
         node.expect(&[("DUMP none", "$-1\r\n"), ("SET k hello", "+OK\r\n"), ("SADD s 1", ":1\r\n")]);
         assert_eq!(dump(&mut node, "k"), b"$17\r\n\0\x05hello\x0a\0cr\xdfve4 \n\r\n");
@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn strings_are_compressed_if_the_setting_says_so() {
+    fn rdbcompression_controls_string_compression() {
         let mut node = Node::alone();
         node.run(&format!("SET k {}", "a".repeat(50_000)));
         assert!(dump(&mut node, "k").len() < 1_000);

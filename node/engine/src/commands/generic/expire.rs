@@ -157,49 +157,49 @@ pub(super) const TABLE: &[Command] = &[
         .flags(WRITE)
         .keys(CHANGED)
         .usage("key seconds [NX | XX | GT | LT]")
-        .about("1.0.0", "Let a key expire after some seconds."),
+        .about("1.0.0", "Set a key's time to live in seconds."),
     Command::new("pexpire", -3, Group::Generic, pexpire)
         .flags(WRITE)
         .keys(CHANGED)
         .usage("key milliseconds [NX | XX | GT | LT]")
-        .about("2.6.0", "Let a key expire after some milliseconds."),
+        .about("2.6.0", "Set a key's time to live in milliseconds."),
     Command::new("expireat", -3, Group::Generic, expireat)
         .flags(WRITE)
         .keys(CHANGED)
         .usage("key unix-time-seconds [NX | XX | GT | LT]")
-        .about("1.2.0", "Let a key expire at a Unix time in seconds."),
+        .about("1.2.0", "Expire a key at a Unix time given in seconds."),
     Command::new("pexpireat", -3, Group::Generic, pexpireat)
         .flags(WRITE)
         .keys(CHANGED)
         .usage("key unix-time-milliseconds [NX | XX | GT | LT]")
-        .about("2.6.0", "Let a key expire at a Unix time in milliseconds."),
+        .about("2.6.0", "Expire a key at a Unix time given in milliseconds."),
     Command::new("persist", 2, Group::Generic, persist)
         .flags(WRITE)
         .keys(CHANGED)
         .usage("key")
-        .about("2.2.0", "Let a key no longer expire."),
+        .about("2.2.0", "Clear a key's time to live."),
     Command::new("ttl", 2, Group::Generic, ttl)
         .flags(READ)
         .keys(ASKED)
         .tips(CHANGING)
         .usage("key")
-        .about("1.0.0", "Return in how many seconds a key expires."),
+        .about("1.0.0", "Return a key's remaining time to live in seconds."),
     Command::new("pttl", 2, Group::Generic, pttl)
         .flags(READ)
         .keys(ASKED)
         .tips(CHANGING)
         .usage("key")
-        .about("2.6.0", "Return in how many milliseconds a key expires."),
+        .about("2.6.0", "Return a key's remaining time to live in milliseconds."),
     Command::new("expiretime", 2, Group::Generic, expiretime)
         .flags(READ)
         .keys(ASKED)
         .usage("key")
-        .about("7.0.0", "Return at which Unix time in seconds a key expires."),
+        .about("7.0.0", "Return a key's expiry as a Unix time in seconds."),
     Command::new("pexpiretime", 2, Group::Generic, pexpiretime)
         .flags(READ)
         .keys(ASKED)
         .usage("key")
-        .about("7.0.0", "Return at which Unix time in milliseconds a key expires."),
+        .about("7.0.0", "Return a key's expiry as a Unix time in milliseconds."),
 ];
 
 #[cfg(test)]
@@ -207,7 +207,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn no_expiry_counts_as_later_than_any() {
+    fn gt_and_lt_treat_a_missing_expiry_as_infinite() {
         Node::alone().expect(&[
             ("SET k v", "+OK\r\n"),
             ("EXPIRE k 10 GT", ":0\r\n"),
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_gone_when_its_time_is_over() {
+    fn key_is_removed_once_its_ttl_elapses() {
         let mut node = Node::alone();
         node.expect(&[("SET k v PX 1499", "+OK\r\n"), ("TTL k", ":1\r\n")]);
         node.wait_ms(1_498);

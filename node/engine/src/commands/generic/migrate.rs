@@ -22,14 +22,16 @@ const PATIENCE_DEFAULT_MS: u64 = 1_000;
 const KEY_AND_KEYS: CommandError = CommandError::text(
     "ERR When using MIGRATE KEYS option, the key argument must be set to the empty string",
 );
-const IN_EXEC: CommandError =
-    CommandError::text("ERR MIGRATE waits for another server, which a transaction or a script can't do");
+const IN_EXEC: CommandError = CommandError::text(
+    "ERR MIGRATE is not allowed in a transaction or script because it blocks on another server",
+);
 const TOO_MANY: CommandError =
     CommandError::text("ERR too many MIGRATE commands are running, try again later");
 const NO_THREAD: CommandError =
-    CommandError::text("IOERR the system has no thread for talking to the target");
+    CommandError::text("IOERR cannot start a thread to connect to the target instance");
 const CHANGED: CommandError = CommandError::text(
-    "ERR a key was changed while it was sent to the target instance; it stays here, and the target has an older value",
+    "ERR a key was changed while it was sent to the target instance; the key was not deleted, and \
+         the target has an older value",
 );
 
 /// The parsed MIGRATE options.
@@ -227,4 +229,4 @@ pub(super) const TABLE: &[Command] = &[Command::new("migrate", -6, Group::Generi
         "host port <key | \"\"> destination-db timeout [COPY] [REPLACE] [AUTH password | AUTH2 username password] \
          [KEYS key [key ...]]",
     )
-    .about("2.6.0", "Move keys to another server, or copy them.")];
+    .about("2.6.0", "Move or copy keys to another server.")];

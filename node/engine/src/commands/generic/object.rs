@@ -44,7 +44,7 @@ fn idletime(call: &mut Call<'_>) -> CommandResult {
     refuse(
         call,
         matches!(policy.tracked(), Tracked::Queue | Tracked::Count),
-        "ERR The maxmemory policy counts uses, idle time not tracked.",
+        "ERR The maxmemory policy tracks access frequency, idle time not tracked.",
     )?;
     refuse(
         call,
@@ -92,21 +92,22 @@ pub(super) const TABLE: &[Command] = &[Command::container(
     "object",
     Group::Generic,
     &[
-        row("object|encoding", encoding).about("2.2.3", "Return in which form a value is kept."),
-        row("object|freq", freq).about("4.0.0", "Return how often a key is used, on a logarithmic scale."),
-        row("object|idletime", idletime).about("2.2.3", "Return for how long a key has not been used."),
-        row("object|refcount", refcount).about("2.2.3", "Return how many references to a value there are."),
+        row("object|encoding", encoding).about("2.2.3", "Return how a key's value is encoded internally."),
+        row("object|freq", freq).about("4.0.0", "Return a key's access frequency on a logarithmic scale."),
+        row("object|idletime", idletime)
+            .about("2.2.3", "Return the number of seconds since a key was last accessed."),
+        row("object|refcount", refcount).about("2.2.3", "Return the number of references to a key's value."),
         help::row("object|help", Group::Generic, "6.2.0"),
     ],
 )
-.about("2.2.3", "Commands about how values are kept.")];
+.about("2.2.3", "Inspect a value's encoding and access statistics.")];
 
 #[cfg(test)]
 mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn encodings_are_named_as_valkey_names_them() {
+    fn encoding_names_match_valkey() {
         let mut node = Node::alone();
         for (key_bytes, longest_embedded) in [(1, 112), (31, 82), (32, 79), (100, 11)] {
             let key = "k".repeat(key_bytes);
@@ -137,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn asking_for_the_idle_time_is_no_use_of_the_key() {
+    fn object_idletime_does_not_count_as_an_access() {
         let mut node = Node::alone();
         node.run("SET k v");
         node.core.keyspace.access_clock.set_time(8_000);

@@ -45,12 +45,12 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::WRITE)
         .keys(&[KeySpec::one(1, TAKE), KeySpec::one(2, KeyFlags::OW.union(KeyFlags::UPDATE))])
         .usage("key newkey")
-        .about("1.0.0", "Give a value another key, whatever that held."),
+        .about("1.0.0", "Rename a key, replacing any existing key with the new name."),
     Command::new("renamenx", 3, Group::Generic, renamenx)
         .flags(Flags::WRITE.union(Flags::FAST))
         .keys(&[KeySpec::one(1, TAKE), KeySpec::one(2, KeyFlags::OW.union(KeyFlags::INSERT))])
         .usage("key newkey")
-        .about("1.0.0", "Give a value another key if that does not exist."),
+        .about("1.0.0", "Rename a key unless the new name is already taken."),
 ];
 
 #[cfg(test)]
@@ -58,7 +58,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn renaming_onto_itself_needs_the_key_to_exist() {
+    fn rename_to_the_same_name_requires_the_key_to_exist() {
         Node::alone().expect(&[
             ("RENAME a a", "-ERR no such key\r\n"),
             ("SET a v", "+OK\r\n"),

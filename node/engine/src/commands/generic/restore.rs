@@ -135,11 +135,11 @@ pub(super) const TABLE: &[Command] = &[
         .with_categories(DANGEROUS)
         .keys(WRITTEN)
         .usage(USAGE)
-        .about("2.6.0", "Store a value that DUMP has returned."),
+        .about("2.6.0", "Create a key from a DUMP payload."),
     Command::new("restore-asking", -4, Group::Server, restore)
         .flags(Flags::WRITE.union(Flags::DENYOOM).union(Flags::ASKING))
         .with_categories(DANGEROUS)
         .keys(WRITTEN)
         .usage(USAGE)
-        .about("3.0.0", "The same for keys that move to another node of the cluster."),
+        .about("3.0.0", "Like RESTORE, for keys that are migrating between cluster nodes."),
 ];

@@ -125,7 +125,7 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::READONLY)
         .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"])
         .usage("cursor [MATCH pattern] [COUNT count] [TYPE type]")
-        .about("2.8.0", "List some keys, and a cursor to go on from."),
+        .about("2.8.0", "Return the next batch of keys and a cursor to continue from."),
     Command::new("keys", 2, Group::Generic, keys)
         .flags(Flags::READONLY)
         .with_categories(Category::KEYSPACE.union(Category::DANGEROUS))
@@ -136,11 +136,11 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::READONLY.union(Flags::FAST))
         .with_categories(Category::KEYSPACE)
         .tips(&["request_policy:all_shards", "response_policy:agg_sum"])
-        .about("1.0.0", "Count the keys of the database."),
+        .about("1.0.0", "Count the keys in the selected database."),
     Command::new("randomkey", 1, Group::Generic, randomkey)
         .flags(Flags::READONLY)
         .tips(&["request_policy:all_shards", "response_policy:special", "nondeterministic_output"])
-        .about("1.0.0", "Give a key drawn at random."),
+        .about("1.0.0", "Return a random key."),
 ];
 
 #[cfg(test)]
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_meets_every_living_key_that_matches() {
+    fn scan_returns_every_unexpired_matching_key() {
         for mut node in [Node::alone(), Node::member()] {
             let names: Vec<String> = (0..500).map(|number| format!("{{tag}}{number:03}")).collect();
             for name in &names {

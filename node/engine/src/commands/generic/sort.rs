@@ -172,13 +172,13 @@ const LOOKED_UP: KeySpec = KeySpec {
     flags: KeyFlags::RO.union(KeyFlags::ACCESS),
     begin: BeginSearch::Unknown,
     find: FindKeys::Unknown,
-    notes: Some("Keys of BY and GET follow from the elements."),
+    notes: Some("The keys that BY and GET read depend on the sorted elements."),
 };
 const STORED: KeySpec = KeySpec {
     flags: KeyFlags::OW.union(KeyFlags::UPDATE),
     begin: BeginSearch::Unknown,
     find: FindKeys::Unknown,
-    notes: Some("STORE may stand anywhere behind the key."),
+    notes: Some("STORE can appear anywhere after the key."),
 };
 const CATEGORIES: Category =
     Category::SET.union(Category::SORTEDSET).union(Category::LIST).union(Category::DANGEROUS);
@@ -190,14 +190,14 @@ pub(super) const TABLE: &[Command] = &[
         .keys(&[SORTED, LOOKED_UP, STORED])
         .finds_keys(sort_keys)
         .usage("key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA] [STORE destination]")
-        .about("1.0.0", "Sort a list, a set or a sorted set; give the result or store it."),
+        .about("1.0.0", "Sort a list, set or sorted set, and return or store the result."),
     Command::new("sort_ro", -2, Group::Generic, sort_ro)
         .flags(Flags::READONLY)
         .with_categories(CATEGORIES)
         .keys(&[SORTED, LOOKED_UP])
         .finds_keys(sort_ro_keys)
         .usage("key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA]")
-        .about("7.0.0", "Sort a list, a set or a sorted set and give the result."),
+        .about("7.0.0", "Sort a list, set or sorted set and return the result (read-only)."),
 ];
 
 #[cfg(test)]
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn elements_with_equal_numbers_are_sorted_as_texts() {
+    fn numeric_ties_are_broken_lexicographically() {
         let mut node = Node::alone();
         node.run("RPUSH l 3 1 2 1.0 1 01");
         expect(&mut node, "SORT l", "01 1 1 1.0 2 3");
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn other_keys_give_the_order_and_the_reply() {
+    fn by_and_get_patterns_read_other_keys() {
         let mut node = Node::alone();
         node.run("RPUSH l a b c d");
         node.run("MSET w_a 2 w_b 1 w_d -1");
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_result_replaces_what_was_there_and_nothing_removes_it() {
+    fn store_overwrites_the_destination_and_an_empty_result_deletes_it() {
         let mut node = Node::alone();
         node.run("SADD s 5 b 3 a");
         node.expect(&[
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_refuses_patterns_whose_keys_may_be_elsewhere() {
+    fn cluster_mode_rejects_patterns_that_may_cross_slots() {
         let mut host = Host::member(SLOT_COUNT);
         let mut wire = host.connect();
         for (option, denied) in [

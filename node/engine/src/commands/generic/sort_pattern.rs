@@ -75,7 +75,7 @@ mod tests {
     use super::Pattern;
 
     #[test]
-    fn a_pattern_has_one_star_and_a_field_that_is_not_empty() {
+    fn pattern_splits_at_the_first_star_and_requires_a_nonempty_field() {
         let key = |before, behind, field| Pattern::Key { before, behind, field };
         assert_eq!(Pattern::parse(b"#"), Pattern::Element);
         assert_eq!(Pattern::parse(b"nosort"), Pattern::Nothing);

@@ -59,15 +59,15 @@ pub(super) const TABLE: &[Command] = &[
         .usage("key [member [member ...]]")
         .flags(Flags::READONLY)
         .keys(READ)
-        .about("3.2.0", "Give the points at which members are."),
+        .about("3.2.0", "Return the coordinates of members."),
     Command::new("geohash", -2, Group::Geo, geohash)
         .usage("key [member [member ...]]")
         .flags(Flags::READONLY)
         .keys(READ)
-        .about("3.2.0", "Give the geohashes of the points at which members are."),
+        .about("3.2.0", "Return the geohash strings of members."),
     Command::new("geodist", -4, Group::Geo, geodist)
         .usage("key member1 member2 [M | KM | FT | MI]")
         .flags(Flags::READONLY)
         .keys(READ)
-        .about("3.2.0", "Give the distance between two members."),
+        .about("3.2.0", "Return how far apart two members are."),
 ];

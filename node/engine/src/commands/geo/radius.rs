@@ -150,23 +150,23 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::WRITE.union(Flags::DENYOOM))
         .keys(POINT_KEYS)
         .finds_keys(radius_keys)
-        .about("3.2.0", "Give the members within a circle around a point, or store them."),
+        .about("3.2.0", "Return or store the members within a radius of a point."),
     Command::new("georadius_ro", -6, Group::Geo, georadius_ro)
         .usage("key longitude latitude radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]")
         .flags(Flags::READONLY)
         .keys(&[READ])
-        .about("3.2.10", "Give the members within a circle around a point."),
+        .about("3.2.10", "Return the members within a radius of a point (read-only)."),
     Command::new("georadiusbymember", -5, Group::Geo, georadiusbymember)
         .usage("key member radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC] [STORE key | STOREDIST key]")
         .flags(Flags::WRITE.union(Flags::DENYOOM))
         .keys(MEMBER_KEYS)
         .finds_keys(radius_keys)
-        .about("3.2.0", "Give the members within a circle around a member, or store them."),
+        .about("3.2.0", "Return or store the members within a radius of a member."),
     Command::new("georadiusbymember_ro", -5, Group::Geo, georadiusbymember_ro)
         .usage("key member radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]")
         .flags(Flags::READONLY)
         .keys(&[READ])
-        .about("3.2.10", "Give the members within a circle around a member."),
+        .about("3.2.10", "Return the members within a radius of a member (read-only)."),
 ];
 
 #[cfg(test)]
@@ -174,7 +174,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn of_several_destinations_the_last_one_is_a_key() {
+    fn only_the_last_store_destination_counts_as_a_key() {
         let both = "STOREDIST b STORE c";
         let keys = "*2\r\n$1\r\na\r\n$1\r\nc\r\n";
         Node::alone().expect(&[

@@ -312,7 +312,7 @@ pub(super) const TABLE: &[Command] = &[
         .usage("key [FROMMEMBER member | FROMLONLAT longitude latitude] <BYRADIUS radius <M | KM | FT | MI> | BYBOX width height <M | KM | FT | MI> | BYPOLYGON num-vertices longitude latitude [longitude latitude ...]> [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]")
         .flags(Flags::READONLY)
         .keys(&[READ])
-        .about("6.2.0", "Give the members within a circle, a rectangle or a polygon."),
+        .about("6.2.0", "Return the members inside a circle, rectangle or polygon."),
     Command::new("geosearchstore", -8, Group::Geo, geosearchstore)
         .usage("destination source [FROMMEMBER member | FROMLONLAT longitude latitude] <BYRADIUS radius <M | KM | FT | MI> | BYBOX width height <M | KM | FT | MI> | BYPOLYGON num-vertices longitude latitude [longitude latitude ...]> [ASC | DESC] [COUNT count [ANY]] [STOREDIST]")
         .flags(Flags::WRITE.union(Flags::DENYOOM))
@@ -320,5 +320,5 @@ pub(super) const TABLE: &[Command] = &[
             KeySpec::one(1, KeyFlags::OW.union(KeyFlags::UPDATE)),
             KeySpec::one(2, KeyFlags::RO.union(KeyFlags::ACCESS)),
         ])
-        .about("6.2.0", "Store the members within a circle, a rectangle or a polygon as another sorted set."),
+        .about("6.2.0", "Store the members inside a circle, rectangle or polygon in a sorted set."),
 ];

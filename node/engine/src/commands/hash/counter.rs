@@ -110,12 +110,12 @@ pub(super) const TABLE: &[Command] = &[
         .flags(WRITE)
         .keys(KEY)
         .usage("key field increment")
-        .about("2.0.0", "Add to an integer in a field; a missing field counts as 0."),
+        .about("2.0.0", "Increment a hash field by an integer; a missing field counts as 0."),
     Command::new("hincrbyfloat", 4, Group::Hash, hincrbyfloat)
         .flags(WRITE)
         .keys(KEY)
         .usage("key field increment")
-        .about("2.6.0", "Add to a number with decimals in a field; a missing field counts as 0."),
+        .about("2.6.0", "Increment a hash field by a floating-point number; a missing field counts as 0."),
 ];
 
 #[cfg(test)]
@@ -123,7 +123,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn fields_count_and_refuse_what_is_no_number() {
+    fn hincrby_updates_fields_and_rejects_non_numeric_values() {
         Node::alone().expect(&[
             ("HINCRBY h n 5", ":5\r\n"),
             ("HINCRBY h n -7", ":-2\r\n"),

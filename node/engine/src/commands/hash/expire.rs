@@ -197,47 +197,47 @@ pub(super) const TABLE: &[Command] = &[
         .flags(WRITE)
         .keys(UPDATED)
         .usage("key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]")
-        .about("9.0.0", "Let fields of a hash expire after some seconds."),
+        .about("9.0.0", "Set the time to live of hash fields in seconds."),
     Command::new("hpexpire", -6, Group::Hash, hpexpire)
         .flags(WRITE)
         .keys(UPDATED)
         .usage("key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]")
-        .about("9.0.0", "Let fields of a hash expire after some milliseconds."),
+        .about("9.0.0", "Set the time to live of hash fields in milliseconds."),
     Command::new("hexpireat", -6, Group::Hash, hexpireat)
         .flags(WRITE)
         .keys(UPDATED)
         .usage("key unix-time-seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]")
-        .about("9.0.0", "Let fields of a hash expire at a Unix time in seconds."),
+        .about("9.0.0", "Expire hash fields at a Unix time given in seconds."),
     Command::new("hpexpireat", -6, Group::Hash, hpexpireat)
         .flags(WRITE)
         .keys(UPDATED)
         .usage("key unix-time-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]")
-        .about("9.0.0", "Let fields of a hash expire at a Unix time in milliseconds."),
+        .about("9.0.0", "Expire hash fields at a Unix time given in milliseconds."),
     Command::new("hpersist", -5, Group::Hash, hpersist)
         .flags(WRITE)
         .keys(UPDATED)
         .usage(FIELDS)
-        .about("9.0.0", "Let fields of a hash no longer expire."),
+        .about("9.0.0", "Clear the time to live of hash fields."),
     Command::new("httl", -5, Group::Hash, httl)
         .flags(READ)
         .keys(ACCESSED)
         .usage(FIELDS)
-        .about("9.0.0", "Return in how many seconds fields of a hash expire."),
+        .about("9.0.0", "Return the remaining time to live of hash fields in seconds."),
     Command::new("hpttl", -5, Group::Hash, hpttl)
         .flags(READ)
         .keys(ACCESSED)
         .usage(FIELDS)
-        .about("9.0.0", "Return in how many milliseconds fields of a hash expire."),
+        .about("9.0.0", "Return the remaining time to live of hash fields in milliseconds."),
     Command::new("hexpiretime", -5, Group::Hash, hexpiretime)
         .flags(READ)
         .keys(ACCESSED)
         .usage(FIELDS)
-        .about("9.0.0", "Return at which Unix times in seconds fields of a hash expire."),
+        .about("9.0.0", "Return the expiry of hash fields as Unix times in seconds."),
     Command::new("hpexpiretime", -5, Group::Hash, hpexpiretime)
         .flags(READ)
         .keys(ACCESSED)
         .usage(FIELDS)
-        .about("9.0.0", "Return at which Unix times in milliseconds fields of a hash expire."),
+        .about("9.0.0", "Return the expiry of hash fields as Unix times in milliseconds."),
 ];
 
 #[cfg(test)]
@@ -245,7 +245,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn a_field_is_gone_when_its_time_is_over() {
+    fn field_is_removed_once_its_ttl_elapses() {
         let mut node = Node::alone();
         node.expect(&[
             ("HSET h a 1 b 2", ":2\r\n"),
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deadline_that_is_over_removes_the_field_and_the_hash_with_its_last_one() {
+    fn past_expiry_deletes_the_field_and_deletes_the_key_with_its_last_field() {
         Node::alone().expect(&[
             ("HSET h a 1 b 2", ":2\r\n"),
             ("HEXPIRE h 0 XX FIELDS 1 a", "*1\r\n:0\r\n"),

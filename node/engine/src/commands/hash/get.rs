@@ -63,25 +63,25 @@ pub(super) const TABLE: &[Command] = &[
         .flags(READ)
         .keys(ACCESSED)
         .usage("key field")
-        .about("2.0.0", "Give the value of a field."),
+        .about("2.0.0", "Return one field's value from a hash."),
     Command::new("hmget", -3, Group::Hash, hmget)
         .flags(READ)
         .keys(ACCESSED)
         .usage("key field [field ...]")
-        .about("2.0.0", "Give the values of several fields."),
+        .about("2.0.0", "Return the values of several hash fields."),
     Command::new("hlen", 2, Group::Hash, hlen)
         .flags(READ)
         .keys(ASKED)
         .usage("key")
-        .about("2.0.0", "Count the fields of a hash."),
+        .about("2.0.0", "Count the fields in a hash."),
     Command::new("hstrlen", 3, Group::Hash, hstrlen)
         .flags(READ)
         .keys(ASKED)
         .usage("key field")
-        .about("3.2.0", "Return the length of a field's value."),
+        .about("3.2.0", "Return the length in bytes of a hash field's value."),
     Command::new("hexists", 3, Group::Hash, hexists)
         .flags(READ)
         .keys(ASKED)
         .usage("key field")
-        .about("2.0.0", "Return whether a hash has a field."),
+        .about("2.0.0", "Check whether a hash contains a field."),
 ];

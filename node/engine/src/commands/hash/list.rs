@@ -190,31 +190,31 @@ pub(super) const TABLE: &[Command] = &[
         .keys(READ)
         .tips(UNORDERED)
         .usage("key")
-        .about("2.0.0", "Give all fields of a hash with their values."),
+        .about("2.0.0", "Return every field and value in a hash."),
     Command::new("hkeys", 2, Group::Hash, hkeys)
         .flags(Flags::READONLY)
         .keys(READ)
         .tips(UNORDERED)
         .usage("key")
-        .about("2.0.0", "Give the names of all fields of a hash."),
+        .about("2.0.0", "Return every field name in a hash."),
     Command::new("hvals", 2, Group::Hash, hvals)
         .flags(Flags::READONLY)
         .keys(READ)
         .tips(UNORDERED)
         .usage("key")
-        .about("2.0.0", "Give the values of all fields of a hash."),
+        .about("2.0.0", "Return every value in a hash."),
     Command::new("hscan", -3, Group::Hash, hscan)
         .flags(Flags::READONLY)
         .keys(READ)
         .tips(RANDOM)
         .usage("key cursor [MATCH pattern] [COUNT count] [NOVALUES]")
-        .about("2.8.0", "List some fields of a hash, and a cursor to go on from."),
+        .about("2.8.0", "Return the next batch of hash fields and a cursor to continue from."),
     Command::new("hrandfield", -2, Group::Hash, hrandfield)
         .flags(Flags::READONLY)
         .keys(READ)
         .tips(RANDOM)
         .usage("key [count [WITHVALUES]]")
-        .about("6.2.0", "Give fields of a hash drawn at random."),
+        .about("6.2.0", "Return randomly chosen fields of a hash."),
 ];
 
 #[cfg(test)]
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_hash_is_listed_in_the_order_in_which_fields_came() {
+    fn small_hash_is_listed_in_insertion_order() {
         let mut node = Node::alone();
         node.expect(&[
             ("HSET h z 1 a 2 m 3", ":3\r\n"),
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_of_a_large_hash_meets_every_field() {
+    fn hscan_returns_every_field_of_a_large_hash() {
         let mut node = node_with_hash(1_000);
         let mut seen = BTreeSet::new();
         let mut cursor = "0".to_owned();
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_drawn_at_random_are_distinct_unless_repeats_are_asked_for() {
+    fn hrandfield_returns_distinct_fields_unless_count_is_negative() {
         for count in [3, 100, 1_000] {
             let mut node = node_with_hash(count);
             for drawn in [1, 2, count / 2 + 1, count, count + 5] {

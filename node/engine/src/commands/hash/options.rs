@@ -233,7 +233,7 @@ pub(super) const TABLE: &[Command] = &[
             "key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | \
              PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields field value [field value ...]",
         )
-        .about("9.0.0", "Set fields of a hash; on conditions and with an expiry if so asked."),
+        .about("9.0.0", "Set hash fields, optionally with conditions and an expiry."),
     Command::new("hgetex", -5, Group::Hash, hgetex)
         .flags(Flags::WRITE.union(Flags::FAST))
         .keys(&[KeySpec::one(1, READ.union(KeyFlags::UPDATE))])
@@ -241,12 +241,12 @@ pub(super) const TABLE: &[Command] = &[
             "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | \
              PXAT unix-time-milliseconds | PERSIST] FIELDS numfields field [field ...]",
         )
-        .about("9.0.0", "Give the values of fields, and change or remove their expiry."),
+        .about("9.0.0", "Return the values of hash fields and optionally set or clear their expiry."),
     Command::new("hgetdel", -5, Group::Hash, hgetdel)
         .flags(Flags::WRITE.union(Flags::FAST))
         .keys(&[KeySpec::one(1, READ.union(KeyFlags::DELETE))])
         .usage("key FIELDS numfields field [field ...]")
-        .about("9.1.0", "Give the values of fields and remove them."),
+        .about("9.1.0", "Delete hash fields and return their values."),
 ];
 
 #[cfg(test)]
@@ -254,7 +254,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn conditions_on_key_and_fields_hold_for_all_or_nothing_is_set() {
+    fn hsetex_sets_nothing_unless_all_key_and_field_conditions_hold() {
         Node::alone().expect(&[
             ("HSETEX h XX FIELDS 1 a 1", ":0\r\n"),
             ("HSETEX h FXX FIELDS 1 a 1", ":0\r\n"),

@@ -69,17 +69,17 @@ pub(super) const TABLE: &[Command] = &[
         .flags(WRITE)
         .keys(UPDATED)
         .usage("key field value [field value ...]")
-        .about("2.0.0", "Set fields of a hash, which is created if need be."),
+        .about("2.0.0", "Set hash fields, creating the hash if needed."),
     Command::new("hmset", -4, Group::Hash, hmset)
         .flags(WRITE)
         .keys(UPDATED)
         .usage("key field value [field value ...]")
-        .about("2.0.0", "Set fields of a hash; HSET does the same and counts the new ones."),
+        .about("2.0.0", "Set hash fields, like HSET, but reply OK instead of a count."),
     Command::new("hsetnx", 4, Group::Hash, hsetnx)
         .flags(WRITE)
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::INSERT))])
         .usage("key field value")
-        .about("2.0.0", "Set a field of a hash if the hash has none of that name."),
+        .about("2.0.0", "Set a hash field unless it already exists."),
 ];
 
 #[cfg(test)]
@@ -87,7 +87,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn a_hash_becomes_a_hashtable_by_count_and_by_length_and_stays_one() {
+    fn hash_converts_to_hashtable_by_count_or_value_length_and_never_back() {
         let mut node = Node::alone();
         node.expect(&[
             ("CONFIG SET hash-max-listpack-entries 2", "+OK\r\n"),
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn hashes_outgrow_their_entries_without_a_change_in_what_they_say() {
+    fn hash_that_outgrows_inline_storage_keeps_its_encoding_and_contents() {
         let mut node = Node::alone();
         for field in 0..300 {
             assert_eq!(node.run(&format!("HSET h field:{field} value:{field}")), ":1\r\n");

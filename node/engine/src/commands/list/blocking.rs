@@ -98,27 +98,30 @@ pub(super) const TABLE: &[Command] = &[
         .flags(FLAGS)
         .keys(&[KeySpec::range(1, -2, 1, TAKEN)])
         .usage("key [key ...] timeout")
-        .about("2.0.0", "Remove the first element of the first list that has any, or wait for one."),
+        .about("2.0.0", "Pop the head of the first non-empty list, blocking while all are empty."),
     Command::new("brpop", -3, Group::List, brpop)
         .flags(FLAGS)
         .keys(&[KeySpec::range(1, -2, 1, TAKEN)])
         .usage("key [key ...] timeout")
-        .about("2.0.0", "Remove the last element of the first list that has any, or wait for one."),
+        .about("2.0.0", "Pop the tail of the first non-empty list, blocking while all are empty."),
     Command::new("blmove", 6, Group::List, blmove)
         .flags(FLAGS.union(Flags::DENYOOM))
         .keys(MOVE)
         .usage("source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout")
-        .about("6.2.0", "Move an element from list to list, or wait for one."),
+        .about("6.2.0", "Move an element between lists, blocking while the source is empty."),
     Command::new("brpoplpush", 4, Group::List, brpoplpush)
         .flags(FLAGS.union(Flags::DENYOOM))
         .keys(MOVE)
         .usage("source destination timeout")
-        .about("2.2.0", "Move the last element of a list to the front of another, or wait for one."),
+        .about(
+            "2.2.0",
+            "Move the tail of one list to the head of another, blocking while the source is empty.",
+        ),
     Command::new("blmpop", -5, Group::List, blmpop)
         .flags(FLAGS)
         .keys(&[KeySpec::counted(2, 1, TAKEN)])
         .usage("timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]")
-        .about("7.0.0", "Remove elements from the first of several lists that has any, or wait for some."),
+        .about("7.0.0", "Pop elements from the first non-empty list, blocking while all are empty."),
 ];
 
 #[cfg(test)]
@@ -130,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn workers_take_what_is_pushed_in_the_order_in_which_they_came() {
+    fn blocked_clients_receive_pushed_elements_in_fifo_order() {
         let mut host = Host::alone();
         let [mut first, mut second, mut third, mut writer] = connect(&mut host);
         host.run(&mut first, "BLPOP a k 0");
@@ -149,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn an_element_may_go_through_several_hands() {
+    fn pushed_element_passes_through_a_chain_of_blocked_moves() {
         let mut host = Host::alone();
         let [mut last, mut middle, mut back, mut writer] = connect(&mut host);
         host.run(&mut last, "BLPOP c 0");
@@ -161,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn who_can_not_be_given_anything_leaves_it_to_the_next() {
+    fn wrongtype_destination_leaves_the_element_for_the_next_blocked_client() {
         let mut host = Host::alone();
         let [mut refused, mut served, mut writer] = connect(&mut host);
         host.run(&mut refused, "BLMOVE k s LEFT LEFT 0");
@@ -175,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_list_is_worth_waking_up_for() {
+    fn blpop_wakes_only_when_the_key_holds_a_list() {
         let mut host = Host::alone();
         let [mut waiting, mut writer] = connect(&mut host);
         host.run(&mut waiting, "BLPOP k 0");

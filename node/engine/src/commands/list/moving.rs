@@ -139,17 +139,20 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::WRITE.union(Flags::DENYOOM))
         .keys(MOVE)
         .usage("source destination <LEFT | RIGHT> <LEFT | RIGHT>")
-        .about("6.2.0", "Move an element from an end of a list to an end of another, and give it."),
+        .about(
+            "6.2.0",
+            "Move an element from either end of one list to either end of another, and return it.",
+        ),
     Command::new("rpoplpush", 3, Group::List, rpoplpush)
         .flags(Flags::WRITE.union(Flags::DENYOOM))
         .keys(MOVE)
         .usage("source destination")
-        .about("1.2.0", "Move the last element of a list to the front of another, and give it."),
+        .about("1.2.0", "Move the tail of one list to the head of another, and return it."),
     Command::new("lmpop", -4, Group::List, lmpop)
         .flags(Flags::WRITE)
         .keys(&[KeySpec::counted(1, 1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE))])
         .usage("numkeys key [key ...] <LEFT | RIGHT> [COUNT count]")
-        .about("7.0.0", "Remove elements from the first of several lists that has any, and give them."),
+        .about("7.0.0", "Pop elements from the first non-empty list among the given keys."),
 ];
 
 #[cfg(test)]
@@ -157,7 +160,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn a_move_is_one_change_of_the_data() {
+    fn lmove_increments_the_dirty_counter_once() {
         let mut node = Node::alone();
         node.run("RPUSH a 1 2");
         for command in ["LMOVE a b LEFT LEFT", "RPOPLPUSH a b", "LMOVE b b LEFT RIGHT"] {

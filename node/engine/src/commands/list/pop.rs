@@ -82,10 +82,10 @@ pub(super) const TABLE: &[Command] = &[
         .flags(POP)
         .keys(TAKE)
         .usage("key [count]")
-        .about("1.0.0", "Remove the first elements of a list and give them."),
+        .about("1.0.0", "Pop elements from the head of a list."),
     Command::new("rpop", -2, Group::List, rpop)
         .flags(POP)
         .keys(TAKE)
         .usage("key [count]")
-        .about("1.0.0", "Remove the last elements of a list and give them."),
+        .about("1.0.0", "Pop elements from the tail of a list."),
 ];

@@ -62,20 +62,20 @@ pub(super) const TABLE: &[Command] = &[
         .flags(PUSH)
         .keys(INSERT)
         .usage("key element [element ...]")
-        .about("1.0.0", "Add elements in front of a list."),
+        .about("1.0.0", "Push elements onto the head of a list."),
     Command::new("rpush", -3, Group::List, rpush)
         .flags(PUSH)
         .keys(INSERT)
         .usage("key element [element ...]")
-        .about("1.0.0", "Add elements at the end of a list."),
+        .about("1.0.0", "Push elements onto the tail of a list."),
     Command::new("lpushx", -3, Group::List, lpushx)
         .flags(PUSH)
         .keys(INSERT)
         .usage("key element [element ...]")
-        .about("2.2.0", "Add elements in front of a list that exists."),
+        .about("2.2.0", "Push elements onto the head of a list, only if the list exists."),
     Command::new("rpushx", -3, Group::List, rpushx)
         .flags(PUSH)
         .keys(INSERT)
         .usage("key element [element ...]")
-        .about("2.2.0", "Add elements at the end of a list that exists."),
+        .about("2.2.0", "Push elements onto the tail of a list, only if the list exists."),
 ];

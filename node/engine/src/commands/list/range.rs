@@ -115,27 +115,27 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::READONLY)
         .keys(READ)
         .usage("key index")
-        .about("1.0.0", "Give the element at an index of a list."),
+        .about("1.0.0", "Return the list element at an index."),
     Command::new("lrange", 4, Group::List, lrange)
         .flags(Flags::READONLY)
         .keys(READ)
         .usage("key start stop")
-        .about("1.0.0", "Give the elements between two indexes of a list."),
+        .about("1.0.0", "Return the list elements in an index range."),
     Command::new("ltrim", 4, Group::List, ltrim)
         .flags(Flags::WRITE)
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::DELETE))])
         .usage("key start stop")
-        .about("1.0.0", "Remove all elements that are not between two indexes of a list."),
+        .about("1.0.0", "Trim a list to an index range."),
     Command::new("lset", 4, Group::List, lset)
         .flags(Flags::WRITE.union(Flags::DENYOOM))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))])
         .usage("key index element")
-        .about("1.0.0", "Put an element into the place of another of a list."),
+        .about("1.0.0", "Replace the list element at an index."),
     Command::new("llen", 2, Group::List, llen)
         .flags(Flags::READONLY.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RO)])
         .usage("key")
-        .about("1.0.0", "Count the elements of a list."),
+        .about("1.0.0", "Count the elements in a list."),
 ];
 
 #[cfg(test)]
@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn negative_numbers_count_from_the_end() {
+    fn negative_indexes_count_from_the_end() {
         assert_eq!(index_among(3, -3), Some(0));
         assert_eq!((index_among(3, -4), index_among(3, 3), index_among(0, 0)), (None, None, None));
         assert_eq!(range_among(5, 1, -2), (1, 3));

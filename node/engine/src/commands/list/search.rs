@@ -170,15 +170,15 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::WRITE)
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::DELETE))])
         .usage("key count element")
-        .about("1.0.0", "Remove elements of a value from a list."),
+        .about("1.0.0", "Remove occurrences of a value from a list."),
     Command::new("linsert", 5, Group::List, linsert)
         .flags(Flags::WRITE.union(Flags::DENYOOM))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::INSERT))])
         .usage("key <BEFORE | AFTER> pivot element")
-        .about("2.2.0", "Insert an element before or behind another one of a list."),
+        .about("2.2.0", "Insert an element before or after a pivot element of a list."),
     Command::new("lpos", -3, Group::List, lpos)
         .flags(Flags::READONLY)
         .keys(&[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))])
         .usage("key element [RANK rank] [COUNT num-matches] [MAXLEN len]")
-        .about("6.0.6", "Give the indexes of elements of a value in a list."),
+        .about("6.0.6", "Return the positions of a value in a list."),
 ];

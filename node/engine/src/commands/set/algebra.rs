@@ -154,39 +154,39 @@ pub(super) const TABLE: &[Command] = &[
         .keys(ALL)
         .tips(UNORDERED)
         .usage("key [key ...]")
-        .about("1.0.0", "Give the members that several sets have in common."),
+        .about("1.0.0", "Return the intersection of the given sets."),
     Command::new("sintercard", -3, Group::Set, sintercard)
         .flags(Flags::READONLY)
         .keys(&[KeySpec::counted(1, 1, READ)])
         .usage("numkeys key [key ...] [LIMIT limit]")
-        .about("7.0.0", "Count the members that several sets have in common."),
+        .about("7.0.0", "Count the members in the intersection of the given sets."),
     Command::new("sinterstore", -3, Group::Set, sinterstore)
         .flags(STORE)
         .keys(STORED)
         .usage("destination key [key ...]")
-        .about("1.0.0", "Store the members that several sets have in common."),
+        .about("1.0.0", "Store the intersection of the given sets."),
     Command::new("sunion", -2, Group::Set, sunion)
         .flags(Flags::READONLY)
         .keys(ALL)
         .tips(UNORDERED)
         .usage("key [key ...]")
-        .about("1.0.0", "Give the members that at least one of several sets has."),
+        .about("1.0.0", "Return the union of the given sets."),
     Command::new("sunionstore", -3, Group::Set, sunionstore)
         .flags(STORE)
         .keys(STORED)
         .usage("destination key [key ...]")
-        .about("1.0.0", "Store the members that at least one of several sets has."),
+        .about("1.0.0", "Store the union of the given sets."),
     Command::new("sdiff", -2, Group::Set, sdiff)
         .flags(Flags::READONLY)
         .keys(ALL)
         .tips(UNORDERED)
         .usage("key [key ...]")
-        .about("1.0.0", "Give the members of a set that several others do not have."),
+        .about("1.0.0", "Return the members of the first set that are in none of the others."),
     Command::new("sdiffstore", -3, Group::Set, sdiffstore)
         .flags(STORE)
         .keys(STORED)
         .usage("destination key [key ...]")
-        .about("1.0.0", "Store the members of a set that several others do not have."),
+        .about("1.0.0", "Store the members of the first set that are in none of the others."),
 ];
 
 #[cfg(test)]
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn large_and_small_sets_are_combined_alike() {
+    fn set_operations_work_on_small_and_large_sets() {
         for scale in [1, 40] {
             let mut node = Node::alone();
             for number in 0..20 * scale {
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn results_of_integers_are_integer_sets() {
+    fn all_integer_results_use_the_intset_encoding() {
         Node::alone().expect(&[
             ("SADD a x 3 2 1", ":4\r\n"),
             ("SADD b 1 2 3 y", ":4\r\n"),

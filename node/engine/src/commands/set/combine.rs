@@ -30,7 +30,7 @@ pub(super) fn sources<'a>(
 
 /// Returns the set at a key that is known to exist.
 fn view_of<'d>(database: &'d Database, key: &HashedKey<'_>) -> SetView<'d> {
-    let entry = database.find(key).expect("the key was found before, and nothing was removed since");
+    let entry = database.find(key).expect("the key was just looked up and nothing has been removed since");
     SetView::new(entry.collection())
 }
 

@@ -90,33 +90,33 @@ pub(super) const TABLE: &[Command] = &[
         .flags(WRITE.union(Flags::DENYOOM))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::INSERT))])
         .usage("key member [member ...]")
-        .about("1.0.0", "Add members to a set, which is created if need be."),
+        .about("1.0.0", "Add members to a set, creating the set if needed."),
     Command::new("srem", -3, Group::Set, srem)
         .flags(WRITE)
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::DELETE))])
         .usage("key member [member ...]")
-        .about("1.0.0", "Remove members of a set, and the set with its last one."),
+        .about("1.0.0", "Remove members from a set; removing the last member deletes the key."),
     Command::new("sismember", 3, Group::Set, sismember)
         .flags(READ)
         .keys(ASKED)
         .usage("key member")
-        .about("1.0.0", "Return whether something is a member of a set."),
+        .about("1.0.0", "Check whether a set contains a member."),
     Command::new("smismember", -3, Group::Set, smismember)
         .flags(READ)
         .keys(ACCESSED)
         .usage("key member [member ...]")
-        .about("6.2.0", "Return whether several things are members of a set."),
+        .about("6.2.0", "Check whether a set contains each of several members."),
     Command::new("scard", 2, Group::Set, scard)
         .flags(READ)
         .keys(ASKED)
         .usage("key")
-        .about("1.0.0", "Count the members of a set."),
+        .about("1.0.0", "Count the members in a set."),
     Command::new("smembers", 2, Group::Set, smembers)
         .flags(Flags::READONLY)
         .keys(ACCESSED)
         .tips(&["nondeterministic_output_order"])
         .usage("key")
-        .about("1.0.0", "Give all members of a set."),
+        .about("1.0.0", "Return every member of a set."),
 ];
 
 #[cfg(test)]
@@ -124,7 +124,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn sets_are_integers_then_a_listpack_then_a_hashtable() {
+    fn set_converts_from_intset_to_listpack_to_hashtable() {
         let mut node = Node::alone();
         node.expect(&[
             ("SADD s 3 1 2 1", ":3\r\n"),

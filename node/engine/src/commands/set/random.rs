@@ -222,13 +222,13 @@ pub(super) const TABLE: &[Command] = &[
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE))])
         .tips(&["nondeterministic_output"])
         .usage("key [count]")
-        .about("1.0.0", "Remove members of a set drawn at random and give them."),
+        .about("1.0.0", "Remove and return randomly chosen members of a set."),
     Command::new("srandmember", -2, Group::Set, srandmember)
         .flags(Flags::READONLY)
         .keys(&[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))])
         .tips(&["nondeterministic_output"])
         .usage("key [count]")
-        .about("1.0.0", "Give members of a set drawn at random."),
+        .about("1.0.0", "Return randomly chosen members of a set."),
 ];
 
 #[cfg(test)]
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn members_drawn_and_popped_are_distinct_and_popped_ones_are_gone() {
+    fn srandmember_and_spop_return_distinct_members_and_spop_removes_them() {
         for (prefix, size) in [("", 10), ("", 400), ("m:", 10), ("m:", 100), ("m:", 2_000)] {
             for count in [1, 2, size / 2, size - 1, size, size + 1] {
                 let mut node = Node::alone();
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn drawing_with_repeats_gives_as_many_as_asked_for() {
+    fn srandmember_with_a_negative_count_returns_exactly_that_many() {
         let mut node = Node::alone();
         node.expect(&[
             ("SADD s a", ":1\r\n"),

@@ -37,4 +37,4 @@ pub(super) const TABLE: &[Command] = &[Command::new("sscan", -3, Group::Set, ssc
     .keys(ACCESSED)
     .tips(&["nondeterministic_output"])
     .usage("key cursor [MATCH pattern] [COUNT count]")
-    .about("2.8.0", "List some members of a set, and a cursor to go on from.")];
+    .about("2.8.0", "Return the next batch of set members and a cursor to continue from.")];

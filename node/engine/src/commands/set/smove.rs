@@ -50,14 +50,14 @@ pub(super) const TABLE: &[Command] = &[Command::new("smove", 4, Group::Set, smov
         KeySpec::one(2, KeyFlags::RW.union(KeyFlags::INSERT)),
     ])
     .usage("source destination member")
-    .about("1.0.0", "Move a member from one set to another.")];
+    .about("1.0.0", "Transfer a member between two sets.")];
 
 #[cfg(test)]
 mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn a_member_moves_once() {
+    fn smove_moves_a_member_only_if_the_source_contains_it() {
         Node::alone().expect(&[
             ("SADD a 1 x", ":2\r\n"),
             ("SMOVE a b 1", ":1\r\n"),

@@ -175,10 +175,10 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))])
         .usage("key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]")
-        .about("1.2.0", "Add members to a sorted set, or change their scores."),
+        .about("1.2.0", "Add members to a sorted set, or update their scores."),
     Command::new("zincrby", 4, Group::SortedSet, zincrby)
         .flags(Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE))])
         .usage("key increment member")
-        .about("1.2.0", "Add a number to the score of a member."),
+        .about("1.2.0", "Increase a sorted set member's score by a given amount."),
 ];

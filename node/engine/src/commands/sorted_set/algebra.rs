@@ -106,41 +106,41 @@ pub(super) const TABLE: &[Command] = &[
         )
         .flags(READ)
         .keys(&[SOURCES])
-        .about("6.2.0", "Give the members that any of several sorted sets has."),
+        .about("6.2.0", "Return the union of the given sorted sets."),
     Command::new("zinter", -3, Group::SortedSet, zinter)
         .usage(
             "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES]",
         )
         .flags(READ)
         .keys(&[SOURCES])
-        .about("6.2.0", "Give the members that all of several sorted sets have."),
+        .about("6.2.0", "Return the intersection of the given sorted sets."),
     Command::new("zdiff", -3, Group::SortedSet, zdiff)
         .usage("numkeys key [key ...] [WITHSCORES]")
         .flags(READ)
         .keys(&[SOURCES])
-        .about("6.2.0", "Give the members of a sorted set that no other one has."),
+        .about("6.2.0", "Return the members of the first sorted set that are in none of the others."),
     Command::new("zunionstore", -4, Group::SortedSet, zunionstore)
         .usage(
             "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>]",
         )
         .flags(STORE)
         .keys(STORED)
-        .about("2.0.0", "Store the members that any of several sorted sets has."),
+        .about("2.0.0", "Store the union of the given sorted sets."),
     Command::new("zinterstore", -4, Group::SortedSet, zinterstore)
         .usage(
             "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>]",
         )
         .flags(STORE)
         .keys(STORED)
-        .about("2.0.0", "Store the members that all of several sorted sets have."),
+        .about("2.0.0", "Store the intersection of the given sorted sets."),
     Command::new("zdiffstore", -4, Group::SortedSet, zdiffstore)
         .usage("destination numkeys key [key ...]")
         .flags(STORE)
         .keys(STORED)
-        .about("6.2.0", "Store the members of a sorted set that no other one has."),
+        .about("6.2.0", "Store the members of the first sorted set that are in none of the others."),
     Command::new("zintercard", -3, Group::SortedSet, zintercard)
         .usage("numkeys key [key ...] [LIMIT limit]")
         .flags(READ)
         .keys(&[SOURCES])
-        .about("7.0.0", "Count the members that all of several sorted sets have."),
+        .about("7.0.0", "Count the members in the intersection of the given sorted sets."),
 ];

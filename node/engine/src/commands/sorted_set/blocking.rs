@@ -66,15 +66,23 @@ pub(super) const TABLE: &[Command] = &[
         .flags(FLAGS.union(Flags::FAST))
         .keys(&[KeySpec::range(1, -2, 1, TAKEN)])
         .usage("key [key ...] timeout")
-        .about("5.0.0", "Remove the lowest member of the first sorted set that has any, or wait for one."),
+        .about(
+            "5.0.0",
+            "Pop the lowest-scoring member of the first non-empty sorted set, blocking while all are \
+             empty.",
+        ),
     Command::new("bzpopmax", -3, Group::SortedSet, bzpopmax)
         .flags(FLAGS.union(Flags::FAST))
         .keys(&[KeySpec::range(1, -2, 1, TAKEN)])
         .usage("key [key ...] timeout")
-        .about("5.0.0", "Remove the highest member of the first sorted set that has any, or wait for one."),
+        .about(
+            "5.0.0",
+            "Pop the highest-scoring member of the first non-empty sorted set, blocking while all are \
+             empty.",
+        ),
     Command::new("bzmpop", -5, Group::SortedSet, bzmpop)
         .flags(FLAGS)
         .keys(&[KeySpec::counted(2, 1, TAKEN)])
         .usage("timeout numkeys key [key ...] <MIN | MAX> [COUNT count]")
-        .about("7.0.0", "Remove members of the first of several sorted sets that has any, or wait for some."),
+        .about("7.0.0", "Pop members from the first non-empty sorted set, blocking while all are empty."),
 ];

@@ -106,11 +106,11 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::READONLY)
         .keys(READ)
         .tips(&["nondeterministic_output"])
-        .about("6.2.0", "Give members of a sorted set at random."),
+        .about("6.2.0", "Return randomly chosen members of a sorted set."),
     Command::new("zscan", -3, Group::SortedSet, zscan)
         .usage("key cursor [MATCH pattern] [COUNT count] [NOSCORES]")
         .flags(Flags::READONLY)
         .keys(READ)
         .tips(&["nondeterministic_output"])
-        .about("2.8.0", "List some members of a sorted set, and a cursor to go on from."),
+        .about("2.8.0", "Return the next batch of sorted set members and a cursor to continue from."),
 ];

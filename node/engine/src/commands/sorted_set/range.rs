@@ -171,32 +171,35 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::READONLY)
         .keys(READ)
         .usage("key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]")
-        .about("1.2.0", "Give the members in a range of ranks, scores or members."),
+        .about("1.2.0", "Return the members in a rank, score or lexicographical range."),
     Command::new("zrevrange", -4, Group::SortedSet, zrevrange)
         .flags(Flags::READONLY)
         .keys(READ)
         .usage("key start stop [WITHSCORES]")
-        .about("1.2.0", "Give the members in a range of ranks, the highest score first."),
+        .about("1.2.0", "Return the members in a rank range, highest score first."),
     Command::new("zrangebyscore", -4, Group::SortedSet, zrangebyscore)
         .flags(Flags::READONLY)
         .keys(READ)
         .usage("key min max [WITHSCORES] [LIMIT offset count]")
-        .about("1.0.5", "Give the members with scores in a range."),
+        .about("1.0.5", "Return the members in a score range."),
     Command::new("zrevrangebyscore", -4, Group::SortedSet, zrevrangebyscore)
         .flags(Flags::READONLY)
         .keys(READ)
         .usage("key max min [WITHSCORES] [LIMIT offset count]")
-        .about("2.2.0", "Give the members with scores in a range, the highest first."),
+        .about("2.2.0", "Return the members in a score range, highest score first."),
     Command::new("zrangebylex", -4, Group::SortedSet, zrangebylex)
         .flags(Flags::READONLY)
         .keys(READ)
         .usage("key min max [LIMIT offset count]")
-        .about("2.8.9", "Give the members between two, in a set with one score."),
+        .about("2.8.9", "Return the members in a lexicographical range; all scores must be equal."),
     Command::new("zrevrangebylex", -4, Group::SortedSet, zrevrangebylex)
         .flags(Flags::READONLY)
         .keys(READ)
         .usage("key max min [LIMIT offset count]")
-        .about("2.8.9", "Give the members between two, in a set with one score, the greatest first."),
+        .about(
+            "2.8.9",
+            "Return the members in a lexicographical range in descending order; all scores must be equal.",
+        ),
     Command::new("zrangestore", -5, Group::SortedSet, zrangestore)
         .flags(Flags::WRITE.union(Flags::DENYOOM))
         .keys(&[
@@ -204,5 +207,5 @@ pub(super) const TABLE: &[Command] = &[
             KeySpec::one(2, KeyFlags::RO.union(KeyFlags::ACCESS)),
         ])
         .usage("dst src min max [BYSCORE | BYLEX] [REV] [LIMIT offset count]")
-        .about("6.2.0", "Store the members in a range as another sorted set."),
+        .about("6.2.0", "Store a range of members in another sorted set."),
 ];

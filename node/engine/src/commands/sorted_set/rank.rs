@@ -75,20 +75,20 @@ pub(super) const TABLE: &[Command] = &[
         .flags(FAST_READ)
         .keys(READ)
         .usage("key member [WITHSCORE]")
-        .about("2.0.0", "Give the rank of a member, the lowest score first."),
+        .about("2.0.0", "Return a member's rank, counting from the lowest score."),
     Command::new("zrevrank", -3, Group::SortedSet, zrevrank)
         .flags(FAST_READ)
         .keys(READ)
         .usage("key member [WITHSCORE]")
-        .about("2.0.0", "Give the rank of a member, the highest score first."),
+        .about("2.0.0", "Return a member's rank, counting from the highest score."),
     Command::new("zcount", 4, Group::SortedSet, zcount)
         .flags(FAST_READ)
         .keys(READ)
         .usage("key min max")
-        .about("2.0.0", "Count the members with scores in a range."),
+        .about("2.0.0", "Count the members in a score range."),
     Command::new("zlexcount", 4, Group::SortedSet, zlexcount)
         .flags(FAST_READ)
         .keys(READ)
         .usage("key min max")
-        .about("2.8.9", "Count the members between two, in a set with one score."),
+        .about("2.8.9", "Count the members in a lexicographical range; all scores must be equal."),
 ];

@@ -205,32 +205,32 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::WRITE)
         .keys(REMOVE)
         .usage("key start stop")
-        .about("2.0.0", "Remove the members in a range of ranks."),
+        .about("2.0.0", "Remove the members in a rank range."),
     Command::new("zremrangebyscore", 4, Group::SortedSet, zremrangebyscore)
         .flags(Flags::WRITE)
         .keys(REMOVE)
         .usage("key min max")
-        .about("1.2.0", "Remove the members with scores in a range."),
+        .about("1.2.0", "Remove the members in a score range."),
     Command::new("zremrangebylex", 4, Group::SortedSet, zremrangebylex)
         .flags(Flags::WRITE)
         .keys(REMOVE)
         .usage("key min max")
-        .about("2.8.9", "Remove the members between two, in a set with one score."),
+        .about("2.8.9", "Remove the members in a lexicographical range; all scores must be equal."),
     Command::new("zpopmin", -2, Group::SortedSet, zpopmin)
         .flags(Flags::WRITE.union(Flags::FAST))
         .keys(TAKE)
         .usage("key [count]")
-        .about("5.0.0", "Remove the members with the lowest scores and give them."),
+        .about("5.0.0", "Pop the members with the lowest scores."),
     Command::new("zpopmax", -2, Group::SortedSet, zpopmax)
         .flags(Flags::WRITE.union(Flags::FAST))
         .keys(TAKE)
         .usage("key [count]")
-        .about("5.0.0", "Remove the members with the highest scores and give them."),
+        .about("5.0.0", "Pop the members with the highest scores."),
     Command::new("zmpop", -4, Group::SortedSet, zmpop)
         .flags(Flags::WRITE)
         .keys(&[KeySpec::counted(1, 1, TAKEN)])
         .usage("numkeys key [key ...] <MIN | MAX> [COUNT count]")
-        .about("7.0.0", "Remove members from the first of several sorted sets that has any, and give them."),
+        .about("7.0.0", "Pop members from the first non-empty sorted set among the given keys."),
     Command::new("zrem", -3, Group::SortedSet, zrem)
         .flags(Flags::WRITE.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::DELETE))])

@@ -48,15 +48,15 @@ pub(super) const TABLE: &[Command] = &[
         .flags(FAST_READ)
         .keys(READ)
         .usage("key member")
-        .about("1.2.0", "Give the score of a member."),
+        .about("1.2.0", "Return a sorted set member's score."),
     Command::new("zmscore", -3, Group::SortedSet, zmscore)
         .flags(FAST_READ)
         .keys(READ)
         .usage("key member [member ...]")
-        .about("6.2.0", "Give the scores of several members."),
+        .about("6.2.0", "Return the scores of several sorted set members."),
     Command::new("zcard", 2, Group::SortedSet, zcard)
         .flags(FAST_READ)
         .keys(&[KeySpec::one(1, KeyFlags::RO)])
         .usage("key")
-        .about("1.2.0", "Count the members of a sorted set."),
+        .about("1.2.0", "Count the members in a sorted set."),
 ];

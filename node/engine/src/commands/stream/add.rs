@@ -204,20 +204,20 @@ fn next_id(log: &Log, asked: Option<ParsedId>, now_ms: u64) -> Result<StreamId, 
 
 pub(super) const TABLE: &[Command] = &[Command::new("xadd", -5, Group::Stream, xadd)
     .flags(STORE)
-    .keys(&[KeySpec::one(1, UPDATE).notes("It may trim what is there.")])
+    .keys(&[KeySpec::one(1, UPDATE).notes("Trimming can remove existing entries.")])
     .tips(&["nondeterministic_output"])
     .usage(
         "key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [IDMPAUTO pid | IDMP pid iid] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] \
              <* | id> field value [field value ...]",
     )
-    .about("5.0.0", "Add an entry to a stream, which is created if need be; trim it if so asked.")];
+    .about("5.0.0", "Append an entry to a stream, creating the stream if needed and optionally trimming it.")];
 
 #[cfg(test)]
 mod tests {
     use crate::testing::{Node, START_MS};
 
     #[test]
-    fn ids_are_the_time_unless_the_last_one_is_later() {
+    fn generated_id_uses_the_clock_unless_the_last_id_is_later() {
         let mut node = Node::alone();
         let id = format!("{START_MS}-0");
         assert_eq!(node.run("XADD s * a b"), format!("${}\r\n{id}\r\n", id.len()));
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_stays_when_its_last_entry_goes_and_its_memory_does_not() {
+    fn empty_stream_keeps_its_key_and_removed_entries_are_freed_in_steps() {
         let mut node = Node::alone();
         let before = node.run("MEMORY USAGE s");
         node.expect(&[

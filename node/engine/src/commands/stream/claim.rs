@@ -234,8 +234,8 @@ pub(super) const TABLE: &[Command] = &[
             "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME \
              unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]",
         )
-        .about("5.0.0", "Give pending entries to another consumer."),
+        .about("5.0.0", "Transfer ownership of pending entries to a consumer."),
     row("xautoclaim", xautoclaim, &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::DELETE))])
         .usage("key group consumer min-idle-time start [COUNT count] [JUSTID]")
-        .about("6.2.0", "Give entries that are pending for long to another consumer, from an id on."),
+        .about("6.2.0", "Scan pending entries from a start ID and transfer the idle ones to a consumer."),
 ];

@@ -34,4 +34,4 @@ pub(super) const TABLE: &[Command] = &[Command::new("xdel", -3, Group::Stream, x
     .flags(Flags::WRITE.union(Flags::FAST))
     .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::DELETE))])
     .usage("key id [id ...]")
-    .about("5.0.0", "Delete entries of a stream; return how many there were.")];
+    .about("5.0.0", "Delete stream entries by ID and return how many existed.")];

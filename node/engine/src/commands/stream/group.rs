@@ -226,26 +226,26 @@ pub(super) const TABLE: &[Command] = &[
         &[
             row("xgroup|create", -5, create, Flags::DENYOOM, INSERT)
                 .usage("key group <id | $> [MKSTREAM] [ENTRIESREAD entries-read]")
-                .about("5.0.0", "Add a group that reads a stream from after an id."),
+                .about("5.0.0", "Create a consumer group that starts reading after the given ID."),
             row("xgroup|createconsumer", 5, createconsumer, Flags::DENYOOM, INSERT)
                 .usage("key group consumer")
                 .about("6.2.0", "Add a consumer to a group."),
             row("xgroup|delconsumer", 5, delconsumer, NONE, DELETE)
                 .usage("key group consumer")
-                .about("5.0.0", "Remove a consumer and forget what it has not acknowledged."),
+                .about("5.0.0", "Remove a consumer from a group and discard its pending entries."),
             row("xgroup|destroy", 4, destroy, NONE, DELETE)
                 .usage("key group")
-                .about("5.0.0", "Remove a group."),
+                .about("5.0.0", "Delete a consumer group."),
             help::row("xgroup|help", CommandGroup::Stream, "5.0.0"),
             row("xgroup|setid", -5, setid, NONE, UPDATE)
                 .usage("key group <id | $> [ENTRIESREAD entries-read]")
-                .about("5.0.0", "Set the id after which a group reads on."),
+                .about("5.0.0", "Set the ID after which a consumer group continues reading."),
         ],
     )
-    .about("5.0.0", "Commands about the consumer groups of streams."),
+    .about("5.0.0", "Manage the consumer groups of a stream."),
     Command::new("xack", -4, CommandGroup::Stream, xack)
         .flags(Flags::WRITE.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))])
         .usage("key group id [id ...]")
-        .about("5.0.0", "Acknowledge entries; return how many were pending."),
+        .about("5.0.0", "Acknowledge entries and return how many were pending."),
 ];

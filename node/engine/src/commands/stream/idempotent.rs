@@ -163,13 +163,13 @@ pub(super) const TABLE: &[Command] = &[
         .usage("key [IDMP-DURATION idmp-duration] [IDMP-MAXSIZE idmp-maxsize]")
         .about(
             "8.6.0",
-            "Set for how long a stream knows which entries its producers have added, and how many.",
+            "Set how long a stream remembers its producers' idempotent IDs, and how many it keeps.",
         ),
     Command::new("xidmprecord", 5, Group::Stream, xidmprecord)
         .flags(STORE)
         .keys(&[KeySpec::one(1, UPDATE)])
         .usage("key pid iid stream-id")
-        .about("8.6.2", "Note which producer has added an entry; for replication."),
+        .about("8.6.2", "Record an entry's producer ID and idempotent ID; used for replication."),
 ];
 
 #[cfg(test)]
@@ -177,7 +177,7 @@ mod tests {
     use crate::testing::{Node, START_MS};
 
     #[test]
-    fn an_entry_that_is_sent_again_is_not_added_again() {
+    fn retried_idempotent_xadd_does_not_add_a_duplicate() {
         let mut node = Node::alone();
         let first = format!("${}\r\n{START_MS}-0\r\n", format!("{START_MS}-0").len());
         assert_eq!(node.run("XADD s IDMP me 1 * a b"), first);
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused() {
+    fn invalid_idempotency_arguments_are_rejected() {
         let syntax = "-ERR syntax error\r\n";
         Node::alone().expect(&[
             (

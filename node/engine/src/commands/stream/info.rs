@@ -223,12 +223,12 @@ pub(super) const TABLE: &[Command] = &[Command::container(
         row("xinfo|consumers", 4, consumers)
             .tips(&["nondeterministic_output"])
             .usage("key group")
-            .about("5.0.0", "List the consumers of a group."),
-        row("xinfo|groups", 3, groups).usage("key").about("5.0.0", "List the groups of a stream."),
+            .about("5.0.0", "List the consumers in a consumer group."),
+        row("xinfo|groups", 3, groups).usage("key").about("5.0.0", "List the consumer groups of a stream."),
         help::row("xinfo|help", CommandGroup::Stream, "5.0.0"),
         row("xinfo|stream", -3, stream_info)
             .usage("key [FULL [COUNT count]]")
-            .about("5.0.0", "Describe a stream; with FULL also of its groups and entries."),
+            .about("5.0.0", "Describe a stream; FULL includes its entries and consumer groups."),
     ],
 )
-.about("5.0.0", "Commands that describe streams.")];
+.about("5.0.0", "Inspect streams, consumer groups and consumers.")];

@@ -120,14 +120,14 @@ pub(super) const TABLE: &[Command] = &[Command::new("xnack", -7, Group::Stream, 
     .flags(Flags::WRITE.union(Flags::FAST))
     .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))])
     .usage("key group <SILENT | FAIL | FATAL> IDS numids id [id ...] [RETRYCOUNT count] [FORCE]")
-    .about("8.8.0", "Give pending entries back to their group, for whoever claims entries next.")];
+    .about("8.8.0", "Release pending entries so that any consumer in the group can claim them.")];
 
 #[cfg(test)]
 mod tests {
     use crate::testing::{Host, Node};
 
     #[test]
-    fn what_was_given_back_is_claimed_first_however_long_others_are_idle() {
+    fn released_entries_are_claimed_first_regardless_of_min_idle_time() {
         let mut node = Node::alone();
         for line in ["XADD s 1-0 a b", "XADD s 2-0 a b", "XADD s 3-0 a b", "XGROUP CREATE s g 0"] {
             node.run(line);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consumer_that_waits_is_given_what_has_become_idle_or_is_given_back() {
+    fn blocked_claim_receives_entries_that_become_idle_or_are_released() {
         let mut host = Host::alone();
         let (mut one, mut other) = (host.connect(), host.connect());
         host.run(
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consumer_that_waits_is_given_what_another_gets_meanwhile() {
+    fn blocked_claim_receives_entries_delivered_to_another_consumer_later() {
         let mut host = Host::alone();
         let (mut one, mut other) = (host.connect(), host.connect());
         host.run(&mut one, "XADD s 1-0 a b\nXGROUP CREATE s g $");

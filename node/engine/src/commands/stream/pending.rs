@@ -124,4 +124,4 @@ pub(super) const TABLE: &[Command] = &[Command::new("xpending", -3, CommandGroup
     .keys(&[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))])
     .tips(&["nondeterministic_output"])
     .usage("key group [[IDLE min-idle-time] start end count [consumer]]")
-    .about("5.0.0", "Return which entries a group has got and not acknowledged.")];
+    .about("5.0.0", "List a consumer group's delivered but unacknowledged entries.")];

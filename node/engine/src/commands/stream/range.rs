@@ -57,15 +57,15 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::READONLY)
         .keys(KEY)
         .usage("key start end [COUNT count]")
-        .about("5.0.0", "Give the entries of a stream with ids in an interval."),
+        .about("5.0.0", "Return the stream entries in an ID range."),
     Command::new("xrevrange", -4, Group::Stream, xrevrange)
         .flags(Flags::READONLY)
         .keys(KEY)
         .usage("key end start [COUNT count]")
-        .about("5.0.0", "Give the entries of a stream with ids in an interval, the last ones first."),
+        .about("5.0.0", "Return the stream entries in an ID range, newest first."),
     Command::new("xlen", 2, Group::Stream, xlen)
         .flags(Flags::READONLY.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RO)])
         .usage("key")
-        .about("5.0.0", "Return how many entries a stream has."),
+        .about("5.0.0", "Count the entries in a stream."),
 ];

@@ -292,7 +292,7 @@ pub(super) const TABLE: &[Command] = &[
         .flags(READ.union(Flags::READONLY))
         .keys(&[keys_after_streams(1)])
         .usage("[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]")
-        .about("5.0.0", "Give the entries of streams after an id each; wait for them if so asked."),
+        .about("5.0.0", "Read the entries after a given ID from each stream, optionally blocking until some arrive."),
     Command::new("xreadgroup", -7, CommandGroup::Stream, xreadgroup)
         .flags(READ.union(Flags::WRITE))
         .keys(&[keys_after_streams(4)])
@@ -302,7 +302,8 @@ pub(super) const TABLE: &[Command] = &[
         )
         .about(
             "5.0.0",
-            "Give a consumer entries that its group has not got yet, or those it has not acknowledged.",
+            "Read new entries as a member of a consumer group, or reread the consumer's pending \
+                 entries.",
         ),
 ];
 
@@ -321,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consumer_gets_an_entry_again_until_it_acknowledges_it() {
+    fn consumer_can_reread_an_entry_until_it_is_acknowledged() {
         let mut node = node_with_group();
         let first = "*1\r\n*2\r\n$1\r\ns\r\n*1\r\n*2\r\n$3\r\n1-1\r\n*2\r\n$1\r\nf\r\n$1\r\nv\r\n";
         node.expect(&[
@@ -335,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_takes_what_has_been_idle_for_long_enough() {
+    fn xclaim_takes_only_entries_idle_for_min_idle_time() {
         let mut node = node_with_group();
         node.run("XREADGROUP GROUP g a STREAMS s >");
         node.wait_ms(500);
@@ -351,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn those_who_wait_get_each_entry_or_each_another_one() {
+    fn blocked_xread_gets_all_entries_and_group_consumers_share_them() {
         let mut host = Host::alone();
         let [mut a, mut b, mut c, mut d, mut writer] = std::array::from_fn(|_| host.connect());
         host.run(&mut writer, "XADD s 1-1 f v\nXGROUP CREATE s g $");

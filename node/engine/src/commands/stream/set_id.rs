@@ -73,4 +73,4 @@ pub(super) const TABLE: &[Command] = &[Command::new("xsetid", -3, Group::Stream,
     .flags(STORE)
     .keys(&[KeySpec::one(1, UPDATE)])
     .usage("key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]")
-    .about("5.0.0", "Set the last id of a stream, and what it counts; for replication.")];
+    .about("5.0.0", "Set a stream's last ID and counters; used for replication.")];

@@ -268,4 +268,4 @@ pub(super) const TABLE: &[Command] = &[Command::new("xtrim", -4, Group::Stream, 
     .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::DELETE))])
     .tips(&["nondeterministic_output"])
     .usage("key <MAXLEN | MINID> [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]")
-    .about("5.0.0", "Remove entries from a stream's beginning.")];
+    .about("5.0.0", "Remove the oldest entries of a stream.")];

@@ -158,7 +158,8 @@ pub(super) const TABLE: &[Command] = &[
         .usage("key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]")
         .about(
             "8.2.0",
-            "Delete entries of a stream, and what groups know of them; or only if no group needs them.",
+            "Delete stream entries; optionally drop consumer groups' references, or keep entries \
+                 that a group still needs.",
         ),
     Command::new("xackdel", -6, Group::Stream, xackdel)
         .flags(FLAGS)
@@ -166,7 +167,8 @@ pub(super) const TABLE: &[Command] = &[
         .usage("key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...]")
         .about(
             "8.2.0",
-            "Acknowledge entries for a group and delete them; or only if no other group needs them.",
+            "Acknowledge entries for a group and delete them; optionally keep entries that another \
+                 group still needs.",
         ),
 ];
 
@@ -190,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_are_deleted_whatever_groups_have_pending() {
+    fn xdelex_deletes_entries_that_are_still_pending() {
         let mut node = node();
         node.expect(&[
             ("XDELEX s IDS 2 1-0 9-0", "*2\r\n:1\r\n:-1\r\n"),
@@ -202,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_a_group_needs_stay_if_so_asked() {
+    fn acked_option_keeps_entries_that_a_group_still_needs() {
         let mut node = node();
         node.expect(&[
             ("XACKDEL s fast ACKED IDS 2 1-0 4-0", "*2\r\n:2\r\n:2\r\n"),
@@ -216,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused_and_what_is_missing_is_not() {
+    fn invalid_arguments_are_rejected_but_a_missing_key_is_not_an_error() {
         let syntax = "-ERR syntax error\r\n";
         let count = "-ERR The `numids` parameter must match the number of arguments\r\n";
         Node::alone().expect(&[

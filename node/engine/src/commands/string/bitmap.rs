@@ -164,22 +164,25 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::WRITE.union(Flags::DENYOOM))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE))])
         .usage("key offset value")
-        .about("2.2.0", "Set or clear a bit of a string, lengthening it as needed; give the bit before."),
+        .about(
+            "2.2.0",
+            "Set or clear one bit of a string, growing the string if needed, and return the previous bit.",
+        ),
     Command::new("getbit", 3, Group::Bitmap, getbit)
         .flags(Flags::READONLY.union(Flags::FAST))
         .keys(READ)
         .usage("key offset")
-        .about("2.2.0", "Give a bit of a string."),
+        .about("2.2.0", "Return one bit of a string."),
     Command::new("bitcount", -2, Group::Bitmap, bitcount)
         .flags(Flags::READONLY)
         .keys(READ)
         .usage("key [start [end [BYTE | BIT]]]")
-        .about("2.6.0", "Count the bits set in a string or a part of it."),
+        .about("2.6.0", "Count the 1 bits in a string or in a range of it."),
     Command::new("bitpos", -3, Group::Bitmap, bitpos)
         .flags(Flags::READONLY)
         .keys(READ)
         .usage("key bit [start [end [BYTE | BIT]]]")
-        .about("2.8.7", "Find the first bit that is set, or clear, in a string or a part of it."),
+        .about("2.8.7", "Find the first 1 or 0 bit in a string or in a range of it."),
 ];
 
 #[cfg(test)]
@@ -187,7 +190,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn half_a_gigabyte_of_zeros_is_counted_from_its_ends() {
+    fn bit_commands_work_at_the_end_of_a_512_mib_string() {
         let mut node = Node::alone();
         node.expect(&[
             ("SETBIT k 4294967295 1", ":0\r\n"),
@@ -200,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_string_that_is_being_sent_is_copied_before_it_is_changed() {
+    fn setbit_copies_a_string_that_is_shared_with_a_pending_reply() {
         let mut node = Node::alone();
         node.run(&format!("SET k {}", "a".repeat(20_000)));
         let key = node.core.keyspace.hash_key(b"k");

@@ -244,7 +244,7 @@ pub(super) const TABLE: &[Command] = &[
     Command::new("bitfield", -2, Group::Bitmap, bitfield)
         .flags(Flags::WRITE.union(Flags::DENYOOM))
         .keys(&[
-            KeySpec::one(1, WRITTEN.union(KeyFlags::VARIABLE_FLAGS)).notes("GET alone changes nothing.")
+            KeySpec::one(1, WRITTEN.union(KeyFlags::VARIABLE_FLAGS)).notes("The key is not modified if all operations are GET.")
         ])
         .finds_keys(bitfield_key)
         .usage(
@@ -252,12 +252,12 @@ pub(super) const TABLE: &[Command] = &[
              increment> [GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] <SET encoding offset value | INCRBY encoding offset \
              increment> ...]]",
         )
-        .about("3.2.0", "Read, set and add to integers of any width in a string."),
+        .about("3.2.0", "Get, set or increment integer fields of any bit width in a string."),
     Command::new("bitfield_ro", -2, Group::Bitmap, bitfield_ro)
         .flags(Flags::READONLY.union(Flags::FAST))
         .keys(&[KeySpec::one(1, READ)])
         .usage("key [GET encoding offset [GET encoding offset ...]]")
-        .about("6.0.0", "Read integers of any width in a string."),
+        .about("6.0.0", "Get integer fields of any bit width from a string (read-only)."),
 ];
 
 #[cfg(test)]
@@ -265,7 +265,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_fit_as_the_kind_of_overflow_says() {
+    fn overflow_modes_wrap_saturate_or_fail() {
         let fit = |text: &str, value: i128, overflow| {
             FieldType::parse(text.as_bytes()).unwrap().fit(value, overflow)
         };

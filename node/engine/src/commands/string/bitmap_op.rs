@@ -122,14 +122,14 @@ pub(super) const TABLE: &[Command] = &[Command::new("bitop", -4, Group::Bitmap, 
         KeySpec::range(3, -1, 1, KeyFlags::RO.union(KeyFlags::ACCESS)),
     ])
     .usage("<AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE> destkey key [key ...]")
-    .about("2.6.0", "Combine strings bit by bit and store the result.")];
+    .about("2.6.0", "Combine strings with a bitwise operator and store the result.")];
 
 #[cfg(test)]
 mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn strings_are_combined_as_redis_8_does() {
+    fn diff_diff1_andor_and_one_match_redis_8() {
         Node::alone().expect(&[
             ("SET a abc", "+OK\r\n"),
             ("SET b Bb", "+OK\r\n"),

@@ -90,27 +90,27 @@ pub(super) const TABLE: &[Command] = &[
         .flags(WRITE)
         .keys(KEY)
         .usage("key")
-        .about("1.0.0", "Add one to an integer; a missing key counts as 0."),
+        .about("1.0.0", "Increment an integer by one; a missing key counts as 0."),
     Command::new("decr", 2, Group::String, decr)
         .flags(WRITE)
         .keys(KEY)
         .usage("key")
-        .about("1.0.0", "Take one from an integer; a missing key counts as 0."),
+        .about("1.0.0", "Decrement an integer by one; a missing key counts as 0."),
     Command::new("incrby", 3, Group::String, incrby)
         .flags(WRITE)
         .keys(KEY)
         .usage("key increment")
-        .about("1.0.0", "Add to an integer; a missing key counts as 0."),
+        .about("1.0.0", "Increment an integer by a given amount; a missing key counts as 0."),
     Command::new("decrby", 3, Group::String, decrby)
         .flags(WRITE)
         .keys(KEY)
         .usage("key decrement")
-        .about("1.0.0", "Take from an integer; a missing key counts as 0."),
+        .about("1.0.0", "Decrement an integer by a given amount; a missing key counts as 0."),
     Command::new("incrbyfloat", 3, Group::String, incrbyfloat)
         .flags(WRITE)
         .keys(KEY)
         .usage("key increment")
-        .about("2.6.0", "Add to a number with decimals; a missing key counts as 0."),
+        .about("2.6.0", "Increment a number by a floating-point amount; a missing key counts as 0."),
 ];
 
 #[cfg(test)]
@@ -118,7 +118,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn counters_keep_their_expiry_and_refuse_to_overflow() {
+    fn incr_preserves_the_ttl_and_rejects_overflow() {
         Node::alone().expect(&[
             ("SET n 9223372036854775806 EX 100", "+OK\r\n"),
             ("INCR n", ":9223372036854775807\r\n"),
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_number_that_was_made_from_decimals_can_be_counted_on() {
+    fn incr_accepts_an_integer_produced_by_incrbyfloat() {
         Node::alone().expect(&[
             ("SET n 1.5", "+OK\r\n"),
             ("INCRBYFLOAT n 1.5", "$1\r\n3\r\n"),

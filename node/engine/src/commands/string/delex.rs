@@ -54,13 +54,14 @@ pub(super) const TABLE: &[Command] = &[
         .usage("key [IFEQ ifeq-value | IFNE ifne-value | IFDEQ ifdeq-digest | IFDNE ifdne-digest]")
         .about(
             "8.4.0",
-            "Remove a key, if it holds the given string, or another, or one with the given digest.",
+            "Delete a key, optionally only if its value or digest equals, or differs from, the given \
+                 one.",
         ),
     Command::new("digest", 2, Group::String, digest_of)
         .flags(Flags::READONLY.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))])
         .usage("key")
-        .about("8.4.0", "Give the XXH3 digest of the string that a key holds, for IFDEQ and IFDNE."),
+        .about("8.4.0", "Return the XXH3 digest of a string value, for use with IFDEQ and IFDNE."),
 ];
 
 #[cfg(test)]
@@ -68,7 +69,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn strings_are_stored_and_removed_if_they_are_what_the_client_thinks() {
+    fn set_and_delex_honour_value_and_digest_conditions() {
         Node::alone().expect(&[
             ("SET k 1 IFDEQ 2d06800538d394c2", "$-1\r\n"),
             ("SET k 12345 IFNE x", "+OK\r\n"),
@@ -88,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_condition_keys_of_any_type_are_removed() {
+    fn unconditional_delex_deletes_keys_of_any_type() {
         Node::alone().expect(&[
             ("RPUSH l a", ":1\r\n"),
             ("DELEX l IFEQ a", "-ERR Key should be of string type if conditions are specified\r\n"),

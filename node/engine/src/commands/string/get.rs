@@ -72,20 +72,20 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::READONLY.union(Flags::FAST))
         .keys(&[KeySpec::one(1, READ)])
         .usage("key")
-        .about("1.0.0", "Give the string that a key holds."),
+        .about("1.0.0", "Return a key's string value."),
     Command::new("getex", -2, Group::String, getex)
         .flags(Flags::WRITE.union(Flags::FAST))
-        .keys(&[KeySpec::one(1, SWAP).notes("It may change the expiry.")])
+        .keys(&[KeySpec::one(1, SWAP).notes("The command can change the key's expiry.")])
         .usage(
             "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT \
              unix-time-milliseconds | PERSIST]",
         )
-        .about("6.2.0", "Give the string that a key holds, and change or remove the key's expiry."),
+        .about("6.2.0", "Return a key's string value and optionally set or clear its expiry."),
     Command::new("getdel", 2, Group::String, getdel)
         .flags(Flags::WRITE.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE))])
         .usage("key")
-        .about("6.2.0", "Give the string that a key holds and remove the key."),
+        .about("6.2.0", "Delete a key and return its string value."),
 ];
 
 #[cfg(test)]
@@ -93,7 +93,7 @@ mod tests {
     use crate::testing::{Node, START_MS};
 
     #[test]
-    fn getex_changes_the_expiry_and_drops_what_is_over() {
+    fn getex_updates_the_ttl_and_deletes_the_key_on_a_past_expiry() {
         let mut node = Node::alone();
         node.expect(&[
             ("SET k v", "+OK\r\n"),

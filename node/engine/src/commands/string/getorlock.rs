@@ -67,6 +67,6 @@ const ALONE: Flags = Flags::NOSCRIPT.union(Flags::NO_MULTI);
 
 pub(super) const TABLE: &[Command] = &[Command::new("getorlock", 4, Group::String, getorlock)
     .flags(Flags::READONLY.union(Flags::FAST).union(ALONE))
-    .keys(&[KeySpec::one(1, READ).notes("The lock is stored only for who may SET the key.")])
+    .keys(&[KeySpec::one(1, READ).notes("The lock is stored only if the client is allowed to SET the key.")])
     .usage("key lock milliseconds")
-    .about("9.1.0", "Give the string that a key holds; if there is none, try to store a lock that expires.")];
+    .about("9.1.0", "Return a key's string value; on a miss, try to store a lock with a time to live.")];

@@ -164,13 +164,13 @@ pub(super) const TABLE: &[Command] = &[
         .flags(WRITE.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::INSERT))])
         .usage("key [element [element ...]]")
-        .about("2.8.9", "Add elements to a HyperLogLog; return whether that may have changed their number."),
+        .about("2.8.9", "Add elements to a HyperLogLog and return whether its estimate may have changed."),
     Command::new("pfcount", -2, Group::HyperLogLog, pfcount)
         .flags(Flags::READONLY.union(Flags::MAY_REPLICATE))
         .keys(&[KeySpec::range(1, -1, 1, KeyFlags::RW.union(KeyFlags::ACCESS))
-            .notes("The value remembers the number that was computed.")])
+            .notes("The computed cardinality is cached in the value.")])
         .usage("key [key ...]")
-        .about("2.8.9", "Return about how many different elements HyperLogLogs have seen together."),
+        .about("2.8.9", "Estimate the number of distinct elements in the union of the given HyperLogLogs."),
     Command::new("pfmerge", -2, Group::HyperLogLog, pfmerge)
         .flags(WRITE)
         .keys(&[
@@ -178,5 +178,5 @@ pub(super) const TABLE: &[Command] = &[
             KeySpec::range(2, -1, 1, KeyFlags::RO.union(KeyFlags::ACCESS)),
         ])
         .usage("destkey [sourcekey [sourcekey ...]]")
-        .about("2.8.9", "Make a HyperLogLog of what others have seen."),
+        .about("2.8.9", "Merge HyperLogLogs into a destination key."),
 ];

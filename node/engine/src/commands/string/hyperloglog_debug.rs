@@ -64,8 +64,8 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::WRITE.union(Flags::DENYOOM).union(Flags::ADMIN))
         .keys(&[KeySpec::one(2, KeyFlags::RW.union(KeyFlags::ACCESS))])
         .usage("subcommand key")
-        .about("2.8.9", "Look into a HyperLogLog, or change its form."),
+        .about("2.8.9", "Inspect a HyperLogLog's internals or convert it to the dense encoding."),
     Command::new("pfselftest", 1, Group::HyperLogLog, pfselftest)
         .flags(Flags::ADMIN)
-        .about("2.8.9", "Let HyperLogLogs of both forms count what is known."),
+        .about("2.8.9", "Test the sparse and dense HyperLogLog encodings against known cardinalities."),
 ];

@@ -284,7 +284,8 @@ pub(super) const TABLE: &[Command] = &[Command::new("increx", -2, Group::String,
         "key [NX | XX] [BYFLOAT increment | BYINT increment] [LBOUND lowerbound] [UBOUND upperbound] [SATURATE] \
          [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST] [ENX]",
     )
-    .about("8.8.0", "Add to a number within bounds, and set when it expires; a missing key counts as 0.")];
+    .about("8.8.0", "Increment a number within optional bounds and optionally set its expiry; a missing key counts \
+         as 0.")];
 
 #[cfg(test)]
 mod tests {
@@ -292,7 +293,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn a_limiter_counts_up_to_its_bound_within_a_window() {
+    fn rate_limiter_counts_up_to_its_bound_within_a_window() {
         let mut node = Node::alone();
         node.expect(&[
             ("INCREX n UBOUND 2 EX 60 ENX", "*2\r\n:1\r\n:1\r\n"),
@@ -306,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_beyond_a_bound_is_refused_or_becomes_the_bound() {
+    fn out_of_bounds_increment_is_rejected_or_saturates() {
         Node::alone().expect(&[
             ("INCREX n BYINT 5 UBOUND 4", "*2\r\n:0\r\n:0\r\n"),
             ("EXISTS n", ":0\r\n"),
@@ -321,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn decimals_are_added_as_incrbyfloat_adds_them() {
+    fn byfloat_matches_incrbyfloat() {
         let mut node = Node::alone();
         node.expect(&[
             ("SET n 10", "+OK\r\n"),
@@ -338,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn expiries_and_conditions_are_those_of_set() {
+    fn expiry_and_condition_options_behave_like_set() {
         Node::alone().expect(&[
             ("INCREX n XX", "$-1\r\n"),
             ("INCREX n NX EX 100", "*2\r\n:1\r\n:1\r\n"),

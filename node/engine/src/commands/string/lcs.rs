@@ -173,14 +173,14 @@ pub(super) const TABLE: &[Command] = &[Command::new("lcs", -3, Group::String, lc
     .flags(Flags::READONLY)
     .keys(&[KeySpec::range(1, 1, 1, KeyFlags::RO.union(KeyFlags::ACCESS))])
     .usage("key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]")
-    .about("7.0.0", "Find the longest sequence of bytes that two strings have in common, gaps allowed.")];
+    .about("7.0.0", "Find the longest common subsequence of two strings.")];
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn runs_are_found_from_the_end_and_make_up_the_length() {
+    fn matches_are_returned_last_first_and_sum_to_the_lcs_length() {
         let (a, b) = (b"ohmytext".as_slice(), b"mynewtext".as_slice());
         let table = Table::new(a, b, true);
         assert_eq!(table.length, 6);

@@ -141,18 +141,18 @@ pub(super) const TABLE: &[Command] = &[
         .keys(&[KeySpec::range(1, -1, 1, KeyFlags::RO.union(KeyFlags::ACCESS))])
         .tips(&["request_policy:multi_shard"])
         .usage("key [key ...]")
-        .about("1.0.0", "Give the strings that several keys hold."),
+        .about("1.0.0", "Return the string values of several keys."),
     Command::new("mset", -3, Group::String, mset)
         .flags(WRITE)
         .keys(&[KeySpec::range(1, -1, 2, UPDATE)])
         .tips(SPLIT)
         .usage("key value [key value ...]")
-        .about("1.0.1", "Store several strings, whatever their keys held."),
+        .about("1.0.1", "Set several keys to string values, overwriting any existing values."),
     Command::new("msetnx", -3, Group::String, msetnx)
         .flags(WRITE)
         .keys(&[KeySpec::range(1, -1, 2, KeyFlags::OW.union(KeyFlags::INSERT))])
         .usage("key value [key value ...]")
-        .about("1.0.1", "Store several strings if none of their keys exists."),
+        .about("1.0.1", "Set several keys to string values, only if none of them exists."),
     Command::new("msetex", -4, Group::String, msetex)
         .flags(WRITE)
         .keys(&[KeySpec::counted(1, 2, UPDATE)])
@@ -161,7 +161,7 @@ pub(super) const TABLE: &[Command] = &[
             "numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | EXAT \
              unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
         )
-        .about("9.1.0", "Store several strings with one expiry, on conditions if so asked."),
+        .about("9.1.0", "Set several keys to string values, with an optional shared expiry and condition."),
 ];
 
 #[cfg(test)]
@@ -169,7 +169,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn msetex_stores_all_or_none() {
+    fn msetex_sets_all_keys_or_none() {
         Node::alone().expect(&[
             ("MSETEX 2 a 1 b 2 NX EX 50", ":1\r\n"),
             ("MSETEX 2 b 3 c 3 NX", ":0\r\n"),
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn mget_gives_more_keys_than_are_prefetched_together_in_order() {
+    fn mget_preserves_order_across_prefetch_batches() {
         let mut node = Node::alone();
         let names: Vec<String> = (0..37).map(|number| format!("k{number}")).collect();
         let pairs: Vec<String> = names.iter().map(|name| format!("{name} {name}")).collect();

@@ -107,27 +107,27 @@ pub(super) const TABLE: &[Command] = &[
         .flags(WRITE.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::INSERT))])
         .usage("key value")
-        .about("2.0.0", "Add to the end of a string."),
+        .about("2.0.0", "Append bytes to a key's string value."),
     Command::new("setrange", 4, Group::String, setrange)
         .flags(WRITE)
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))])
         .usage("key offset value")
-        .about("2.2.0", "Write over a part of a string, lengthening it as needed."),
+        .about("2.2.0", "Overwrite a string starting at an offset, growing it if needed."),
     Command::new("getrange", 4, Group::String, getrange)
         .flags(Flags::READONLY)
         .keys(READ)
         .usage("key start end")
-        .about("2.4.0", "Give a part of a string."),
+        .about("2.4.0", "Return a byte range of a string."),
     Command::new("substr", 4, Group::String, getrange)
         .flags(Flags::READONLY)
         .keys(READ)
         .usage("key start end")
-        .about("1.0.0", "The old name of GETRANGE."),
+        .about("1.0.0", "A legacy alias of GETRANGE."),
     Command::new("strlen", 2, Group::String, strlen)
         .flags(Flags::READONLY.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::RO)])
         .usage("key")
-        .about("2.2.0", "Return how long a string is, in bytes."),
+        .about("2.2.0", "Return the length of a string in bytes."),
 ];
 
 #[cfg(test)]
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_count_from_both_ends_and_are_cut_to_the_string() {
+    fn getrange_accepts_negative_indexes_and_clamps_to_the_string() {
         let text = b"hello";
         for (start, end, part) in [
             (0, -1, "hello"),

@@ -140,7 +140,8 @@ const STORE: &[KeySpec] = &[KeySpec::one(1, KeyFlags::OW.union(KeyFlags::UPDATE)
 pub(super) const TABLE: &[Command] = &[
     Command::new("set", -3, Group::String, set)
         .flags(WRITE)
-        .keys(&[KeySpec::one(1, SWAP.union(KeyFlags::VARIABLE_FLAGS)).notes("GET reads the key as well.")])
+        .keys(&[KeySpec::one(1, SWAP.union(KeyFlags::VARIABLE_FLAGS))
+            .notes("With the GET option, the key is also read.")])
         .finds_keys(set_key)
         .usage(
             "key value [NX | XX | IFEQ comparison-value | IFNE comparison-value | IFDEQ comparison-digest | \
@@ -149,28 +150,29 @@ pub(super) const TABLE: &[Command] = &[
         )
         .about(
             "1.0.0",
-            "Store a string, whatever the key held; on conditions and with an expiry if so asked.",
+            "Set a key to a string value, replacing any existing value; optionally with a condition \
+                 and an expiry.",
         ),
     Command::new("setnx", 3, Group::String, setnx)
         .flags(WRITE.union(Flags::FAST))
         .keys(&[KeySpec::one(1, KeyFlags::OW.union(KeyFlags::INSERT))])
         .usage("key value")
-        .about("1.0.0", "Store a string under a key that does not exist."),
+        .about("1.0.0", "Set a key to a string value unless the key already exists."),
     Command::new("setex", 4, Group::String, setex)
         .flags(WRITE)
         .keys(STORE)
         .usage("key seconds value")
-        .about("2.0.0", "Store a string that expires after some seconds."),
+        .about("2.0.0", "Set a key to a string value with a time to live in seconds."),
     Command::new("psetex", 4, Group::String, psetex)
         .flags(WRITE)
         .keys(STORE)
         .usage("key milliseconds value")
-        .about("2.6.0", "Store a string that expires after some milliseconds."),
+        .about("2.6.0", "Set a key to a string value with a time to live in milliseconds."),
     Command::new("getset", 3, Group::String, getset)
         .flags(WRITE.union(Flags::FAST))
         .keys(&[KeySpec::one(1, SWAP)])
         .usage("key value")
-        .about("1.0.0", "Store a string and give the one before."),
+        .about("1.0.0", "Set a key to a string value and return the previous value."),
 ];
 
 #[cfg(test)]
@@ -181,7 +183,7 @@ mod tests {
     use std::sync::Arc;
 
     #[test]
-    fn set_keeps_and_replaces_expiries_as_its_options_say() {
+    fn set_preserves_or_replaces_the_ttl_according_to_its_options() {
         let mut node = Node::alone();
         node.expect(&[
             ("SET k v EX 10", "+OK\r\n"),
@@ -200,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn set_stores_only_if_its_condition_holds() {
+    fn set_stores_only_if_its_condition_is_met() {
         Node::alone().expect(&[
             ("SET k 1 XX", "$-1\r\n"),
             ("SET k 1 IFEQ 0", "$-1\r\n"),
@@ -216,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_value_is_taken_over_without_a_copy() {
+    fn large_value_is_stored_without_copying() {
         let mut node = Node::alone();
         let args: Vec<Arg> = [b"SET".to_vec(), b"k".to_vec(), vec![b'x'; 100_000]].map(Arg::from).into();
         let args = Args::owned(&args);
