@@ -24,6 +24,7 @@ from pycluster.client.patterns.steps.async_shell import AsyncShell
 from pycluster.client.patterns.steps.blocking_shell import BlockingShell
 from pycluster.client.patterns.steps.durations import Duration
 from pycluster.client.patterns.steps.outages import InOutage, Outage
+from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
 
@@ -123,7 +124,7 @@ def _end(keeper: threading.Thread, over: threading.Event) -> None:
 class AsyncLock:
     """Async version of :class:`Lock`.
 
-    When a renewal finds the lock lost, the ``async with`` block is cancelled and raises LockLostError.
+    If the lock is lost or expires, the ``async with`` block is cancelled and raises LockLostError.
     """
 
     def __init__(
@@ -193,11 +194,15 @@ class AsyncLock:
 
     async def _keep(self, held: Held, block: anyio.CancelScope) -> None:
         while not held.lost:
-            await anyio.sleep(self._steps.ttl_ms / RENEWALS_PER_TTL / 1_000)
-            try:
-                await self.renew(held)
-            except LockLostError:
+            # Without a successful renewal, another caller may acquire the lock as soon as it expires.
+            with anyio.move_on_after((held.until_ms - clock.monotonic_ms()) / 1_000) as validity:
+                await anyio.sleep(self._steps.ttl_ms / RENEWALS_PER_TTL / 1_000)
+                try:
+                    await self.renew(held)
+                except LockLostError:
+                    held.lost = True
+                except ClusterError as exc:
+                    log.warning("failed to renew lock %r, will retry: %s", held.name, exc)
+            if validity.cancelled_caught and clock.monotonic_ms() >= held.until_ms:
                 held.lost = True
-            except ClusterError as exc:
-                log.warning("failed to renew lock %r, will retry: %s", held.name, exc)
         block.cancel()

@@ -8,6 +8,7 @@ import pytest
 from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster
+from pycluster.client.errors import ClusterDownError
 from pycluster.client.patterns import AsyncLock, Lock, LockLostError, LockTimeoutError
 
 BACKENDS = ("trio", "asyncio")
@@ -92,6 +93,23 @@ def test_an_async_block_is_cancelled_when_its_lock_is_lost(scripted: tuple[str, 
                     raise KeyError
 
     anyio.run(play, backend=backend)
+
+
+@pytest.mark.parametrize("backend", BACKENDS)
+def test_async_block_is_cancelled_when_the_lock_expires_during_an_outage(
+    scripted: tuple[str, int], backend: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def fail_to_renew(*_args: object) -> None:
+        raise ClusterDownError("CLUSTERDOWN")
+
+    async def hold() -> None:
+        async with AsyncCluster(*scripted) as cluster, AsyncLock(cluster, "outage-" + backend, ttl=0.1):
+            with anyio.fail_after(30):
+                await anyio.sleep_forever()
+
+    monkeypatch.setattr(AsyncLock, "renew", fail_to_renew)
+    with pytest.raises(LockLostError):
+        anyio.run(hold, backend=backend)
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
