@@ -15,14 +15,16 @@ pub struct Stats {
     pub commands_by_database: [u64; 16],
     pub bytes_in: u64,
     pub bytes_out: u64,
-    /// The share of `bytes_in` received from the primary and, below, of `bytes_out` sent to replicas.
+    /// The share of `bytes_in` received from the primary.
     pub replication_bytes_in: u64,
+    /// The share of `bytes_out` sent to replicas.
     pub replication_bytes_out: u64,
     pub errors: u64,
     /// Replicated commands that could not be executed.
     pub commands_not_run: u64,
-    /// Number of read and, below, write system calls that transferred data.
+    /// Number of system calls that received data.
     pub reads: u64,
+    /// Number of system calls that sent data.
     pub writes: u64,
     /// Number of batches of ready sockets served.
     pub batches: u64,

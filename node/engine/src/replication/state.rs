@@ -58,9 +58,9 @@ pub struct Replication {
     pub copies_since: u64,
     /// Clients blocked in WAIT or WAITAOF.
     pub waits: ReplicaWaits,
-    /// When a replica last disconnected and, below, when replicas were last pinged. Microseconds on the
-    /// monotonic clock.
+    /// When a replica last disconnected, in microseconds on the monotonic clock.
     pub alone_since_us: u64,
+    /// When replicas were last sent a PING, in microseconds on the monotonic clock.
     pub pinged_us: u64,
     /// When [`crate::server::Core::replication_tick`] last ran its once-per-second tasks.
     pub second_us: u64,

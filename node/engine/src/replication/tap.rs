@@ -37,8 +37,9 @@ pub struct Tap {
     pieces: Vec<Piece>,
     /// The chunk that is being written.
     pub last: Vec<u8>,
-    /// The total size of all chunks ever completed and, below, of those still in `pieces`.
+    /// The total size of all chunks ever completed.
     closed_bytes: u64,
+    /// The size of the chunks that are still in `pieces`.
     pieces_bytes: u64,
     /// Whether a FLUSHALL or FLUSHDB was seen, which affects more than these slots.
     pub is_flushed: bool,

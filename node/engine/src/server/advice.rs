@@ -4,8 +4,9 @@ use super::Core;
 use crate::clock::monotonic_us;
 use crate::evict::{Conditions, Policy};
 
-/// The length of a time slice and, below, the number of accesses replayed between clock checks.
+/// The length of a time slice in microseconds.
 const SLICE_US: u64 = 250;
+/// Accesses replayed between clock checks.
 const USES_PER_CHECK: usize = 16;
 /// Below this `maxmemory`, the shadow caches would use too large a share of the memory.
 const MAXMEMORY_MIN: u64 = 256 << 20;

@@ -20,8 +20,9 @@ const FREED_PER_CHECK: usize = 64;
 /// Minimum interval between expiry slices, unless expiry is behind. Keys that expire in between are removed
 /// together.
 const EXPIRE_INTERVAL_US: u64 = 4_000;
-/// The share of time for expiry at the lowest `active-expire-effort` and, below, its increase per level.
+/// The share of time for expiry at the lowest `active-expire-effort`.
 const EXPIRE_SHARE: f64 = 0.25;
+/// The increase of that share per level of `active-expire-effort`.
 const EXPIRE_SHARE_STEP: f64 = 0.02;
 
 /// When housekeeping must run next.
