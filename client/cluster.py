@@ -38,16 +38,16 @@ R = TypeVar("R")
 
 
 class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
-    """A client for a cluster, or for one server without cluster mode; threads may share it.
+    """A client for a cluster or a standalone server. It is safe to share between threads.
 
-    Nothing is connected before the first command, or before ``with`` or :meth:`connect`.
+    The client connects lazily: on the first command, on entering ``with``, or on :meth:`connect`.
 
     Args:
-        host: name or address of any node.
-        port: its port.
-        seeds: further nodes to ask when the first doesn't answer.
-        decode_responses: strings in replies as str instead of bytes.
-        settings: see :class:`~pycluster.client.options.ClientOptions`.
+        host: The hostname or IP address of any node.
+        port: The port of that node.
+        seeds: Additional nodes to try if the first one does not respond.
+        decode_responses: Return strings in replies as ``str`` instead of ``bytes``.
+        settings: See :class:`~pycluster.client.options.ClientOptions`.
     """
 
     @overload
@@ -117,30 +117,32 @@ class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
     ) -> Cluster[Any]: ...
     @classmethod
     def from_url(cls, urls: str | Iterable[str], **settings: Any) -> Any:
-        """Make a client for
+        """Create a client from a URL.
+
+        The format is
         ``redis://[[user]:password@]host[:port][,host[:port]...][/database][?setting=value&...]``.
 
         Args:
-            urls: One URL or several, all of the same cluster.
-            decode_responses: An argument here, and not in the URL, so that type checkers know the type of
-                replies.
-            settings: Override those of the URL.
+            urls: One or more URLs, all for the same cluster.
+            decode_responses: Return strings as ``str`` instead of ``bytes``. This is an argument rather than
+                a URL setting so that type checkers can infer the reply type.
+            settings: Client settings, which override those in the URL.
 
         Raises:
-            UsageError: the URL is malformed.
+            UsageError: The URL is malformed.
         """
-        from pycluster.client.url import parse_urls  # most programs name a host
+        from pycluster.client.url import parse_urls  # lazy import: most programs pass a host
 
         parsed = parse_urls(urls)
         first, *others = parsed.seeds
         return cls(first.host, first.port, seeds=others, **{**parsed.settings, **settings})
 
     def connect(self) -> Self:
-        """Fetch the slot table now rather than with the first command. Reopens a closed client.
+        """Load the slot table now instead of on the first command. This also reopens a closed client.
 
         Raises:
-            NoNodeReachableError: no seed answers.
-            AuthenticationError: a seed refuses the login.
+            NoNodeReachableError: No seed node responded.
+            AuthenticationError: A seed node rejected the credentials.
         """
         self._executor.reopen()
         self._executor.ensure_loaded()
@@ -150,14 +152,14 @@ class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
         self._executor.ensure_loaded()
 
     def close(self) -> None:
-        """Close all connections; commands that other threads have begun still finish.
+        """Close all connections. Commands that other threads have already started run to completion.
 
-        Later commands raise ClosedError until :meth:`connect` or ``with`` reopens the client.
+        Later commands raise ``ClosedError`` until :meth:`connect` or ``with`` reopens the client.
         """
         self._executor.close()
 
     def __enter__(self) -> Self:
-        """Call :meth:`connect`. If the cluster is away, that is no error yet, but commands will raise one."""
+        """Call :meth:`connect`. An unreachable cluster raises no error here, only on later commands."""
         try:
             return self.connect()
         except ClusterError as exc:
@@ -175,20 +177,21 @@ class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
         repeatable: bool | None = None,
         binary: bool = False,
     ) -> Any:
-        """Execute any command and return its reply as it came.
+        """Execute an arbitrary command and return its raw reply.
 
         Args:
-            args: The command's name and arguments: bytes, str, int or float.
-            node: The node to send it to; by default the one that has its key, or any primary if it has none.
-            timeout_s: Replaces the client's timeout; a blocking command (BLPOP, ...) needs more time than it
-                blocks.
-            repeatable: Whether it may be sent again after a lost reply; by default only reads and idempotent
-                writes.
+            args: The command name and its arguments, as bytes, str, int or float.
+            node: The node to send the command to. The default is the node that serves its key, or any primary
+                if the command has no key.
+            timeout_s: Overrides the client's timeout. For a blocking command such as BLPOP, it must be longer
+                than the command's own timeout.
+            repeatable: Whether the command may be retried if its reply is lost. By default, only reads and
+                idempotent writes are retried.
             binary: Return strings in this reply as bytes, even with ``decode_responses``.
 
         Raises:
-            ResponseError: the server's error.
-            ClusterError: see :mod:`pycluster.client.errors`.
+            ResponseError: The server replied with an error.
+            ClusterError: See :mod:`pycluster.client.errors`.
         """
         access = None
         if repeatable is not None:
@@ -209,8 +212,10 @@ class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
         return reply
 
     def execute_all(self, *args: Argument, replicas: bool = False) -> dict[Address, Any]:
-        """Execute a command on every primary, and also on every replica if asked to; returns replies or
-        errors by node."""
+        """Execute a command on every primary, and also on every replica if ``replicas`` is true.
+
+        Returns a dict that maps each node's address to its reply or its error.
+        """
         self._ensure_loaded()
         nodes = self.primaries + (self.replicas if replicas else ())
         request = self._executor.request_for(args)
@@ -224,12 +229,15 @@ class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
     @overload
     def pipeline(self, transaction: Literal[True], *, raise_on_error: bool = ...) -> Transaction[V]: ...
     def pipeline(self, transaction: bool | None = None, *, raise_on_error: bool = True) -> Any:
-        """Make a queue of commands that are sent to all their nodes at once; see :class:`Pipeline`.
+        """Create a pipeline, which queues commands and sends them to all their nodes concurrently.
+
+        See :class:`Pipeline`.
 
         Args:
-            transaction: commands on one slot, executed together or not at all; see
+            transaction: Execute the commands atomically. All keys must be in one slot. See
                 :class:`~pycluster.client.pipelines.transaction.Transaction`.
-            raise_on_error: raise PipelineError if a command failed; False: leave errors in their places.
+            raise_on_error: Raise ``PipelineError`` if any command fails. If false, each error is returned in
+                place of that command's result.
         """
         kind = Transaction if transaction else Pipeline
         return kind(self._executor, raise_on_error=raise_on_error)
@@ -241,16 +249,17 @@ class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
         value_from_callable: bool = False,
         watch_delay: float | None = None,
     ) -> Any:
-        """Execute the commands that ``func`` queues together, and repeat that while a watched key changes.
+        """Run ``func`` as an optimistic transaction, retrying whenever a watched key changes.
 
         Args:
-            func: Gets a transaction, reads from it, calls its ``multi()`` and then queues commands.
-            watches: Keys to watch, all in one slot.
-            value_from_callable: Return what ``func`` returned, rather than the commands' results.
-            watch_delay: Seconds between two attempts.
+            func: Receives the transaction. It reads what it needs, calls ``multi()`` and then queues
+                commands.
+            watches: The keys to watch, all in one slot.
+            value_from_callable: Return the return value of ``func`` instead of the commands' results.
+            watch_delay: The delay between attempts, in seconds.
 
         Raises:
-            WatchError: keys still changed after ``timeout_s``.
+            WatchError: The watched keys were still changing when ``timeout_s`` expired.
         """
         attempts = Repetition(self.options)
         with self._executor.transaction():
@@ -273,13 +282,14 @@ class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
         node: Address | tuple[str, int] | None = None,
         protocol: int | None = None,
     ) -> DedicatedConnection:
-        """Open a connection that is not shared, to the primary of a key, to a node, or to any primary.
+        """Open an unshared connection to the primary of ``key``, to ``node``, or by default to any primary.
 
-        It is for commands that change a connection's state: invalidation messages (CLIENT TRACKING), WATCH,
-        SUBSCRIBE. ``protocol`` overrides the client's setting for this connection; push messages need 3.
+        Use it for commands that change connection state, such as CLIENT TRACKING (invalidation messages),
+        WATCH and SUBSCRIBE. ``protocol`` overrides the client's RESP version for this connection; push
+        messages require version 3.
 
         Raises:
-            ConnectionFailedError: no connection.
+            ConnectionFailedError: The connection could not be established.
         """
         self._ensure_loaded()
         options = self.options
@@ -288,12 +298,16 @@ class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
         return DedicatedConnection(self._executor.open(key, node, options), options)
 
     def execute_command(self, *args: Argument) -> Any:
-        """The same as :meth:`execute`, by redis-py's name; ``"CONFIG GET"`` may be one argument, as there."""
+        """The redis-py name for :meth:`execute`. As in redis-py, ``"CONFIG GET"`` may be a single
+        argument.
+        """
         return self.execute(*one_by_one(args))
 
     def register_script(self, script: str | bytes) -> Script:
-        """Make a script that is called with ``keys`` and ``args``; its source is sent to each node only
-        once."""
+        """Return a callable for a Lua script, which takes ``keys`` and ``args``.
+
+        The script's source is sent to each node only once; later calls use its SHA-1 digest.
+        """
         return Script(self, script)
 
     def lock(
@@ -307,21 +321,23 @@ class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
         thread_local: bool = True,
         raise_on_release_error: bool = True,
     ) -> PlainLock:
-        """Make a lock that works like redis-py's. :class:`~pycluster.client.patterns.locks.lock.Lock` is also
-        renewed while it is held.
+        """Create a lock that is compatible with redis-py's.
+
+        For a lock that is renewed automatically while it is held, use
+        :class:`~pycluster.client.patterns.locks.lock.Lock`.
 
         Args:
-            name: The lock's key.
-            timeout: Seconds after which it ends by itself; None: never.
-            sleep: Seconds between two attempts.
-            blocking: Whether to wait for it.
-            blocking_timeout: How many seconds to wait at most; None: without a limit.
-            lock_class: The class to use instead.
-            thread_local: Only the thread that has taken it can release it.
-            raise_on_release_error: Whether a ``with`` block raises an error if the lock was lost meanwhile.
+            name: The key that stores the lock.
+            timeout: The lock's time to live in seconds. None means that it never expires.
+            sleep: The delay between attempts to acquire the lock, in seconds.
+            blocking: Whether to wait until the lock is available.
+            blocking_timeout: The maximum time to wait, in seconds. None waits indefinitely.
+            lock_class: A lock class to use instead of the default.
+            thread_local: Allow only the thread that acquired the lock to release it.
+            raise_on_release_error: Whether leaving a ``with`` block raises an error if the lock was lost.
         """
         from pycluster.client.patterns.locks.plain_lock import (
-            PlainLock,  # imported late, as locks are made of clients themselves
+            PlainLock,  # lazy import: the lock modules import the client
         )
 
         kind: Any = lock_class or PlainLock
@@ -338,33 +354,35 @@ class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
         return made
 
     def pubsub(self, *, ignore_subscribe_messages: bool = False) -> PubSub:
-        """Make a subscriber; see :class:`PubSub`."""
+        """Create a Pub/Sub subscriber. See :class:`PubSub`."""
         return PubSub(self._executor, ignore_subscribe_messages=ignore_subscribe_messages)
 
     @property
     def primaries(self) -> tuple[Address, ...]:
-        """The known primaries; empty before the slot table is loaded."""
+        """The addresses of the known primaries. Empty until the slot table has been loaded."""
         return self._executor.router.slots.primaries()
 
     @property
     def replicas(self) -> tuple[Address, ...]:
-        """The known replicas."""
+        """The addresses of the known replicas."""
         return self._executor.router.slots.replicas()
 
     def primary_of(self, key: Argument) -> Address:
-        """The primary that has a key: to group keys by node, or as ``node`` of :meth:`execute`.
+        """Return the address of the primary that serves ``key``.
+
+        Use it to group keys by node, or as the ``node`` argument of :meth:`execute`.
 
         Raises:
-            SlotNotCoveredError: no node is known to have it.
+            SlotNotCoveredError: The primary is unknown.
         """
         return self._executor.router_at_hand().node_for(key, None)
 
     def run(self, operation: Operation[R], hurry: Hurry | None = None) -> R:
-        """Execute an operation and return its result; all typed commands use this.
+        """Execute an operation and return its result. All typed command methods go through this method.
 
         Args:
-            operation: The operation.
-            hurry: When to give up a single command, for callers who can do without it.
+            operation: The operation to execute.
+            hurry: Tighter timeout and retry limits for a single command, for callers that have a fallback.
         """
         if isinstance(operation, Request):
             timeout_ms, retries_max = self.options.timeout_ms, None

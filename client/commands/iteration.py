@@ -1,5 +1,5 @@
 # Made from async_iteration.py by scripts/blocking: change that file instead.
-"""Iterates over keys, and over the contents of large keys, page by page."""
+"""Iterators that page through the keyspace and through large hashes, sets and sorted sets."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from pycluster.client.protocol.resp import Argument
 
 
 class Iteration(ABC, Generic[V]):
-    """The iterators of the blocking client. Whatever exists all the time is returned at least once."""
+    """The SCAN-based iterators of the blocking client.
+
+    An element that exists for the entire iteration is returned at least once.
+    """
 
     hscan: Any
     sscan: Any
@@ -24,15 +27,15 @@ class Iteration(ABC, Generic[V]):
     @property
     @abstractmethod
     def primaries(self) -> tuple[Address, ...]:
-        """The known primaries."""
+        """The addresses of the known primaries."""
 
     @abstractmethod
     def _ensure_loaded(self) -> None:
-        """Load the slot table if there is none yet."""
+        """Load the slot table unless it is already loaded."""
 
     @abstractmethod
     def execute(self, *args: Argument, node: Address | tuple[str, int] | None = None) -> Any:
-        """Execute any command."""
+        """Execute an arbitrary command."""
 
     def scan_iter(
         self,
@@ -42,16 +45,16 @@ class Iteration(ABC, Generic[V]):
         *,
         type: str | None = None,
     ) -> Iterator[V]:
-        """Iterate over all keys, primary by primary, in no order.
+        """Iterate over all keys with SCAN, one primary at a time, in no particular order.
 
-        A key that exists from beginning to end is returned at least once, and sometimes twice. One that comes
-        or goes meanwhile may or may not be returned, and so may keys of slots that move.
+        A key that exists for the entire iteration is returned at least once, and may be returned twice. Keys
+        that are added or deleted during the iteration, and keys in migrating slots, may be missed.
 
         Args:
-            match: A glob pattern.
-            count: About how many keys a server looks at in each call.
-            type: Only keys of this data type.
-            _type: redis-py's name for ``type``.
+            match: Return only keys that match this glob pattern.
+            count: A hint for how many keys the server examines per call.
+            type: Return only keys of this data type.
+            _type: Alias of ``type``, for compatibility with redis-py.
         """
         self._ensure_loaded()
         for node in self.primaries:
@@ -72,13 +75,15 @@ class Iteration(ABC, Generic[V]):
         count: int | None = None,
         no_values: bool | None = None,
     ) -> Iterator[Any]:
-        """Iterate over the fields and values of a hash, as pairs; with ``no_values`` only over fields."""
+        """Iterate over the ``(field, value)`` pairs of a hash, or only over its fields if ``no_values`` is
+        set.
+        """
         return self._pages(self.hscan, name, match=match, count=count, no_values=no_values)
 
     def sscan_iter(
         self, name: Argument, match: Argument | None = None, count: int | None = None
     ) -> Iterator[V]:
-        """Iterate over the members of a set."""
+        """Iterate over the members of a set with SSCAN."""
         return self._pages(self.sscan, name, match=match, count=count)
 
     def zscan_iter(
@@ -88,5 +93,5 @@ class Iteration(ABC, Generic[V]):
         count: int | None = None,
         score_cast_func: Cast = float,
     ) -> Iterator[tuple[V, Any]]:
-        """Iterate over the members of a sorted set with their scores."""
+        """Iterate over the ``(member, score)`` pairs of a sorted set with ZSCAN."""
         return self._pages(self.zscan, name, match=match, count=count, score_cast_func=score_cast_func)

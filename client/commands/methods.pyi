@@ -13,13 +13,15 @@ from pycluster.client.protocol.resp import Argument
 
 class _BlockingGenericCommands(Generic[V]):
     def delete(self, *keys: Argument) -> int:
-        """Delete keys, one DEL per hash slot; returns how many there were."""
+        """Delete keys and return the number deleted. Sends one DEL per hash slot."""
     def unlink(self, *keys: Argument) -> int:
-        """As :meth:`delete`; large values are freed later."""
+        """Delete keys like :meth:`delete`, but free large values in the background. Returns the number
+        deleted.
+        """
     def exists(self, *keys: Argument) -> int:
-        """How many of the keys exist; a key given twice counts twice."""
+        """Return how many of the keys exist. A key that is passed twice is counted twice."""
     def touch(self, *keys: Argument) -> int:
-        """Mark keys as used just now; returns how many there are."""
+        """Update the last access time of the keys and return how many of them exist."""
     @overload
     def expire(
         self,
@@ -32,16 +34,19 @@ class _BlockingGenericCommands(Generic[V]):
         *,
         nx: bool = False,
     ) -> bool:
-        """Let a key expire after so many seconds; False if there is no such key or the condition fails.
+        """Set a key's time to live in seconds.
 
         Args:
-            key: the key.
-            seconds: when.
-            condition: ``"NX"``, ``"XX"``, ``"GT"`` or ``"LT"``; True means NX.
-            xx: only if the key has an expiry.
-            gt: only if that is sooner.
-            lt: only if that is later.
-            nx: only if it has none.
+            key: The key to expire.
+            seconds: The time to live, as an integer or a ``timedelta``.
+            condition: ``"NX"``, ``"XX"``, ``"GT"`` or ``"LT"``. True means NX.
+            xx: Set the expiry only if the key already has one.
+            gt: Set the expiry only if it is later than the current one.
+            lt: Set the expiry only if it is earlier than the current one.
+            nx: Set the expiry only if the key has none.
+
+        Returns:
+            True if the expiry was set, False if the key does not exist or the condition is not met.
         """
     @overload
     def expire(
@@ -67,7 +72,7 @@ class _BlockingGenericCommands(Generic[V]):
         *,
         nx: bool = False,
     ) -> bool:
-        """As :meth:`expire`, in milliseconds."""
+        """Set a key's time to live in milliseconds. Options and return value are as for :meth:`expire`."""
     @overload
     def pexpire(
         self,
@@ -92,7 +97,7 @@ class _BlockingGenericCommands(Generic[V]):
         *,
         nx: bool = False,
     ) -> bool:
-        """Let a key expire at a Unix time in seconds; returns as :meth:`expire`."""
+        """Expire a key at a Unix time in seconds. Options and return value are as for :meth:`expire`."""
     @overload
     def expireat(
         self,
@@ -117,7 +122,7 @@ class _BlockingGenericCommands(Generic[V]):
         *,
         nx: bool = False,
     ) -> bool:
-        """As :meth:`expireat`, in milliseconds."""
+        """Expire a key at a Unix time in milliseconds. Options and return value are as for :meth:`expire`."""
     @overload
     def pexpireat(
         self,
@@ -132,35 +137,45 @@ class _BlockingGenericCommands(Generic[V]):
     ) -> bool: ...
     @overload
     def persist(self, key: Argument) -> bool:
-        """Take a key's expiry away; False if it had none."""
+        """Remove a key's expiry. Returns False if the key has no expiry or does not exist."""
     @overload
     def persist(self, name: Argument) -> bool: ...
     @overload
     def ttl(self, key: Argument) -> int:
-        """Seconds until a key expires, rounded; -1: never; -2: there is no such key."""
+        """Return a key's time to live, rounded to seconds: -1 if it has no expiry, -2 if it does not
+        exist.
+        """
     @overload
     def ttl(self, name: Argument) -> int: ...
     @overload
     def pttl(self, key: Argument) -> int:
-        """Milliseconds until a key expires; -1: never; -2: there is no such key."""
+        """Return a key's time to live in milliseconds: -1 if it has no expiry, -2 if it does not exist."""
     @overload
     def pttl(self, name: Argument) -> int: ...
     def expiretime(self, key: Argument) -> int:
-        """Unix time in seconds at which a key expires; -1: never; -2: there is no such key."""
+        """Return a key's expiry as a Unix time in seconds: -1 if it has none, -2 if the key does not
+        exist.
+        """
     def pexpiretime(self, key: Argument) -> int:
-        """As :meth:`expiretime`, in milliseconds."""
+        """Return a key's expiry as a Unix time in milliseconds: -1 if it has none, -2 if the key does not
+        exist.
+        """
     @overload
     def type(self, key: Argument) -> str:
-        """The data type of a key, such as ``string``; ``none``: there is no such key."""
+        """Return a key's data type, such as ``"string"``, or ``"none"`` if the key does not exist."""
     @overload
     def type(self, name: Argument) -> str: ...
     @overload
     def rename(self, key: Argument, new_key: Argument) -> None:
-        """Rename a key within its hash slot, over what had that name; raises ResponseError without a key."""
+        """Rename a key, overwriting ``new_key`` if it exists. Both names must be in the same hash slot.
+
+        Raises:
+            ResponseError: ``key`` does not exist.
+        """
     @overload
     def rename(self, src: Argument, dst: Argument) -> None: ...
     def renamenx(self, src: Argument, dst: Argument) -> bool:
-        """Rename a key within its hash slot, unless the name is taken."""
+        """Rename ``src`` to ``dst`` in the same hash slot. Returns False if ``dst`` already exists."""
     def copy(
         self,
         source: Argument,
@@ -168,14 +183,19 @@ class _BlockingGenericCommands(Generic[V]):
         destination_db: int | None = None,
         replace: bool = False,
     ) -> bool:
-        """Copy a key within its hash slot; False if there is no source, or a destination to keep."""
+        """Copy a key to another key in the same hash slot.
+
+        Returns False if ``source`` does not exist, or if ``destination`` exists and ``replace`` is not set.
+        """
     def object_encoding(self, key: Argument) -> str | None:
-        """How a key's value is laid out in memory, such as ``embstr``; None: there is no such key."""
+        """Return the internal encoding of a key's value, such as ``"embstr"``, or None if the key is
+        missing.
+        """
     def memory_usage(self, key: Argument, samples: int | None = None) -> int | None:
-        """About how many bytes a key takes; None: there is no such key."""
+        """Return the approximate memory usage of a key in bytes, or None if the key does not exist."""
     @overload
     def dump(self, key: Argument) -> bytes | None:
-        """A key's value as RESTORE takes it, always bytes; None: there is no such key."""
+        """Serialize a key's value for :meth:`restore`. Returns bytes, or None if the key does not exist."""
     @overload
     def dump(self, name: Argument) -> bytes | None: ...
     def restore(
@@ -188,17 +208,22 @@ class _BlockingGenericCommands(Generic[V]):
         idletime: int | None = None,
         frequency: int | None = None,
     ) -> V:
-        """Make a key of what :meth:`dump` returned; it expires after ``ttl`` ms, 0: never. Returns OK."""
+        """Create a key from the output of :meth:`dump` and return OK.
+
+        ``ttl`` is the time to live in milliseconds; 0 means no expiry.
+        """
 
 class _AsyncGenericCommands(Generic[V]):
     async def delete(self, *keys: Argument) -> int:
-        """Delete keys, one DEL per hash slot; returns how many there were."""
+        """Delete keys and return the number deleted. Sends one DEL per hash slot."""
     async def unlink(self, *keys: Argument) -> int:
-        """As :meth:`delete`; large values are freed later."""
+        """Delete keys like :meth:`delete`, but free large values in the background. Returns the number
+        deleted.
+        """
     async def exists(self, *keys: Argument) -> int:
-        """How many of the keys exist; a key given twice counts twice."""
+        """Return how many of the keys exist. A key that is passed twice is counted twice."""
     async def touch(self, *keys: Argument) -> int:
-        """Mark keys as used just now; returns how many there are."""
+        """Update the last access time of the keys and return how many of them exist."""
     @overload
     async def expire(
         self,
@@ -211,16 +236,19 @@ class _AsyncGenericCommands(Generic[V]):
         *,
         nx: bool = False,
     ) -> bool:
-        """Let a key expire after so many seconds; False if there is no such key or the condition fails.
+        """Set a key's time to live in seconds.
 
         Args:
-            key: the key.
-            seconds: when.
-            condition: ``"NX"``, ``"XX"``, ``"GT"`` or ``"LT"``; True means NX.
-            xx: only if the key has an expiry.
-            gt: only if that is sooner.
-            lt: only if that is later.
-            nx: only if it has none.
+            key: The key to expire.
+            seconds: The time to live, as an integer or a ``timedelta``.
+            condition: ``"NX"``, ``"XX"``, ``"GT"`` or ``"LT"``. True means NX.
+            xx: Set the expiry only if the key already has one.
+            gt: Set the expiry only if it is later than the current one.
+            lt: Set the expiry only if it is earlier than the current one.
+            nx: Set the expiry only if the key has none.
+
+        Returns:
+            True if the expiry was set, False if the key does not exist or the condition is not met.
         """
     @overload
     async def expire(
@@ -246,7 +274,7 @@ class _AsyncGenericCommands(Generic[V]):
         *,
         nx: bool = False,
     ) -> bool:
-        """As :meth:`expire`, in milliseconds."""
+        """Set a key's time to live in milliseconds. Options and return value are as for :meth:`expire`."""
     @overload
     async def pexpire(
         self,
@@ -271,7 +299,7 @@ class _AsyncGenericCommands(Generic[V]):
         *,
         nx: bool = False,
     ) -> bool:
-        """Let a key expire at a Unix time in seconds; returns as :meth:`expire`."""
+        """Expire a key at a Unix time in seconds. Options and return value are as for :meth:`expire`."""
     @overload
     async def expireat(
         self,
@@ -296,7 +324,7 @@ class _AsyncGenericCommands(Generic[V]):
         *,
         nx: bool = False,
     ) -> bool:
-        """As :meth:`expireat`, in milliseconds."""
+        """Expire a key at a Unix time in milliseconds. Options and return value are as for :meth:`expire`."""
     @overload
     async def pexpireat(
         self,
@@ -311,35 +339,45 @@ class _AsyncGenericCommands(Generic[V]):
     ) -> bool: ...
     @overload
     async def persist(self, key: Argument) -> bool:
-        """Take a key's expiry away; False if it had none."""
+        """Remove a key's expiry. Returns False if the key has no expiry or does not exist."""
     @overload
     async def persist(self, name: Argument) -> bool: ...
     @overload
     async def ttl(self, key: Argument) -> int:
-        """Seconds until a key expires, rounded; -1: never; -2: there is no such key."""
+        """Return a key's time to live, rounded to seconds: -1 if it has no expiry, -2 if it does not
+        exist.
+        """
     @overload
     async def ttl(self, name: Argument) -> int: ...
     @overload
     async def pttl(self, key: Argument) -> int:
-        """Milliseconds until a key expires; -1: never; -2: there is no such key."""
+        """Return a key's time to live in milliseconds: -1 if it has no expiry, -2 if it does not exist."""
     @overload
     async def pttl(self, name: Argument) -> int: ...
     async def expiretime(self, key: Argument) -> int:
-        """Unix time in seconds at which a key expires; -1: never; -2: there is no such key."""
+        """Return a key's expiry as a Unix time in seconds: -1 if it has none, -2 if the key does not
+        exist.
+        """
     async def pexpiretime(self, key: Argument) -> int:
-        """As :meth:`expiretime`, in milliseconds."""
+        """Return a key's expiry as a Unix time in milliseconds: -1 if it has none, -2 if the key does not
+        exist.
+        """
     @overload
     async def type(self, key: Argument) -> str:
-        """The data type of a key, such as ``string``; ``none``: there is no such key."""
+        """Return a key's data type, such as ``"string"``, or ``"none"`` if the key does not exist."""
     @overload
     async def type(self, name: Argument) -> str: ...
     @overload
     async def rename(self, key: Argument, new_key: Argument) -> None:
-        """Rename a key within its hash slot, over what had that name; raises ResponseError without a key."""
+        """Rename a key, overwriting ``new_key`` if it exists. Both names must be in the same hash slot.
+
+        Raises:
+            ResponseError: ``key`` does not exist.
+        """
     @overload
     async def rename(self, src: Argument, dst: Argument) -> None: ...
     async def renamenx(self, src: Argument, dst: Argument) -> bool:
-        """Rename a key within its hash slot, unless the name is taken."""
+        """Rename ``src`` to ``dst`` in the same hash slot. Returns False if ``dst`` already exists."""
     async def copy(
         self,
         source: Argument,
@@ -347,14 +385,19 @@ class _AsyncGenericCommands(Generic[V]):
         destination_db: int | None = None,
         replace: bool = False,
     ) -> bool:
-        """Copy a key within its hash slot; False if there is no source, or a destination to keep."""
+        """Copy a key to another key in the same hash slot.
+
+        Returns False if ``source`` does not exist, or if ``destination`` exists and ``replace`` is not set.
+        """
     async def object_encoding(self, key: Argument) -> str | None:
-        """How a key's value is laid out in memory, such as ``embstr``; None: there is no such key."""
+        """Return the internal encoding of a key's value, such as ``"embstr"``, or None if the key is
+        missing.
+        """
     async def memory_usage(self, key: Argument, samples: int | None = None) -> int | None:
-        """About how many bytes a key takes; None: there is no such key."""
+        """Return the approximate memory usage of a key in bytes, or None if the key does not exist."""
     @overload
     async def dump(self, key: Argument) -> bytes | None:
-        """A key's value as RESTORE takes it, always bytes; None: there is no such key."""
+        """Serialize a key's value for :meth:`restore`. Returns bytes, or None if the key does not exist."""
     @overload
     async def dump(self, name: Argument) -> bytes | None: ...
     async def restore(
@@ -367,17 +410,22 @@ class _AsyncGenericCommands(Generic[V]):
         idletime: int | None = None,
         frequency: int | None = None,
     ) -> V:
-        """Make a key of what :meth:`dump` returned; it expires after ``ttl`` ms, 0: never. Returns OK."""
+        """Create a key from the output of :meth:`dump` and return OK.
+
+        ``ttl`` is the time to live in milliseconds; 0 means no expiry.
+        """
 
 class _QueuedGenericCommands(Generic[V]):
     def delete(self, *keys: Argument) -> Queued[int]:
-        """Delete keys, one DEL per hash slot; returns how many there were."""
+        """Delete keys and return the number deleted. Sends one DEL per hash slot."""
     def unlink(self, *keys: Argument) -> Queued[int]:
-        """As :meth:`delete`; large values are freed later."""
+        """Delete keys like :meth:`delete`, but free large values in the background. Returns the number
+        deleted.
+        """
     def exists(self, *keys: Argument) -> Queued[int]:
-        """How many of the keys exist; a key given twice counts twice."""
+        """Return how many of the keys exist. A key that is passed twice is counted twice."""
     def touch(self, *keys: Argument) -> Queued[int]:
-        """Mark keys as used just now; returns how many there are."""
+        """Update the last access time of the keys and return how many of them exist."""
     @overload
     def expire(
         self,
@@ -390,16 +438,19 @@ class _QueuedGenericCommands(Generic[V]):
         *,
         nx: bool = False,
     ) -> Queued[bool]:
-        """Let a key expire after so many seconds; False if there is no such key or the condition fails.
+        """Set a key's time to live in seconds.
 
         Args:
-            key: the key.
-            seconds: when.
-            condition: ``"NX"``, ``"XX"``, ``"GT"`` or ``"LT"``; True means NX.
-            xx: only if the key has an expiry.
-            gt: only if that is sooner.
-            lt: only if that is later.
-            nx: only if it has none.
+            key: The key to expire.
+            seconds: The time to live, as an integer or a ``timedelta``.
+            condition: ``"NX"``, ``"XX"``, ``"GT"`` or ``"LT"``. True means NX.
+            xx: Set the expiry only if the key already has one.
+            gt: Set the expiry only if it is later than the current one.
+            lt: Set the expiry only if it is earlier than the current one.
+            nx: Set the expiry only if the key has none.
+
+        Returns:
+            True if the expiry was set, False if the key does not exist or the condition is not met.
         """
     @overload
     def expire(
@@ -425,7 +476,7 @@ class _QueuedGenericCommands(Generic[V]):
         *,
         nx: bool = False,
     ) -> Queued[bool]:
-        """As :meth:`expire`, in milliseconds."""
+        """Set a key's time to live in milliseconds. Options and return value are as for :meth:`expire`."""
     @overload
     def pexpire(
         self,
@@ -450,7 +501,7 @@ class _QueuedGenericCommands(Generic[V]):
         *,
         nx: bool = False,
     ) -> Queued[bool]:
-        """Let a key expire at a Unix time in seconds; returns as :meth:`expire`."""
+        """Expire a key at a Unix time in seconds. Options and return value are as for :meth:`expire`."""
     @overload
     def expireat(
         self,
@@ -475,7 +526,7 @@ class _QueuedGenericCommands(Generic[V]):
         *,
         nx: bool = False,
     ) -> Queued[bool]:
-        """As :meth:`expireat`, in milliseconds."""
+        """Expire a key at a Unix time in milliseconds. Options and return value are as for :meth:`expire`."""
     @overload
     def pexpireat(
         self,
@@ -490,35 +541,45 @@ class _QueuedGenericCommands(Generic[V]):
     ) -> Queued[bool]: ...
     @overload
     def persist(self, key: Argument) -> Queued[bool]:
-        """Take a key's expiry away; False if it had none."""
+        """Remove a key's expiry. Returns False if the key has no expiry or does not exist."""
     @overload
     def persist(self, name: Argument) -> Queued[bool]: ...
     @overload
     def ttl(self, key: Argument) -> Queued[int]:
-        """Seconds until a key expires, rounded; -1: never; -2: there is no such key."""
+        """Return a key's time to live, rounded to seconds: -1 if it has no expiry, -2 if it does not
+        exist.
+        """
     @overload
     def ttl(self, name: Argument) -> Queued[int]: ...
     @overload
     def pttl(self, key: Argument) -> Queued[int]:
-        """Milliseconds until a key expires; -1: never; -2: there is no such key."""
+        """Return a key's time to live in milliseconds: -1 if it has no expiry, -2 if it does not exist."""
     @overload
     def pttl(self, name: Argument) -> Queued[int]: ...
     def expiretime(self, key: Argument) -> Queued[int]:
-        """Unix time in seconds at which a key expires; -1: never; -2: there is no such key."""
+        """Return a key's expiry as a Unix time in seconds: -1 if it has none, -2 if the key does not
+        exist.
+        """
     def pexpiretime(self, key: Argument) -> Queued[int]:
-        """As :meth:`expiretime`, in milliseconds."""
+        """Return a key's expiry as a Unix time in milliseconds: -1 if it has none, -2 if the key does not
+        exist.
+        """
     @overload
     def type(self, key: Argument) -> Queued[str]:
-        """The data type of a key, such as ``string``; ``none``: there is no such key."""
+        """Return a key's data type, such as ``"string"``, or ``"none"`` if the key does not exist."""
     @overload
     def type(self, name: Argument) -> Queued[str]: ...
     @overload
     def rename(self, key: Argument, new_key: Argument) -> Queued[None]:
-        """Rename a key within its hash slot, over what had that name; raises ResponseError without a key."""
+        """Rename a key, overwriting ``new_key`` if it exists. Both names must be in the same hash slot.
+
+        Raises:
+            ResponseError: ``key`` does not exist.
+        """
     @overload
     def rename(self, src: Argument, dst: Argument) -> Queued[None]: ...
     def renamenx(self, src: Argument, dst: Argument) -> Queued[bool]:
-        """Rename a key within its hash slot, unless the name is taken."""
+        """Rename ``src`` to ``dst`` in the same hash slot. Returns False if ``dst`` already exists."""
     def copy(
         self,
         source: Argument,
@@ -526,14 +587,19 @@ class _QueuedGenericCommands(Generic[V]):
         destination_db: int | None = None,
         replace: bool = False,
     ) -> Queued[bool]:
-        """Copy a key within its hash slot; False if there is no source, or a destination to keep."""
+        """Copy a key to another key in the same hash slot.
+
+        Returns False if ``source`` does not exist, or if ``destination`` exists and ``replace`` is not set.
+        """
     def object_encoding(self, key: Argument) -> Queued[str | None]:
-        """How a key's value is laid out in memory, such as ``embstr``; None: there is no such key."""
+        """Return the internal encoding of a key's value, such as ``"embstr"``, or None if the key is
+        missing.
+        """
     def memory_usage(self, key: Argument, samples: int | None = None) -> Queued[int | None]:
-        """About how many bytes a key takes; None: there is no such key."""
+        """Return the approximate memory usage of a key in bytes, or None if the key does not exist."""
     @overload
     def dump(self, key: Argument) -> Queued[bytes | None]:
-        """A key's value as RESTORE takes it, always bytes; None: there is no such key."""
+        """Serialize a key's value for :meth:`restore`. Returns bytes, or None if the key does not exist."""
     @overload
     def dump(self, name: Argument) -> Queued[bytes | None]: ...
     def restore(
@@ -546,21 +612,30 @@ class _QueuedGenericCommands(Generic[V]):
         idletime: int | None = None,
         frequency: int | None = None,
     ) -> Queued[V]:
-        """Make a key of what :meth:`dump` returned; it expires after ``ttl`` ms, 0: never. Returns OK."""
+        """Create a key from the output of :meth:`dump` and return OK.
+
+        ``ttl`` is the time to live in milliseconds; 0 means no expiry.
+        """
 
 class _BlockingGeoCommands(Generic[V]):
     def geoadd(
         self, name: Argument, values: Sequence[Argument], nx: bool = False, xx: bool = False, ch: bool = False
     ) -> int:
-        """Add places, given as longitude, latitude and name in turns; returns how many are new."""
+        """Add members to a geospatial index and return the number added.
+
+        ``values`` is a flat sequence of longitude, latitude and member name, repeated for each member.
+        """
     def geodist(
         self, name: Argument, place1: Argument, place2: Argument, unit: str | None = None
     ) -> float | None:
-        """The distance of two places in metres, or in ``unit``: km, mi, ft."""
+        """Return the distance between two members, or None if either is missing.
+
+        The distance is in metres unless ``unit`` is ``"km"``, ``"mi"`` or ``"ft"``.
+        """
     def geohash(self, name: Argument, *values: Argument) -> list[str | None]:
-        """Places as geohashes."""
+        """Return the geohash string of each member, or None for a missing member."""
     def geopos(self, name: Argument, *values: Argument) -> list[tuple[float, float] | None]:
-        """Longitude and latitude of places."""
+        """Return the ``(longitude, latitude)`` of each member, or None for a missing member."""
     def geosearch(
         self,
         name: Argument,
@@ -578,10 +653,11 @@ class _BlockingGeoCommands(Generic[V]):
         withdist: bool = False,
         withhash: bool = False,
     ) -> list[Any]:
-        """Places within a radius or box around a member or a position.
+        """Find the members within a radius or box, centred on a member or on a longitude and latitude.
 
         Returns:
-            names; or lists of name, distance, hash and position, of these what is asked for.
+            A list of member names. With ``withdist``, ``withhash`` or ``withcoord``, each item is instead a
+            list of the name followed by the requested distance, hash and coordinates, in that order.
         """
     def geosearchstore(
         self,
@@ -599,7 +675,10 @@ class _BlockingGeoCommands(Generic[V]):
         any: bool = False,
         storedist: bool = False,
     ) -> int:
-        """Store what :meth:`geosearch` finds, with ``storedist`` by distance; returns how many there are."""
+        """Search like :meth:`geosearch`, store the matches in ``dest`` and return their number.
+
+        With ``storedist``, each member's score is its distance from the centre.
+        """
     def georadius(
         self,
         name: Argument,
@@ -616,7 +695,7 @@ class _BlockingGeoCommands(Generic[V]):
         store_dist: Argument | None = None,
         any: bool = False,
     ) -> Any:
-        """The older form of :meth:`geosearch` around a position."""
+        """Find the members within ``radius`` of a longitude and latitude. Superseded by :meth:`geosearch`."""
     def georadiusbymember(
         self,
         name: Argument,
@@ -632,21 +711,27 @@ class _BlockingGeoCommands(Generic[V]):
         store_dist: Argument | None = None,
         any: bool = False,
     ) -> Any:
-        """The older form of :meth:`geosearch` around a member."""
+        """Find the members within ``radius`` of another member. Superseded by :meth:`geosearch`."""
 
 class _AsyncGeoCommands(Generic[V]):
     async def geoadd(
         self, name: Argument, values: Sequence[Argument], nx: bool = False, xx: bool = False, ch: bool = False
     ) -> int:
-        """Add places, given as longitude, latitude and name in turns; returns how many are new."""
+        """Add members to a geospatial index and return the number added.
+
+        ``values`` is a flat sequence of longitude, latitude and member name, repeated for each member.
+        """
     async def geodist(
         self, name: Argument, place1: Argument, place2: Argument, unit: str | None = None
     ) -> float | None:
-        """The distance of two places in metres, or in ``unit``: km, mi, ft."""
+        """Return the distance between two members, or None if either is missing.
+
+        The distance is in metres unless ``unit`` is ``"km"``, ``"mi"`` or ``"ft"``.
+        """
     async def geohash(self, name: Argument, *values: Argument) -> list[str | None]:
-        """Places as geohashes."""
+        """Return the geohash string of each member, or None for a missing member."""
     async def geopos(self, name: Argument, *values: Argument) -> list[tuple[float, float] | None]:
-        """Longitude and latitude of places."""
+        """Return the ``(longitude, latitude)`` of each member, or None for a missing member."""
     async def geosearch(
         self,
         name: Argument,
@@ -664,10 +749,11 @@ class _AsyncGeoCommands(Generic[V]):
         withdist: bool = False,
         withhash: bool = False,
     ) -> list[Any]:
-        """Places within a radius or box around a member or a position.
+        """Find the members within a radius or box, centred on a member or on a longitude and latitude.
 
         Returns:
-            names; or lists of name, distance, hash and position, of these what is asked for.
+            A list of member names. With ``withdist``, ``withhash`` or ``withcoord``, each item is instead a
+            list of the name followed by the requested distance, hash and coordinates, in that order.
         """
     async def geosearchstore(
         self,
@@ -685,7 +771,10 @@ class _AsyncGeoCommands(Generic[V]):
         any: bool = False,
         storedist: bool = False,
     ) -> int:
-        """Store what :meth:`geosearch` finds, with ``storedist`` by distance; returns how many there are."""
+        """Search like :meth:`geosearch`, store the matches in ``dest`` and return their number.
+
+        With ``storedist``, each member's score is its distance from the centre.
+        """
     async def georadius(
         self,
         name: Argument,
@@ -702,7 +791,7 @@ class _AsyncGeoCommands(Generic[V]):
         store_dist: Argument | None = None,
         any: bool = False,
     ) -> Any:
-        """The older form of :meth:`geosearch` around a position."""
+        """Find the members within ``radius`` of a longitude and latitude. Superseded by :meth:`geosearch`."""
     async def georadiusbymember(
         self,
         name: Argument,
@@ -718,21 +807,27 @@ class _AsyncGeoCommands(Generic[V]):
         store_dist: Argument | None = None,
         any: bool = False,
     ) -> Any:
-        """The older form of :meth:`geosearch` around a member."""
+        """Find the members within ``radius`` of another member. Superseded by :meth:`geosearch`."""
 
 class _QueuedGeoCommands(Generic[V]):
     def geoadd(
         self, name: Argument, values: Sequence[Argument], nx: bool = False, xx: bool = False, ch: bool = False
     ) -> Queued[int]:
-        """Add places, given as longitude, latitude and name in turns; returns how many are new."""
+        """Add members to a geospatial index and return the number added.
+
+        ``values`` is a flat sequence of longitude, latitude and member name, repeated for each member.
+        """
     def geodist(
         self, name: Argument, place1: Argument, place2: Argument, unit: str | None = None
     ) -> Queued[float | None]:
-        """The distance of two places in metres, or in ``unit``: km, mi, ft."""
+        """Return the distance between two members, or None if either is missing.
+
+        The distance is in metres unless ``unit`` is ``"km"``, ``"mi"`` or ``"ft"``.
+        """
     def geohash(self, name: Argument, *values: Argument) -> Queued[list[str | None]]:
-        """Places as geohashes."""
+        """Return the geohash string of each member, or None for a missing member."""
     def geopos(self, name: Argument, *values: Argument) -> Queued[list[tuple[float, float] | None]]:
-        """Longitude and latitude of places."""
+        """Return the ``(longitude, latitude)`` of each member, or None for a missing member."""
     def geosearch(
         self,
         name: Argument,
@@ -750,10 +845,11 @@ class _QueuedGeoCommands(Generic[V]):
         withdist: bool = False,
         withhash: bool = False,
     ) -> Queued[list[Any]]:
-        """Places within a radius or box around a member or a position.
+        """Find the members within a radius or box, centred on a member or on a longitude and latitude.
 
         Returns:
-            names; or lists of name, distance, hash and position, of these what is asked for.
+            A list of member names. With ``withdist``, ``withhash`` or ``withcoord``, each item is instead a
+            list of the name followed by the requested distance, hash and coordinates, in that order.
         """
     def geosearchstore(
         self,
@@ -771,7 +867,10 @@ class _QueuedGeoCommands(Generic[V]):
         any: bool = False,
         storedist: bool = False,
     ) -> Queued[int]:
-        """Store what :meth:`geosearch` finds, with ``storedist`` by distance; returns how many there are."""
+        """Search like :meth:`geosearch`, store the matches in ``dest`` and return their number.
+
+        With ``storedist``, each member's score is its distance from the centre.
+        """
     def georadius(
         self,
         name: Argument,
@@ -788,7 +887,7 @@ class _QueuedGeoCommands(Generic[V]):
         store_dist: Argument | None = None,
         any: bool = False,
     ) -> Queued[Any]:
-        """The older form of :meth:`geosearch` around a position."""
+        """Find the members within ``radius`` of a longitude and latitude. Superseded by :meth:`geosearch`."""
     def georadiusbymember(
         self,
         name: Argument,
@@ -804,11 +903,11 @@ class _QueuedGeoCommands(Generic[V]):
         store_dist: Argument | None = None,
         any: bool = False,
     ) -> Queued[Any]:
-        """The older form of :meth:`geosearch` around a member."""
+        """Find the members within ``radius`` of another member. Superseded by :meth:`geosearch`."""
 
 class _BlockingHashCommands(Generic[V]):
     def hget(self, name: Argument, key: Argument) -> V | None:
-        """The value of a field; None if there is none."""
+        """Return the value of the field ``key`` in the hash ``name``, or None if the field does not exist."""
     def hset(
         self,
         name: Argument,
@@ -817,36 +916,44 @@ class _BlockingHashCommands(Generic[V]):
         mapping: Mapping[Any, Argument] | None = None,
         items: Iterable[Argument] | None = None,
     ) -> int:
-        """Set a field, all of ``mapping``, or ``items`` (fields and values in turns); returns how many are
-        new."""
+        """Set fields in a hash and return the number of fields that were newly added.
+
+        Pass one field as ``key`` and ``value``, or several as ``mapping`` or as ``items`` (alternating fields
+        and values).
+        """
     def hsetnx(self, name: Argument, key: Argument, value: Argument) -> int:
-        """Set a field that does not exist; 0 if it does."""
+        """Set a field only if it does not exist. Returns 1 if the field was set, otherwise 0."""
     def hmset(self, name: Argument, mapping: Mapping[Any, Argument]) -> bool:
-        """Set all fields of ``mapping``; :meth:`hset` also says how many are new."""
+        """Set the fields in ``mapping`` and return True. Use :meth:`hset` to get the number of new fields."""
     def hmget(self, name: Argument, keys: Some, *args: Argument) -> list[V | None]:
-        """The values of several fields, None where there is none."""
+        """Return the values of the given fields, with None for each missing field."""
     def hgetall(self, name: Argument) -> dict[V, V]:
-        """All fields and values."""
+        """Return all fields and values of a hash as a dict."""
     def hkeys(self, name: Argument) -> list[V]:
-        """All fields."""
+        """Return all field names of a hash."""
     def hvals(self, name: Argument) -> list[V]:
-        """All values."""
+        """Return all values of a hash."""
     def hlen(self, name: Argument) -> int:
-        """The number of fields."""
+        """Return the number of fields in a hash."""
     def hstrlen(self, name: Argument, key: Argument) -> int:
-        """The length of a field's value in bytes."""
+        """Return the length of a field's value in bytes, or 0 if the field does not exist."""
     def hexists(self, name: Argument, key: Argument) -> bool:
-        """Whether a field exists."""
+        """Return whether the field ``key`` exists in the hash ``name``."""
     def hdel(self, name: Argument, *keys: Argument) -> int:
-        """Delete fields; returns how many there were."""
+        """Delete fields from a hash and return the number deleted."""
     def hincrby(self, name: Argument, key: Argument, amount: int = 1) -> int:
-        """Add to an integer field, which starts as 0; returns the sum."""
+        """Increment a field by the integer ``amount`` and return the new value. A missing field counts
+        as 0.
+        """
     def hincrbyfloat(self, name: Argument, key: Argument, amount: float = 1.0) -> float:
-        """Add to a decimal field, which starts as 0; returns the sum."""
+        """Increment a field by the float ``amount`` and return the new value. A missing field counts as 0."""
     def hrandfield(
         self, key: Argument, count: int | None = None, withvalues: bool = False
     ) -> V | list[V] | None:
-        """A field at random; with ``count`` a list, with ``withvalues`` fields and values in turns."""
+        """Return a random field of a hash, or a list of random fields if ``count`` is given.
+
+        With ``count`` and ``withvalues``, the list alternates between fields and values.
+        """
     def hscan(
         self,
         name: Argument,
@@ -855,9 +962,12 @@ class _BlockingHashCommands(Generic[V]):
         count: int | None = None,
         no_values: bool | None = None,
     ) -> tuple[int, Any]:
-        """A cursor for the next call (0: all was seen), and some fields with their values."""
+        """Scan one page of a hash. Returns the next cursor (0 when done) and a dict of fields and values.
+
+        With ``no_values``, the page is a list of fields instead.
+        """
     def hgetdel(self, name: Argument, *keys: Argument) -> list[V | None]:
-        """The values of fields, which are deleted."""
+        """Delete fields from a hash and return their values, with None for each missing field."""
     def hgetex(
         self,
         name: Argument,
@@ -868,7 +978,7 @@ class _BlockingHashCommands(Generic[V]):
         pxat: Moment | None = None,
         persist: bool = False,
     ) -> list[V | None]:
-        """The values of fields, whose expiry is set or taken away."""
+        """Return the values of the given fields, and set their expiry or remove it (``persist``)."""
     def hsetex(
         self,
         name: Argument,
@@ -883,7 +993,11 @@ class _BlockingHashCommands(Generic[V]):
         data_persist_option: Literal["FNX", "FXX"] | None = None,
         keepttl: bool = False,
     ) -> int:
-        """Set fields with an expiry; FNX: only if none of them exists, FXX: only if all do. 0: not set."""
+        """Set fields in a hash together with their expiry. Returns 1 if they were set, otherwise 0.
+
+        With ``data_persist_option="FNX"``, the fields are set only if none of them exists; with ``"FXX"``,
+        only if all of them exist.
+        """
     def hexpire(
         self,
         name: Argument,
@@ -894,9 +1008,11 @@ class _BlockingHashCommands(Generic[V]):
         gt: bool = False,
         lt: bool = False,
     ) -> list[int]:
-        """Let fields expire after so many seconds.
+        """Set the time to live of hash fields, in seconds.
 
-        Per field: 1: done, 0: the condition fails, 2: deleted, as the time is over, -2: there is none.
+        Returns:
+            One code per field: 1 if the expiry was set, 0 if the condition was not met, 2 if the field was
+            deleted because the time has already passed, or -2 if the field does not exist.
         """
     def hpexpire(
         self,
@@ -908,7 +1024,7 @@ class _BlockingHashCommands(Generic[V]):
         gt: bool = False,
         lt: bool = False,
     ) -> list[int]:
-        """As :meth:`hexpire`, in milliseconds."""
+        """Set the time to live of hash fields, in milliseconds. Returns the same codes as :meth:`hexpire`."""
     def hexpireat(
         self,
         name: Argument,
@@ -919,7 +1035,7 @@ class _BlockingHashCommands(Generic[V]):
         gt: bool = False,
         lt: bool = False,
     ) -> list[int]:
-        """As :meth:`hexpire`, at a Unix time in seconds."""
+        """Expire hash fields at a Unix time in seconds. Returns the same codes as :meth:`hexpire`."""
     def hpexpireat(
         self,
         name: Argument,
@@ -930,21 +1046,30 @@ class _BlockingHashCommands(Generic[V]):
         gt: bool = False,
         lt: bool = False,
     ) -> list[int]:
-        """As :meth:`hexpire`, at a Unix time in milliseconds."""
+        """Expire hash fields at a Unix time in milliseconds. Returns the same codes as :meth:`hexpire`."""
     def hpersist(self, name: Argument, *fields: Argument) -> list[int]:
-        """Take the expiry of fields away. Per field: 1: done, -1: it had none, -2: there is none."""
+        """Remove the expiry of hash fields.
+
+        Returns:
+            One code per field: 1 if the expiry was removed, -1 if the field had none, or -2 if the field does
+            not exist.
+        """
     def httl(self, key: Argument, *fields: Argument) -> list[int]:
-        """Seconds until fields expire; -1: never; -2: there is no such field."""
+        """Return each field's time to live in seconds: -1 if it has no expiry, -2 if it does not exist."""
     def hpttl(self, key: Argument, *fields: Argument) -> list[int]:
-        """As :meth:`httl`, in milliseconds."""
+        """Return each field's time to live in milliseconds: -1 if it has no expiry, -2 if it does not
+        exist.
+        """
     def hexpiretime(self, key: Argument, *fields: Argument) -> list[int]:
-        """Unix times in seconds at which fields expire; -1: never; -2: there is no such field."""
+        """Return each field's expiry as a Unix time in seconds: -1 if it has none, -2 if it is missing."""
     def hpexpiretime(self, key: Argument, *fields: Argument) -> list[int]:
-        """As :meth:`hexpiretime`, in milliseconds."""
+        """Return each field's expiry as a Unix time in milliseconds: -1 if it has none, -2 if it is
+        missing.
+        """
 
 class _AsyncHashCommands(Generic[V]):
     async def hget(self, name: Argument, key: Argument) -> V | None:
-        """The value of a field; None if there is none."""
+        """Return the value of the field ``key`` in the hash ``name``, or None if the field does not exist."""
     async def hset(
         self,
         name: Argument,
@@ -953,36 +1078,44 @@ class _AsyncHashCommands(Generic[V]):
         mapping: Mapping[Any, Argument] | None = None,
         items: Iterable[Argument] | None = None,
     ) -> int:
-        """Set a field, all of ``mapping``, or ``items`` (fields and values in turns); returns how many are
-        new."""
+        """Set fields in a hash and return the number of fields that were newly added.
+
+        Pass one field as ``key`` and ``value``, or several as ``mapping`` or as ``items`` (alternating fields
+        and values).
+        """
     async def hsetnx(self, name: Argument, key: Argument, value: Argument) -> int:
-        """Set a field that does not exist; 0 if it does."""
+        """Set a field only if it does not exist. Returns 1 if the field was set, otherwise 0."""
     async def hmset(self, name: Argument, mapping: Mapping[Any, Argument]) -> bool:
-        """Set all fields of ``mapping``; :meth:`hset` also says how many are new."""
+        """Set the fields in ``mapping`` and return True. Use :meth:`hset` to get the number of new fields."""
     async def hmget(self, name: Argument, keys: Some, *args: Argument) -> list[V | None]:
-        """The values of several fields, None where there is none."""
+        """Return the values of the given fields, with None for each missing field."""
     async def hgetall(self, name: Argument) -> dict[V, V]:
-        """All fields and values."""
+        """Return all fields and values of a hash as a dict."""
     async def hkeys(self, name: Argument) -> list[V]:
-        """All fields."""
+        """Return all field names of a hash."""
     async def hvals(self, name: Argument) -> list[V]:
-        """All values."""
+        """Return all values of a hash."""
     async def hlen(self, name: Argument) -> int:
-        """The number of fields."""
+        """Return the number of fields in a hash."""
     async def hstrlen(self, name: Argument, key: Argument) -> int:
-        """The length of a field's value in bytes."""
+        """Return the length of a field's value in bytes, or 0 if the field does not exist."""
     async def hexists(self, name: Argument, key: Argument) -> bool:
-        """Whether a field exists."""
+        """Return whether the field ``key`` exists in the hash ``name``."""
     async def hdel(self, name: Argument, *keys: Argument) -> int:
-        """Delete fields; returns how many there were."""
+        """Delete fields from a hash and return the number deleted."""
     async def hincrby(self, name: Argument, key: Argument, amount: int = 1) -> int:
-        """Add to an integer field, which starts as 0; returns the sum."""
+        """Increment a field by the integer ``amount`` and return the new value. A missing field counts
+        as 0.
+        """
     async def hincrbyfloat(self, name: Argument, key: Argument, amount: float = 1.0) -> float:
-        """Add to a decimal field, which starts as 0; returns the sum."""
+        """Increment a field by the float ``amount`` and return the new value. A missing field counts as 0."""
     async def hrandfield(
         self, key: Argument, count: int | None = None, withvalues: bool = False
     ) -> V | list[V] | None:
-        """A field at random; with ``count`` a list, with ``withvalues`` fields and values in turns."""
+        """Return a random field of a hash, or a list of random fields if ``count`` is given.
+
+        With ``count`` and ``withvalues``, the list alternates between fields and values.
+        """
     async def hscan(
         self,
         name: Argument,
@@ -991,9 +1124,12 @@ class _AsyncHashCommands(Generic[V]):
         count: int | None = None,
         no_values: bool | None = None,
     ) -> tuple[int, Any]:
-        """A cursor for the next call (0: all was seen), and some fields with their values."""
+        """Scan one page of a hash. Returns the next cursor (0 when done) and a dict of fields and values.
+
+        With ``no_values``, the page is a list of fields instead.
+        """
     async def hgetdel(self, name: Argument, *keys: Argument) -> list[V | None]:
-        """The values of fields, which are deleted."""
+        """Delete fields from a hash and return their values, with None for each missing field."""
     async def hgetex(
         self,
         name: Argument,
@@ -1004,7 +1140,7 @@ class _AsyncHashCommands(Generic[V]):
         pxat: Moment | None = None,
         persist: bool = False,
     ) -> list[V | None]:
-        """The values of fields, whose expiry is set or taken away."""
+        """Return the values of the given fields, and set their expiry or remove it (``persist``)."""
     async def hsetex(
         self,
         name: Argument,
@@ -1019,7 +1155,11 @@ class _AsyncHashCommands(Generic[V]):
         data_persist_option: Literal["FNX", "FXX"] | None = None,
         keepttl: bool = False,
     ) -> int:
-        """Set fields with an expiry; FNX: only if none of them exists, FXX: only if all do. 0: not set."""
+        """Set fields in a hash together with their expiry. Returns 1 if they were set, otherwise 0.
+
+        With ``data_persist_option="FNX"``, the fields are set only if none of them exists; with ``"FXX"``,
+        only if all of them exist.
+        """
     async def hexpire(
         self,
         name: Argument,
@@ -1030,9 +1170,11 @@ class _AsyncHashCommands(Generic[V]):
         gt: bool = False,
         lt: bool = False,
     ) -> list[int]:
-        """Let fields expire after so many seconds.
+        """Set the time to live of hash fields, in seconds.
 
-        Per field: 1: done, 0: the condition fails, 2: deleted, as the time is over, -2: there is none.
+        Returns:
+            One code per field: 1 if the expiry was set, 0 if the condition was not met, 2 if the field was
+            deleted because the time has already passed, or -2 if the field does not exist.
         """
     async def hpexpire(
         self,
@@ -1044,7 +1186,7 @@ class _AsyncHashCommands(Generic[V]):
         gt: bool = False,
         lt: bool = False,
     ) -> list[int]:
-        """As :meth:`hexpire`, in milliseconds."""
+        """Set the time to live of hash fields, in milliseconds. Returns the same codes as :meth:`hexpire`."""
     async def hexpireat(
         self,
         name: Argument,
@@ -1055,7 +1197,7 @@ class _AsyncHashCommands(Generic[V]):
         gt: bool = False,
         lt: bool = False,
     ) -> list[int]:
-        """As :meth:`hexpire`, at a Unix time in seconds."""
+        """Expire hash fields at a Unix time in seconds. Returns the same codes as :meth:`hexpire`."""
     async def hpexpireat(
         self,
         name: Argument,
@@ -1066,21 +1208,30 @@ class _AsyncHashCommands(Generic[V]):
         gt: bool = False,
         lt: bool = False,
     ) -> list[int]:
-        """As :meth:`hexpire`, at a Unix time in milliseconds."""
+        """Expire hash fields at a Unix time in milliseconds. Returns the same codes as :meth:`hexpire`."""
     async def hpersist(self, name: Argument, *fields: Argument) -> list[int]:
-        """Take the expiry of fields away. Per field: 1: done, -1: it had none, -2: there is none."""
+        """Remove the expiry of hash fields.
+
+        Returns:
+            One code per field: 1 if the expiry was removed, -1 if the field had none, or -2 if the field does
+            not exist.
+        """
     async def httl(self, key: Argument, *fields: Argument) -> list[int]:
-        """Seconds until fields expire; -1: never; -2: there is no such field."""
+        """Return each field's time to live in seconds: -1 if it has no expiry, -2 if it does not exist."""
     async def hpttl(self, key: Argument, *fields: Argument) -> list[int]:
-        """As :meth:`httl`, in milliseconds."""
+        """Return each field's time to live in milliseconds: -1 if it has no expiry, -2 if it does not
+        exist.
+        """
     async def hexpiretime(self, key: Argument, *fields: Argument) -> list[int]:
-        """Unix times in seconds at which fields expire; -1: never; -2: there is no such field."""
+        """Return each field's expiry as a Unix time in seconds: -1 if it has none, -2 if it is missing."""
     async def hpexpiretime(self, key: Argument, *fields: Argument) -> list[int]:
-        """As :meth:`hexpiretime`, in milliseconds."""
+        """Return each field's expiry as a Unix time in milliseconds: -1 if it has none, -2 if it is
+        missing.
+        """
 
 class _QueuedHashCommands(Generic[V]):
     def hget(self, name: Argument, key: Argument) -> Queued[V | None]:
-        """The value of a field; None if there is none."""
+        """Return the value of the field ``key`` in the hash ``name``, or None if the field does not exist."""
     def hset(
         self,
         name: Argument,
@@ -1089,36 +1240,44 @@ class _QueuedHashCommands(Generic[V]):
         mapping: Mapping[Any, Argument] | None = None,
         items: Iterable[Argument] | None = None,
     ) -> Queued[int]:
-        """Set a field, all of ``mapping``, or ``items`` (fields and values in turns); returns how many are
-        new."""
+        """Set fields in a hash and return the number of fields that were newly added.
+
+        Pass one field as ``key`` and ``value``, or several as ``mapping`` or as ``items`` (alternating fields
+        and values).
+        """
     def hsetnx(self, name: Argument, key: Argument, value: Argument) -> Queued[int]:
-        """Set a field that does not exist; 0 if it does."""
+        """Set a field only if it does not exist. Returns 1 if the field was set, otherwise 0."""
     def hmset(self, name: Argument, mapping: Mapping[Any, Argument]) -> Queued[bool]:
-        """Set all fields of ``mapping``; :meth:`hset` also says how many are new."""
+        """Set the fields in ``mapping`` and return True. Use :meth:`hset` to get the number of new fields."""
     def hmget(self, name: Argument, keys: Some, *args: Argument) -> Queued[list[V | None]]:
-        """The values of several fields, None where there is none."""
+        """Return the values of the given fields, with None for each missing field."""
     def hgetall(self, name: Argument) -> Queued[dict[V, V]]:
-        """All fields and values."""
+        """Return all fields and values of a hash as a dict."""
     def hkeys(self, name: Argument) -> Queued[list[V]]:
-        """All fields."""
+        """Return all field names of a hash."""
     def hvals(self, name: Argument) -> Queued[list[V]]:
-        """All values."""
+        """Return all values of a hash."""
     def hlen(self, name: Argument) -> Queued[int]:
-        """The number of fields."""
+        """Return the number of fields in a hash."""
     def hstrlen(self, name: Argument, key: Argument) -> Queued[int]:
-        """The length of a field's value in bytes."""
+        """Return the length of a field's value in bytes, or 0 if the field does not exist."""
     def hexists(self, name: Argument, key: Argument) -> Queued[bool]:
-        """Whether a field exists."""
+        """Return whether the field ``key`` exists in the hash ``name``."""
     def hdel(self, name: Argument, *keys: Argument) -> Queued[int]:
-        """Delete fields; returns how many there were."""
+        """Delete fields from a hash and return the number deleted."""
     def hincrby(self, name: Argument, key: Argument, amount: int = 1) -> Queued[int]:
-        """Add to an integer field, which starts as 0; returns the sum."""
+        """Increment a field by the integer ``amount`` and return the new value. A missing field counts
+        as 0.
+        """
     def hincrbyfloat(self, name: Argument, key: Argument, amount: float = 1.0) -> Queued[float]:
-        """Add to a decimal field, which starts as 0; returns the sum."""
+        """Increment a field by the float ``amount`` and return the new value. A missing field counts as 0."""
     def hrandfield(
         self, key: Argument, count: int | None = None, withvalues: bool = False
     ) -> Queued[V | list[V] | None]:
-        """A field at random; with ``count`` a list, with ``withvalues`` fields and values in turns."""
+        """Return a random field of a hash, or a list of random fields if ``count`` is given.
+
+        With ``count`` and ``withvalues``, the list alternates between fields and values.
+        """
     def hscan(
         self,
         name: Argument,
@@ -1127,9 +1286,12 @@ class _QueuedHashCommands(Generic[V]):
         count: int | None = None,
         no_values: bool | None = None,
     ) -> Queued[tuple[int, Any]]:
-        """A cursor for the next call (0: all was seen), and some fields with their values."""
+        """Scan one page of a hash. Returns the next cursor (0 when done) and a dict of fields and values.
+
+        With ``no_values``, the page is a list of fields instead.
+        """
     def hgetdel(self, name: Argument, *keys: Argument) -> Queued[list[V | None]]:
-        """The values of fields, which are deleted."""
+        """Delete fields from a hash and return their values, with None for each missing field."""
     def hgetex(
         self,
         name: Argument,
@@ -1140,7 +1302,7 @@ class _QueuedHashCommands(Generic[V]):
         pxat: Moment | None = None,
         persist: bool = False,
     ) -> Queued[list[V | None]]:
-        """The values of fields, whose expiry is set or taken away."""
+        """Return the values of the given fields, and set their expiry or remove it (``persist``)."""
     def hsetex(
         self,
         name: Argument,
@@ -1155,7 +1317,11 @@ class _QueuedHashCommands(Generic[V]):
         data_persist_option: Literal["FNX", "FXX"] | None = None,
         keepttl: bool = False,
     ) -> Queued[int]:
-        """Set fields with an expiry; FNX: only if none of them exists, FXX: only if all do. 0: not set."""
+        """Set fields in a hash together with their expiry. Returns 1 if they were set, otherwise 0.
+
+        With ``data_persist_option="FNX"``, the fields are set only if none of them exists; with ``"FXX"``,
+        only if all of them exist.
+        """
     def hexpire(
         self,
         name: Argument,
@@ -1166,9 +1332,11 @@ class _QueuedHashCommands(Generic[V]):
         gt: bool = False,
         lt: bool = False,
     ) -> Queued[list[int]]:
-        """Let fields expire after so many seconds.
+        """Set the time to live of hash fields, in seconds.
 
-        Per field: 1: done, 0: the condition fails, 2: deleted, as the time is over, -2: there is none.
+        Returns:
+            One code per field: 1 if the expiry was set, 0 if the condition was not met, 2 if the field was
+            deleted because the time has already passed, or -2 if the field does not exist.
         """
     def hpexpire(
         self,
@@ -1180,7 +1348,7 @@ class _QueuedHashCommands(Generic[V]):
         gt: bool = False,
         lt: bool = False,
     ) -> Queued[list[int]]:
-        """As :meth:`hexpire`, in milliseconds."""
+        """Set the time to live of hash fields, in milliseconds. Returns the same codes as :meth:`hexpire`."""
     def hexpireat(
         self,
         name: Argument,
@@ -1191,7 +1359,7 @@ class _QueuedHashCommands(Generic[V]):
         gt: bool = False,
         lt: bool = False,
     ) -> Queued[list[int]]:
-        """As :meth:`hexpire`, at a Unix time in seconds."""
+        """Expire hash fields at a Unix time in seconds. Returns the same codes as :meth:`hexpire`."""
     def hpexpireat(
         self,
         name: Argument,
@@ -1202,45 +1370,68 @@ class _QueuedHashCommands(Generic[V]):
         gt: bool = False,
         lt: bool = False,
     ) -> Queued[list[int]]:
-        """As :meth:`hexpire`, at a Unix time in milliseconds."""
+        """Expire hash fields at a Unix time in milliseconds. Returns the same codes as :meth:`hexpire`."""
     def hpersist(self, name: Argument, *fields: Argument) -> Queued[list[int]]:
-        """Take the expiry of fields away. Per field: 1: done, -1: it had none, -2: there is none."""
+        """Remove the expiry of hash fields.
+
+        Returns:
+            One code per field: 1 if the expiry was removed, -1 if the field had none, or -2 if the field does
+            not exist.
+        """
     def httl(self, key: Argument, *fields: Argument) -> Queued[list[int]]:
-        """Seconds until fields expire; -1: never; -2: there is no such field."""
+        """Return each field's time to live in seconds: -1 if it has no expiry, -2 if it does not exist."""
     def hpttl(self, key: Argument, *fields: Argument) -> Queued[list[int]]:
-        """As :meth:`httl`, in milliseconds."""
+        """Return each field's time to live in milliseconds: -1 if it has no expiry, -2 if it does not
+        exist.
+        """
     def hexpiretime(self, key: Argument, *fields: Argument) -> Queued[list[int]]:
-        """Unix times in seconds at which fields expire; -1: never; -2: there is no such field."""
+        """Return each field's expiry as a Unix time in seconds: -1 if it has none, -2 if it is missing."""
     def hpexpiretime(self, key: Argument, *fields: Argument) -> Queued[list[int]]:
-        """As :meth:`hexpiretime`, in milliseconds."""
+        """Return each field's expiry as a Unix time in milliseconds: -1 if it has none, -2 if it is
+        missing.
+        """
 
 class _BlockingListCommands(Generic[V]):
     def lpush(self, name: Argument, *values: Argument) -> int:
-        """Put values before a list, one after the other; returns its length."""
+        """Push values onto the head of a list, one at a time, and return the list's new length."""
     def rpush(self, name: Argument, *values: Argument) -> int:
-        """Append values to a list; returns its length."""
+        """Append values to the tail of a list and return the list's new length."""
     def lpushx(self, name: Argument, *values: Argument) -> int:
-        """As :meth:`lpush`, if there is such a list."""
+        """Push values onto the head of an existing list. Returns the new length, or 0 if there is no list."""
     def rpushx(self, name: Argument, *values: Argument) -> int:
-        """As :meth:`rpush`, if there is such a list."""
+        """Append values to an existing list. Returns the new length, or 0 if there is no list."""
     def lpop(self, name: Argument, count: int | None = None) -> V | list[V] | None:
-        """Remove and return the first element, or a list of the first ``count``."""
+        """Remove and return the first element, or a list of the first ``count`` elements.
+
+        Returns None if the list does not exist.
+        """
     def rpop(self, name: Argument, count: int | None = None) -> V | list[V] | None:
-        """Remove and return the last element, or a list of the last ``count``."""
+        """Remove and return the last element, or a list of the last ``count`` elements.
+
+        Returns None if the list does not exist.
+        """
     def llen(self, name: Argument) -> int:
-        """The length of a list."""
+        """Return the length of a list, or 0 if it does not exist."""
     def lindex(self, name: Argument, index: int) -> V | None:
-        """An element by its position; negative ones count from the end."""
+        """Return the element at ``index``, or None if it is out of range. Negative indexes count from the
+        end.
+        """
     def lrange(self, name: Argument, start: int, end: int) -> list[V]:
-        """Elements ``start`` to ``end``, both included; negative positions count from the end."""
+        """Return the elements from ``start`` to ``end``, inclusive. Negative indexes count from the end."""
     def lset(self, name: Argument, index: int, value: Argument) -> bool:
-        """Set an element by its position; raises ResponseError where there is none."""
+        """Replace the element at ``index`` and return True. Raises ``ResponseError`` if it does not exist."""
     def linsert(self, name: Argument, where: str, refvalue: Argument, value: Argument) -> int:
-        """Insert BEFORE or AFTER the first ``refvalue``; returns the length, -1 if there is none."""
+        """Insert ``value`` next to the first occurrence of ``refvalue``; ``where`` is BEFORE or AFTER.
+
+        Returns the list's new length, or -1 if ``refvalue`` was not found.
+        """
     def lrem(self, name: Argument, count: int, value: Argument) -> int:
-        """Remove the first ``count`` elements of this value, the last ones if negative, all if 0."""
+        """Remove up to ``count`` occurrences of ``value`` and return the number removed.
+
+        A positive ``count`` searches from the head, a negative one from the tail, and 0 removes all.
+        """
     def ltrim(self, name: Argument, start: int, end: int) -> bool:
-        """Keep only elements ``start`` to ``end``."""
+        """Trim a list to the elements from ``start`` to ``end``, inclusive, and return True."""
     def lpos(
         self,
         name: Argument,
@@ -1249,22 +1440,36 @@ class _BlockingListCommands(Generic[V]):
         count: int | None = None,
         maxlen: int | None = None,
     ) -> int | list[int] | None:
-        """The position of a value, of its ``rank``-th occurrence, or with ``count`` a list of positions."""
+        """Return the index of ``value`` in a list, or None if it is not found.
+
+        ``rank`` selects the n-th occurrence. With ``count``, a list of indexes is returned.
+        """
     def lmove(
         self, first_list: Argument, second_list: Argument, src: str = "LEFT", dest: str = "RIGHT"
     ) -> V | None:
-        """Move an element from one end of a list to an end of another in the same slot."""
+        """Pop an element from the ``src`` end of one list and push it onto the ``dest`` end of another.
+
+        Returns the element, or None if ``first_list`` is empty. Both keys must be in the same slot.
+        """
     def rpoplpush(self, src: Argument, dst: Argument) -> V | None:
-        """Move the last element of a list before another in the same slot."""
+        """Move the last element of ``src`` to the head of ``dst``.
+
+        Returns the element, or None if ``src`` is empty. Both keys must be in the same slot.
+        """
     def lmpop(
         self, num_keys: int, *args: Argument, direction: str, count: int | None = 1
     ) -> list[Any] | None:
-        """Pop from the first list that has elements: its key, and what was popped."""
+        """Pop up to ``count`` elements from the first non-empty list. Returns ``[key, elements]`` or None."""
     def blpop(self, keys: Some, timeout: float | None = 0) -> tuple[V, V] | None:
-        """Pop the first element of the first list that has any; waits for one for ``timeout`` seconds (0: for
-        ever), which the client's own time limit comes on top of. Returns key and element."""
+        """Pop the first element of the first non-empty list, blocking until one is available.
+
+        Waits for up to ``timeout`` seconds (0 waits indefinitely). The client's own timeout is added to that.
+
+        Returns:
+            ``(key, element)``, or None on timeout.
+        """
     def brpop(self, keys: Some, timeout: float | None = 0) -> tuple[V, V] | None:
-        """As :meth:`blpop`, from the end."""
+        """Like :meth:`blpop`, but pop the last element. Returns ``(key, element)``, or None on timeout."""
     def blmove(
         self,
         first_list: Argument,
@@ -1273,13 +1478,13 @@ class _BlockingListCommands(Generic[V]):
         src: str = "LEFT",
         dest: str = "RIGHT",
     ) -> V | None:
-        """As :meth:`lmove`; waits for an element."""
+        """Like :meth:`lmove`, but block for up to ``timeout`` seconds. Returns None on timeout."""
     def brpoplpush(self, src: Argument, dst: Argument, timeout: float | None = 0) -> V | None:
-        """As :meth:`rpoplpush`; waits for an element."""
+        """Like :meth:`rpoplpush`, but block for up to ``timeout`` seconds. Returns None on timeout."""
     def blmpop(
         self, timeout: float, numkeys: int, *args: Argument, direction: str, count: int | None = 1
     ) -> list[Any] | None:
-        """As :meth:`lmpop`; waits for an element."""
+        """Like :meth:`lmpop`, but block for up to ``timeout`` seconds. Returns None on timeout."""
     def sort(
         self,
         name: Argument,
@@ -1292,9 +1497,10 @@ class _BlockingListCommands(Generic[V]):
         store: Argument | None = None,
         groups: bool = False,
     ) -> Any:
-        """The elements of a list, set or sorted set in order; with ``store`` their number, stored there.
+        """Return the sorted elements of a list, set or sorted set.
 
-        ``groups``: what several ``get`` patterns found, in tuples.
+        With ``store``, save the result under that key and return its length instead. With ``groups``, return
+        the values of several ``get`` patterns as one tuple per element.
         """
     def sort_ro(
         self,
@@ -1306,35 +1512,49 @@ class _BlockingListCommands(Generic[V]):
         desc: bool = False,
         alpha: bool = False,
     ) -> list[Any]:
-        """As :meth:`sort`; replicas answer too."""
+        """Return sorted elements like :meth:`sort`. This variant is read-only, so replicas can serve it."""
 
 class _AsyncListCommands(Generic[V]):
     async def lpush(self, name: Argument, *values: Argument) -> int:
-        """Put values before a list, one after the other; returns its length."""
+        """Push values onto the head of a list, one at a time, and return the list's new length."""
     async def rpush(self, name: Argument, *values: Argument) -> int:
-        """Append values to a list; returns its length."""
+        """Append values to the tail of a list and return the list's new length."""
     async def lpushx(self, name: Argument, *values: Argument) -> int:
-        """As :meth:`lpush`, if there is such a list."""
+        """Push values onto the head of an existing list. Returns the new length, or 0 if there is no list."""
     async def rpushx(self, name: Argument, *values: Argument) -> int:
-        """As :meth:`rpush`, if there is such a list."""
+        """Append values to an existing list. Returns the new length, or 0 if there is no list."""
     async def lpop(self, name: Argument, count: int | None = None) -> V | list[V] | None:
-        """Remove and return the first element, or a list of the first ``count``."""
+        """Remove and return the first element, or a list of the first ``count`` elements.
+
+        Returns None if the list does not exist.
+        """
     async def rpop(self, name: Argument, count: int | None = None) -> V | list[V] | None:
-        """Remove and return the last element, or a list of the last ``count``."""
+        """Remove and return the last element, or a list of the last ``count`` elements.
+
+        Returns None if the list does not exist.
+        """
     async def llen(self, name: Argument) -> int:
-        """The length of a list."""
+        """Return the length of a list, or 0 if it does not exist."""
     async def lindex(self, name: Argument, index: int) -> V | None:
-        """An element by its position; negative ones count from the end."""
+        """Return the element at ``index``, or None if it is out of range. Negative indexes count from the
+        end.
+        """
     async def lrange(self, name: Argument, start: int, end: int) -> list[V]:
-        """Elements ``start`` to ``end``, both included; negative positions count from the end."""
+        """Return the elements from ``start`` to ``end``, inclusive. Negative indexes count from the end."""
     async def lset(self, name: Argument, index: int, value: Argument) -> bool:
-        """Set an element by its position; raises ResponseError where there is none."""
+        """Replace the element at ``index`` and return True. Raises ``ResponseError`` if it does not exist."""
     async def linsert(self, name: Argument, where: str, refvalue: Argument, value: Argument) -> int:
-        """Insert BEFORE or AFTER the first ``refvalue``; returns the length, -1 if there is none."""
+        """Insert ``value`` next to the first occurrence of ``refvalue``; ``where`` is BEFORE or AFTER.
+
+        Returns the list's new length, or -1 if ``refvalue`` was not found.
+        """
     async def lrem(self, name: Argument, count: int, value: Argument) -> int:
-        """Remove the first ``count`` elements of this value, the last ones if negative, all if 0."""
+        """Remove up to ``count`` occurrences of ``value`` and return the number removed.
+
+        A positive ``count`` searches from the head, a negative one from the tail, and 0 removes all.
+        """
     async def ltrim(self, name: Argument, start: int, end: int) -> bool:
-        """Keep only elements ``start`` to ``end``."""
+        """Trim a list to the elements from ``start`` to ``end``, inclusive, and return True."""
     async def lpos(
         self,
         name: Argument,
@@ -1343,22 +1563,36 @@ class _AsyncListCommands(Generic[V]):
         count: int | None = None,
         maxlen: int | None = None,
     ) -> int | list[int] | None:
-        """The position of a value, of its ``rank``-th occurrence, or with ``count`` a list of positions."""
+        """Return the index of ``value`` in a list, or None if it is not found.
+
+        ``rank`` selects the n-th occurrence. With ``count``, a list of indexes is returned.
+        """
     async def lmove(
         self, first_list: Argument, second_list: Argument, src: str = "LEFT", dest: str = "RIGHT"
     ) -> V | None:
-        """Move an element from one end of a list to an end of another in the same slot."""
+        """Pop an element from the ``src`` end of one list and push it onto the ``dest`` end of another.
+
+        Returns the element, or None if ``first_list`` is empty. Both keys must be in the same slot.
+        """
     async def rpoplpush(self, src: Argument, dst: Argument) -> V | None:
-        """Move the last element of a list before another in the same slot."""
+        """Move the last element of ``src`` to the head of ``dst``.
+
+        Returns the element, or None if ``src`` is empty. Both keys must be in the same slot.
+        """
     async def lmpop(
         self, num_keys: int, *args: Argument, direction: str, count: int | None = 1
     ) -> list[Any] | None:
-        """Pop from the first list that has elements: its key, and what was popped."""
+        """Pop up to ``count`` elements from the first non-empty list. Returns ``[key, elements]`` or None."""
     async def blpop(self, keys: Some, timeout: float | None = 0) -> tuple[V, V] | None:
-        """Pop the first element of the first list that has any; waits for one for ``timeout`` seconds (0: for
-        ever), which the client's own time limit comes on top of. Returns key and element."""
+        """Pop the first element of the first non-empty list, blocking until one is available.
+
+        Waits for up to ``timeout`` seconds (0 waits indefinitely). The client's own timeout is added to that.
+
+        Returns:
+            ``(key, element)``, or None on timeout.
+        """
     async def brpop(self, keys: Some, timeout: float | None = 0) -> tuple[V, V] | None:
-        """As :meth:`blpop`, from the end."""
+        """Like :meth:`blpop`, but pop the last element. Returns ``(key, element)``, or None on timeout."""
     async def blmove(
         self,
         first_list: Argument,
@@ -1367,13 +1601,13 @@ class _AsyncListCommands(Generic[V]):
         src: str = "LEFT",
         dest: str = "RIGHT",
     ) -> V | None:
-        """As :meth:`lmove`; waits for an element."""
+        """Like :meth:`lmove`, but block for up to ``timeout`` seconds. Returns None on timeout."""
     async def brpoplpush(self, src: Argument, dst: Argument, timeout: float | None = 0) -> V | None:
-        """As :meth:`rpoplpush`; waits for an element."""
+        """Like :meth:`rpoplpush`, but block for up to ``timeout`` seconds. Returns None on timeout."""
     async def blmpop(
         self, timeout: float, numkeys: int, *args: Argument, direction: str, count: int | None = 1
     ) -> list[Any] | None:
-        """As :meth:`lmpop`; waits for an element."""
+        """Like :meth:`lmpop`, but block for up to ``timeout`` seconds. Returns None on timeout."""
     async def sort(
         self,
         name: Argument,
@@ -1386,9 +1620,10 @@ class _AsyncListCommands(Generic[V]):
         store: Argument | None = None,
         groups: bool = False,
     ) -> Any:
-        """The elements of a list, set or sorted set in order; with ``store`` their number, stored there.
+        """Return the sorted elements of a list, set or sorted set.
 
-        ``groups``: what several ``get`` patterns found, in tuples.
+        With ``store``, save the result under that key and return its length instead. With ``groups``, return
+        the values of several ``get`` patterns as one tuple per element.
         """
     async def sort_ro(
         self,
@@ -1400,35 +1635,49 @@ class _AsyncListCommands(Generic[V]):
         desc: bool = False,
         alpha: bool = False,
     ) -> list[Any]:
-        """As :meth:`sort`; replicas answer too."""
+        """Return sorted elements like :meth:`sort`. This variant is read-only, so replicas can serve it."""
 
 class _QueuedListCommands(Generic[V]):
     def lpush(self, name: Argument, *values: Argument) -> Queued[int]:
-        """Put values before a list, one after the other; returns its length."""
+        """Push values onto the head of a list, one at a time, and return the list's new length."""
     def rpush(self, name: Argument, *values: Argument) -> Queued[int]:
-        """Append values to a list; returns its length."""
+        """Append values to the tail of a list and return the list's new length."""
     def lpushx(self, name: Argument, *values: Argument) -> Queued[int]:
-        """As :meth:`lpush`, if there is such a list."""
+        """Push values onto the head of an existing list. Returns the new length, or 0 if there is no list."""
     def rpushx(self, name: Argument, *values: Argument) -> Queued[int]:
-        """As :meth:`rpush`, if there is such a list."""
+        """Append values to an existing list. Returns the new length, or 0 if there is no list."""
     def lpop(self, name: Argument, count: int | None = None) -> Queued[V | list[V] | None]:
-        """Remove and return the first element, or a list of the first ``count``."""
+        """Remove and return the first element, or a list of the first ``count`` elements.
+
+        Returns None if the list does not exist.
+        """
     def rpop(self, name: Argument, count: int | None = None) -> Queued[V | list[V] | None]:
-        """Remove and return the last element, or a list of the last ``count``."""
+        """Remove and return the last element, or a list of the last ``count`` elements.
+
+        Returns None if the list does not exist.
+        """
     def llen(self, name: Argument) -> Queued[int]:
-        """The length of a list."""
+        """Return the length of a list, or 0 if it does not exist."""
     def lindex(self, name: Argument, index: int) -> Queued[V | None]:
-        """An element by its position; negative ones count from the end."""
+        """Return the element at ``index``, or None if it is out of range. Negative indexes count from the
+        end.
+        """
     def lrange(self, name: Argument, start: int, end: int) -> Queued[list[V]]:
-        """Elements ``start`` to ``end``, both included; negative positions count from the end."""
+        """Return the elements from ``start`` to ``end``, inclusive. Negative indexes count from the end."""
     def lset(self, name: Argument, index: int, value: Argument) -> Queued[bool]:
-        """Set an element by its position; raises ResponseError where there is none."""
+        """Replace the element at ``index`` and return True. Raises ``ResponseError`` if it does not exist."""
     def linsert(self, name: Argument, where: str, refvalue: Argument, value: Argument) -> Queued[int]:
-        """Insert BEFORE or AFTER the first ``refvalue``; returns the length, -1 if there is none."""
+        """Insert ``value`` next to the first occurrence of ``refvalue``; ``where`` is BEFORE or AFTER.
+
+        Returns the list's new length, or -1 if ``refvalue`` was not found.
+        """
     def lrem(self, name: Argument, count: int, value: Argument) -> Queued[int]:
-        """Remove the first ``count`` elements of this value, the last ones if negative, all if 0."""
+        """Remove up to ``count`` occurrences of ``value`` and return the number removed.
+
+        A positive ``count`` searches from the head, a negative one from the tail, and 0 removes all.
+        """
     def ltrim(self, name: Argument, start: int, end: int) -> Queued[bool]:
-        """Keep only elements ``start`` to ``end``."""
+        """Trim a list to the elements from ``start`` to ``end``, inclusive, and return True."""
     def lpos(
         self,
         name: Argument,
@@ -1437,22 +1686,36 @@ class _QueuedListCommands(Generic[V]):
         count: int | None = None,
         maxlen: int | None = None,
     ) -> Queued[int | list[int] | None]:
-        """The position of a value, of its ``rank``-th occurrence, or with ``count`` a list of positions."""
+        """Return the index of ``value`` in a list, or None if it is not found.
+
+        ``rank`` selects the n-th occurrence. With ``count``, a list of indexes is returned.
+        """
     def lmove(
         self, first_list: Argument, second_list: Argument, src: str = "LEFT", dest: str = "RIGHT"
     ) -> Queued[V | None]:
-        """Move an element from one end of a list to an end of another in the same slot."""
+        """Pop an element from the ``src`` end of one list and push it onto the ``dest`` end of another.
+
+        Returns the element, or None if ``first_list`` is empty. Both keys must be in the same slot.
+        """
     def rpoplpush(self, src: Argument, dst: Argument) -> Queued[V | None]:
-        """Move the last element of a list before another in the same slot."""
+        """Move the last element of ``src`` to the head of ``dst``.
+
+        Returns the element, or None if ``src`` is empty. Both keys must be in the same slot.
+        """
     def lmpop(
         self, num_keys: int, *args: Argument, direction: str, count: int | None = 1
     ) -> Queued[list[Any] | None]:
-        """Pop from the first list that has elements: its key, and what was popped."""
+        """Pop up to ``count`` elements from the first non-empty list. Returns ``[key, elements]`` or None."""
     def blpop(self, keys: Some, timeout: float | None = 0) -> Queued[tuple[V, V] | None]:
-        """Pop the first element of the first list that has any; waits for one for ``timeout`` seconds (0: for
-        ever), which the client's own time limit comes on top of. Returns key and element."""
+        """Pop the first element of the first non-empty list, blocking until one is available.
+
+        Waits for up to ``timeout`` seconds (0 waits indefinitely). The client's own timeout is added to that.
+
+        Returns:
+            ``(key, element)``, or None on timeout.
+        """
     def brpop(self, keys: Some, timeout: float | None = 0) -> Queued[tuple[V, V] | None]:
-        """As :meth:`blpop`, from the end."""
+        """Like :meth:`blpop`, but pop the last element. Returns ``(key, element)``, or None on timeout."""
     def blmove(
         self,
         first_list: Argument,
@@ -1461,13 +1724,13 @@ class _QueuedListCommands(Generic[V]):
         src: str = "LEFT",
         dest: str = "RIGHT",
     ) -> Queued[V | None]:
-        """As :meth:`lmove`; waits for an element."""
+        """Like :meth:`lmove`, but block for up to ``timeout`` seconds. Returns None on timeout."""
     def brpoplpush(self, src: Argument, dst: Argument, timeout: float | None = 0) -> Queued[V | None]:
-        """As :meth:`rpoplpush`; waits for an element."""
+        """Like :meth:`rpoplpush`, but block for up to ``timeout`` seconds. Returns None on timeout."""
     def blmpop(
         self, timeout: float, numkeys: int, *args: Argument, direction: str, count: int | None = 1
     ) -> Queued[list[Any] | None]:
-        """As :meth:`lmpop`; waits for an element."""
+        """Like :meth:`lmpop`, but block for up to ``timeout`` seconds. Returns None on timeout."""
     def sort(
         self,
         name: Argument,
@@ -1480,9 +1743,10 @@ class _QueuedListCommands(Generic[V]):
         store: Argument | None = None,
         groups: bool = False,
     ) -> Queued[Any]:
-        """The elements of a list, set or sorted set in order; with ``store`` their number, stored there.
+        """Return the sorted elements of a list, set or sorted set.
 
-        ``groups``: what several ``get`` patterns found, in tuples.
+        With ``store``, save the result under that key and return its length instead. With ``groups``, return
+        the values of several ``get`` patterns as one tuple per element.
         """
     def sort_ro(
         self,
@@ -1494,337 +1758,403 @@ class _QueuedListCommands(Generic[V]):
         desc: bool = False,
         alpha: bool = False,
     ) -> Queued[list[Any]]:
-        """As :meth:`sort`; replicas answer too."""
+        """Return sorted elements like :meth:`sort`. This variant is read-only, so replicas can serve it."""
 
 class _BlockingScriptCommands(Generic[V]):
     def eval(self, script: str | bytes, numkeys: int, *keys_and_args: Argument) -> Any:
-        """Run a script: ``eval("return redis.call('GET', KEYS[1])", 1, "key")``.
+        """Run a Lua script and return its result: ``eval("return redis.call('GET', KEYS[1])", 1, "key")``.
 
-        One that runs often is sent by its digest if it comes from ``register_script``.
+        For a script that runs often, use ``register_script``, which sends only the script's digest.
         """
     def eval_ro(self, script: str | bytes, numkeys: int, *keys_and_args: Argument) -> Any:
-        """As :meth:`eval`, for a script that writes nothing; replicas run it too."""
+        """Run a read-only Lua script like :meth:`eval`. Replicas can serve this variant."""
     def evalsha(self, sha: str | bytes, numkeys: int, *keys_and_args: Argument) -> Any:
-        """Run a script by its digest. A node that lacks it is sent the script if this client has loaded it;
-        otherwise this raises NoScriptError."""
+        """Run a cached script by its SHA-1 digest and return its result.
+
+        If the node does not have the script but this client loaded it earlier, the source is sent
+        automatically. Otherwise ``NoScriptError`` is raised.
+        """
     def evalsha_ro(self, sha: str | bytes, numkeys: int, *keys_and_args: Argument) -> Any:
-        """As :meth:`evalsha`, for a script that writes nothing."""
+        """Run a read-only cached script by its SHA-1 digest, like :meth:`evalsha`."""
     def script_load(self, script: str | bytes) -> str:
-        """Load a script into all primaries; returns its digest."""
+        """Load a script on all primaries and return its SHA-1 digest."""
     def script_exists(self, *args: str | bytes) -> list[bool]:
-        """Whether all primaries know the scripts with these digests."""
+        """Return, for each SHA-1 digest, whether every primary has the script cached."""
     def script_flush(self, sync_type: str | None = None) -> bool:
-        """Let all primaries forget their scripts; ``sync_type``: SYNC or ASYNC."""
+        """Clear the script cache on all primaries and return True. ``sync_type`` is SYNC or ASYNC."""
     def function_load(self, code: str | bytes, replace: bool = False) -> str:
-        """Load a library into all primaries; returns its name."""
+        """Load a function library on all primaries and return the library's name."""
     def function_delete(self, library: str | bytes) -> bool:
-        """Delete a library from all primaries."""
+        """Delete a function library from all primaries and return True."""
     def function_flush(self, mode: str = "SYNC") -> bool:
-        """Delete all libraries from all primaries."""
+        """Delete all function libraries from all primaries and return True."""
     def function_list(self, library: str | None = "*", withcode: bool = False) -> list[Any]:
-        """The libraries that match a pattern, as lists of names and values in turns."""
+        """Describe the libraries whose names match a pattern, each as a list of alternating keys and
+        values.
+        """
     def function_dump(self) -> bytes:
-        """All libraries, as :meth:`function_restore` takes them."""
+        """Serialize all function libraries to a payload for :meth:`function_restore`."""
     def function_restore(self, payload: bytes, policy: str | None = "APPEND") -> bool:
-        """Load the libraries of a dump into all primaries; ``policy``: APPEND, REPLACE or FLUSH."""
+        """Restore the libraries from :meth:`function_dump` on all primaries and return True.
+
+        ``policy`` is APPEND, REPLACE or FLUSH.
+        """
     def fcall(self, function: str | bytes, numkeys: int, *keys_and_args: Argument) -> Any:
-        """Call a function."""
+        """Call a function from a loaded library and return its result."""
     def fcall_ro(self, function: str | bytes, numkeys: int, *keys_and_args: Argument) -> Any:
-        """Call a function that writes nothing; replicas run it too."""
+        """Call a read-only function and return its result. Replicas can serve this variant."""
 
 class _AsyncScriptCommands(Generic[V]):
     async def eval(self, script: str | bytes, numkeys: int, *keys_and_args: Argument) -> Any:
-        """Run a script: ``eval("return redis.call('GET', KEYS[1])", 1, "key")``.
+        """Run a Lua script and return its result: ``eval("return redis.call('GET', KEYS[1])", 1, "key")``.
 
-        One that runs often is sent by its digest if it comes from ``register_script``.
+        For a script that runs often, use ``register_script``, which sends only the script's digest.
         """
     async def eval_ro(self, script: str | bytes, numkeys: int, *keys_and_args: Argument) -> Any:
-        """As :meth:`eval`, for a script that writes nothing; replicas run it too."""
+        """Run a read-only Lua script like :meth:`eval`. Replicas can serve this variant."""
     async def evalsha(self, sha: str | bytes, numkeys: int, *keys_and_args: Argument) -> Any:
-        """Run a script by its digest. A node that lacks it is sent the script if this client has loaded it;
-        otherwise this raises NoScriptError."""
+        """Run a cached script by its SHA-1 digest and return its result.
+
+        If the node does not have the script but this client loaded it earlier, the source is sent
+        automatically. Otherwise ``NoScriptError`` is raised.
+        """
     async def evalsha_ro(self, sha: str | bytes, numkeys: int, *keys_and_args: Argument) -> Any:
-        """As :meth:`evalsha`, for a script that writes nothing."""
+        """Run a read-only cached script by its SHA-1 digest, like :meth:`evalsha`."""
     async def script_load(self, script: str | bytes) -> str:
-        """Load a script into all primaries; returns its digest."""
+        """Load a script on all primaries and return its SHA-1 digest."""
     async def script_exists(self, *args: str | bytes) -> list[bool]:
-        """Whether all primaries know the scripts with these digests."""
+        """Return, for each SHA-1 digest, whether every primary has the script cached."""
     async def script_flush(self, sync_type: str | None = None) -> bool:
-        """Let all primaries forget their scripts; ``sync_type``: SYNC or ASYNC."""
+        """Clear the script cache on all primaries and return True. ``sync_type`` is SYNC or ASYNC."""
     async def function_load(self, code: str | bytes, replace: bool = False) -> str:
-        """Load a library into all primaries; returns its name."""
+        """Load a function library on all primaries and return the library's name."""
     async def function_delete(self, library: str | bytes) -> bool:
-        """Delete a library from all primaries."""
+        """Delete a function library from all primaries and return True."""
     async def function_flush(self, mode: str = "SYNC") -> bool:
-        """Delete all libraries from all primaries."""
+        """Delete all function libraries from all primaries and return True."""
     async def function_list(self, library: str | None = "*", withcode: bool = False) -> list[Any]:
-        """The libraries that match a pattern, as lists of names and values in turns."""
+        """Describe the libraries whose names match a pattern, each as a list of alternating keys and
+        values.
+        """
     async def function_dump(self) -> bytes:
-        """All libraries, as :meth:`function_restore` takes them."""
+        """Serialize all function libraries to a payload for :meth:`function_restore`."""
     async def function_restore(self, payload: bytes, policy: str | None = "APPEND") -> bool:
-        """Load the libraries of a dump into all primaries; ``policy``: APPEND, REPLACE or FLUSH."""
+        """Restore the libraries from :meth:`function_dump` on all primaries and return True.
+
+        ``policy`` is APPEND, REPLACE or FLUSH.
+        """
     async def fcall(self, function: str | bytes, numkeys: int, *keys_and_args: Argument) -> Any:
-        """Call a function."""
+        """Call a function from a loaded library and return its result."""
     async def fcall_ro(self, function: str | bytes, numkeys: int, *keys_and_args: Argument) -> Any:
-        """Call a function that writes nothing; replicas run it too."""
+        """Call a read-only function and return its result. Replicas can serve this variant."""
 
 class _QueuedScriptCommands(Generic[V]):
     def eval(self, script: str | bytes, numkeys: int, *keys_and_args: Argument) -> Queued[Any]:
-        """Run a script: ``eval("return redis.call('GET', KEYS[1])", 1, "key")``.
+        """Run a Lua script and return its result: ``eval("return redis.call('GET', KEYS[1])", 1, "key")``.
 
-        One that runs often is sent by its digest if it comes from ``register_script``.
+        For a script that runs often, use ``register_script``, which sends only the script's digest.
         """
     def eval_ro(self, script: str | bytes, numkeys: int, *keys_and_args: Argument) -> Queued[Any]:
-        """As :meth:`eval`, for a script that writes nothing; replicas run it too."""
+        """Run a read-only Lua script like :meth:`eval`. Replicas can serve this variant."""
     def evalsha(self, sha: str | bytes, numkeys: int, *keys_and_args: Argument) -> Queued[Any]:
-        """Run a script by its digest. A node that lacks it is sent the script if this client has loaded it;
-        otherwise this raises NoScriptError."""
+        """Run a cached script by its SHA-1 digest and return its result.
+
+        If the node does not have the script but this client loaded it earlier, the source is sent
+        automatically. Otherwise ``NoScriptError`` is raised.
+        """
     def evalsha_ro(self, sha: str | bytes, numkeys: int, *keys_and_args: Argument) -> Queued[Any]:
-        """As :meth:`evalsha`, for a script that writes nothing."""
+        """Run a read-only cached script by its SHA-1 digest, like :meth:`evalsha`."""
     def script_load(self, script: str | bytes) -> Queued[str]:
-        """Load a script into all primaries; returns its digest."""
+        """Load a script on all primaries and return its SHA-1 digest."""
     def script_exists(self, *args: str | bytes) -> Queued[list[bool]]:
-        """Whether all primaries know the scripts with these digests."""
+        """Return, for each SHA-1 digest, whether every primary has the script cached."""
     def script_flush(self, sync_type: str | None = None) -> Queued[bool]:
-        """Let all primaries forget their scripts; ``sync_type``: SYNC or ASYNC."""
+        """Clear the script cache on all primaries and return True. ``sync_type`` is SYNC or ASYNC."""
     def function_load(self, code: str | bytes, replace: bool = False) -> Queued[str]:
-        """Load a library into all primaries; returns its name."""
+        """Load a function library on all primaries and return the library's name."""
     def function_delete(self, library: str | bytes) -> Queued[bool]:
-        """Delete a library from all primaries."""
+        """Delete a function library from all primaries and return True."""
     def function_flush(self, mode: str = "SYNC") -> Queued[bool]:
-        """Delete all libraries from all primaries."""
+        """Delete all function libraries from all primaries and return True."""
     def function_list(self, library: str | None = "*", withcode: bool = False) -> Queued[list[Any]]:
-        """The libraries that match a pattern, as lists of names and values in turns."""
+        """Describe the libraries whose names match a pattern, each as a list of alternating keys and
+        values.
+        """
     def function_dump(self) -> Queued[bytes]:
-        """All libraries, as :meth:`function_restore` takes them."""
+        """Serialize all function libraries to a payload for :meth:`function_restore`."""
     def function_restore(self, payload: bytes, policy: str | None = "APPEND") -> Queued[bool]:
-        """Load the libraries of a dump into all primaries; ``policy``: APPEND, REPLACE or FLUSH."""
+        """Restore the libraries from :meth:`function_dump` on all primaries and return True.
+
+        ``policy`` is APPEND, REPLACE or FLUSH.
+        """
     def fcall(self, function: str | bytes, numkeys: int, *keys_and_args: Argument) -> Queued[Any]:
-        """Call a function."""
+        """Call a function from a loaded library and return its result."""
     def fcall_ro(self, function: str | bytes, numkeys: int, *keys_and_args: Argument) -> Queued[Any]:
-        """Call a function that writes nothing; replicas run it too."""
+        """Call a read-only function and return its result. Replicas can serve this variant."""
 
 class _BlockingServerCommands(Generic[V]):
     def ping(self) -> bool:
-        """True when every primary answered."""
+        """Ping all primaries and return True if every one replies PONG."""
     def dbsize(self) -> int:
-        """The number of keys of all primaries."""
+        """Return the total number of keys on all primaries."""
     def keys(self, pattern: Argument = "*") -> list[V]:
-        """All keys that match a glob pattern, at once: ``scan_iter`` does not hold the servers up."""
+        """Return all keys that match a glob pattern. Prefer ``scan_iter``, which does not block the
+        servers.
+        """
     def randomkey(self) -> V | None:
-        """A key at random, of any primary; None if that has none."""
+        """Return a random key from an arbitrary primary, or None if that primary has no keys."""
     def flush_all(self, *, lazily: bool = False) -> None:
-        """Delete all keys on all primaries; ``lazily``: their memory is freed in the background."""
+        """Delete all keys on all primaries. With ``lazily``, their memory is freed in the background."""
     def flushall(self, asynchronous: bool = False) -> bool:
-        """As :meth:`flush_all`; returns True."""
+        """Delete all keys on all primaries and return True. This is the redis-py form of
+        :meth:`flush_all`.
+        """
     def flushdb(self, asynchronous: bool = False) -> bool:
-        """As :meth:`flushall`, for the database that is selected; a cluster has one."""
+        """Delete all keys in the selected database and return True. A cluster has only one database."""
     def publish(self, channel: Argument, message: Argument) -> int:
-        """Send a message to all subscribers; returns how many of them one node has."""
+        """Publish a message to all subscribers of a channel.
+
+        Returns the number of subscribers on the node that received the command, not in the entire cluster.
+        """
     def spublish(self, shard_channel: Argument, message: Argument) -> int:
-        """Send a message to the subscribers of a sharded channel; returns how many there are."""
+        """Publish a message to a shard channel and return the number of subscribers."""
     def time(self) -> tuple[int, int]:
-        """The clock of one primary: seconds and microseconds."""
+        """Return the current Unix time of an arbitrary primary as ``(seconds, microseconds)``."""
     def echo(self, value: Argument) -> V:
-        """The value, from any primary."""
+        """Send ``value`` to an arbitrary primary and return its echo."""
     def info(self, section: str | None = None, *args: str) -> dict[str, Any]:
-        """What one primary tells of itself; for all of them there is ``execute_all("INFO")``."""
+        """Return the INFO fields of one primary as a dict. To query all of them, use
+        ``execute_all("INFO")``.
+        """
     def config_get(self, pattern: Argument = "*", *args: Argument) -> dict[str, str]:
-        """Settings of one primary whose names match."""
+        """Return the settings of one primary whose names match the glob patterns."""
     def config_set(self, name: Argument, value: Argument, *args: Argument) -> bool:
-        """Change a setting of all nodes; ``args`` are further names and values."""
+        """Change a setting on all nodes and return True. ``args`` holds additional names and values."""
     def pubsub_channels(self, pattern: Argument = "*") -> list[V]:
-        """Channels that anybody has subscribed to."""
+        """Return the channels that match ``pattern`` and have at least one subscriber on any node."""
     def pubsub_numsub(self, *args: Argument) -> list[tuple[V, int]]:
-        """How many subscribers channels have."""
+        """Return a ``(channel, subscriber count)`` pair for each channel, summed over all nodes."""
     def pubsub_numpat(self) -> int:
-        """How many patterns are subscribed to."""
+        """Return the number of subscribed patterns, summed over all nodes."""
 
 class _AsyncServerCommands(Generic[V]):
     async def ping(self) -> bool:
-        """True when every primary answered."""
+        """Ping all primaries and return True if every one replies PONG."""
     async def dbsize(self) -> int:
-        """The number of keys of all primaries."""
+        """Return the total number of keys on all primaries."""
     async def keys(self, pattern: Argument = "*") -> list[V]:
-        """All keys that match a glob pattern, at once: ``scan_iter`` does not hold the servers up."""
+        """Return all keys that match a glob pattern. Prefer ``scan_iter``, which does not block the
+        servers.
+        """
     async def randomkey(self) -> V | None:
-        """A key at random, of any primary; None if that has none."""
+        """Return a random key from an arbitrary primary, or None if that primary has no keys."""
     async def flush_all(self, *, lazily: bool = False) -> None:
-        """Delete all keys on all primaries; ``lazily``: their memory is freed in the background."""
+        """Delete all keys on all primaries. With ``lazily``, their memory is freed in the background."""
     async def flushall(self, asynchronous: bool = False) -> bool:
-        """As :meth:`flush_all`; returns True."""
+        """Delete all keys on all primaries and return True. This is the redis-py form of
+        :meth:`flush_all`.
+        """
     async def flushdb(self, asynchronous: bool = False) -> bool:
-        """As :meth:`flushall`, for the database that is selected; a cluster has one."""
+        """Delete all keys in the selected database and return True. A cluster has only one database."""
     async def publish(self, channel: Argument, message: Argument) -> int:
-        """Send a message to all subscribers; returns how many of them one node has."""
+        """Publish a message to all subscribers of a channel.
+
+        Returns the number of subscribers on the node that received the command, not in the entire cluster.
+        """
     async def spublish(self, shard_channel: Argument, message: Argument) -> int:
-        """Send a message to the subscribers of a sharded channel; returns how many there are."""
+        """Publish a message to a shard channel and return the number of subscribers."""
     async def time(self) -> tuple[int, int]:
-        """The clock of one primary: seconds and microseconds."""
+        """Return the current Unix time of an arbitrary primary as ``(seconds, microseconds)``."""
     async def echo(self, value: Argument) -> V:
-        """The value, from any primary."""
+        """Send ``value`` to an arbitrary primary and return its echo."""
     async def info(self, section: str | None = None, *args: str) -> dict[str, Any]:
-        """What one primary tells of itself; for all of them there is ``execute_all("INFO")``."""
+        """Return the INFO fields of one primary as a dict. To query all of them, use
+        ``execute_all("INFO")``.
+        """
     async def config_get(self, pattern: Argument = "*", *args: Argument) -> dict[str, str]:
-        """Settings of one primary whose names match."""
+        """Return the settings of one primary whose names match the glob patterns."""
     async def config_set(self, name: Argument, value: Argument, *args: Argument) -> bool:
-        """Change a setting of all nodes; ``args`` are further names and values."""
+        """Change a setting on all nodes and return True. ``args`` holds additional names and values."""
     async def pubsub_channels(self, pattern: Argument = "*") -> list[V]:
-        """Channels that anybody has subscribed to."""
+        """Return the channels that match ``pattern`` and have at least one subscriber on any node."""
     async def pubsub_numsub(self, *args: Argument) -> list[tuple[V, int]]:
-        """How many subscribers channels have."""
+        """Return a ``(channel, subscriber count)`` pair for each channel, summed over all nodes."""
     async def pubsub_numpat(self) -> int:
-        """How many patterns are subscribed to."""
+        """Return the number of subscribed patterns, summed over all nodes."""
 
 class _QueuedServerCommands(Generic[V]):
     def ping(self) -> Queued[bool]:
-        """True when every primary answered."""
+        """Ping all primaries and return True if every one replies PONG."""
     def dbsize(self) -> Queued[int]:
-        """The number of keys of all primaries."""
+        """Return the total number of keys on all primaries."""
     def keys(self, pattern: Argument = "*") -> Queued[list[V]]:
-        """All keys that match a glob pattern, at once: ``scan_iter`` does not hold the servers up."""
+        """Return all keys that match a glob pattern. Prefer ``scan_iter``, which does not block the
+        servers.
+        """
     def randomkey(self) -> Queued[V | None]:
-        """A key at random, of any primary; None if that has none."""
+        """Return a random key from an arbitrary primary, or None if that primary has no keys."""
     def flush_all(self, *, lazily: bool = False) -> Queued[None]:
-        """Delete all keys on all primaries; ``lazily``: their memory is freed in the background."""
+        """Delete all keys on all primaries. With ``lazily``, their memory is freed in the background."""
     def flushall(self, asynchronous: bool = False) -> Queued[bool]:
-        """As :meth:`flush_all`; returns True."""
+        """Delete all keys on all primaries and return True. This is the redis-py form of
+        :meth:`flush_all`.
+        """
     def flushdb(self, asynchronous: bool = False) -> Queued[bool]:
-        """As :meth:`flushall`, for the database that is selected; a cluster has one."""
+        """Delete all keys in the selected database and return True. A cluster has only one database."""
     def publish(self, channel: Argument, message: Argument) -> Queued[int]:
-        """Send a message to all subscribers; returns how many of them one node has."""
+        """Publish a message to all subscribers of a channel.
+
+        Returns the number of subscribers on the node that received the command, not in the entire cluster.
+        """
     def spublish(self, shard_channel: Argument, message: Argument) -> Queued[int]:
-        """Send a message to the subscribers of a sharded channel; returns how many there are."""
+        """Publish a message to a shard channel and return the number of subscribers."""
     def time(self) -> Queued[tuple[int, int]]:
-        """The clock of one primary: seconds and microseconds."""
+        """Return the current Unix time of an arbitrary primary as ``(seconds, microseconds)``."""
     def echo(self, value: Argument) -> Queued[V]:
-        """The value, from any primary."""
+        """Send ``value`` to an arbitrary primary and return its echo."""
     def info(self, section: str | None = None, *args: str) -> Queued[dict[str, Any]]:
-        """What one primary tells of itself; for all of them there is ``execute_all("INFO")``."""
+        """Return the INFO fields of one primary as a dict. To query all of them, use
+        ``execute_all("INFO")``.
+        """
     def config_get(self, pattern: Argument = "*", *args: Argument) -> Queued[dict[str, str]]:
-        """Settings of one primary whose names match."""
+        """Return the settings of one primary whose names match the glob patterns."""
     def config_set(self, name: Argument, value: Argument, *args: Argument) -> Queued[bool]:
-        """Change a setting of all nodes; ``args`` are further names and values."""
+        """Change a setting on all nodes and return True. ``args`` holds additional names and values."""
     def pubsub_channels(self, pattern: Argument = "*") -> Queued[list[V]]:
-        """Channels that anybody has subscribed to."""
+        """Return the channels that match ``pattern`` and have at least one subscriber on any node."""
     def pubsub_numsub(self, *args: Argument) -> Queued[list[tuple[V, int]]]:
-        """How many subscribers channels have."""
+        """Return a ``(channel, subscriber count)`` pair for each channel, summed over all nodes."""
     def pubsub_numpat(self) -> Queued[int]:
-        """How many patterns are subscribed to."""
+        """Return the number of subscribed patterns, summed over all nodes."""
 
 class _BlockingSetCommands(Generic[V]):
     def sadd(self, name: Argument, *values: Argument) -> int:
-        """Add members; returns how many are new."""
+        """Add members to a set and return the number that were not already present."""
     def srem(self, name: Argument, *values: Argument) -> int:
-        """Remove members; returns how many there were."""
+        """Remove members from a set and return the number removed."""
     def scard(self, name: Argument) -> int:
-        """The number of members."""
+        """Return the number of members in a set."""
     def smembers(self, name: Argument) -> set[V]:
-        """All members."""
+        """Return all members of a set."""
     def sismember(self, name: Argument, value: Argument) -> int:
-        """1 if it is a member, otherwise 0."""
+        """Return 1 if ``value`` is a member of the set, otherwise 0."""
     def smismember(self, name: Argument, values: Some, *args: Argument) -> list[int]:
-        """1 or 0 for each value."""
+        """Return a list with 1 for each value that is a member of the set and 0 for each that is not."""
     def smove(self, src: Argument, dst: Argument, value: Argument) -> bool:
-        """Move a member to another set; False if it is none."""
+        """Move a member from ``src`` to ``dst``. Returns False if it is not a member of ``src``."""
     def spop(self, name: Argument, count: int | None = None) -> V | list[V] | None:
-        """Remove and return a member at random, or a list of ``count``."""
+        """Remove and return a random member (None if the set is empty), or a list of up to ``count``
+        members.
+        """
     def srandmember(self, name: Argument, number: int | None = None) -> V | list[V] | None:
-        """A member at random, or a list of ``number``, with repeats if that is negative."""
+        """Return a random member (None if the set is empty), or a list of up to ``number`` members.
+
+        If ``number`` is negative, the list may contain duplicates.
+        """
     def sdiff(self, keys: Some, *args: Argument) -> set[V]:
-        """Members of the first set that none of the others has."""
+        """Return the members of the first set that are in none of the other sets."""
     def sinter(self, keys: Some, *args: Argument) -> set[V]:
-        """Members that all sets have."""
+        """Return the intersection of the sets."""
     def sunion(self, keys: Some, *args: Argument) -> set[V]:
-        """Members that any of the sets has."""
+        """Return the union of the sets."""
     def sdiffstore(self, dest: Argument, keys: Some, *args: Argument) -> int:
-        """Store what :meth:`sdiff` finds; returns how many there are."""
+        """Store the result of :meth:`sdiff` in ``dest`` and return its size."""
     def sinterstore(self, dest: Argument, keys: Some, *args: Argument) -> int:
-        """Store what :meth:`sinter` finds; returns how many there are."""
+        """Store the intersection of the sets in ``dest`` and return its size."""
     def sunionstore(self, dest: Argument, keys: Some, *args: Argument) -> int:
-        """Store what :meth:`sunion` finds; returns how many there are."""
+        """Store the union of the sets in ``dest`` and return its size."""
     def sintercard(self, numkeys: int, keys: Sequence[Argument], limit: int = 0) -> int:
-        """How many members all sets have; counts no further than ``limit``, unless that is 0."""
+        """Return the size of the intersection of the sets. Counting stops at ``limit`` unless it is 0."""
     def sscan(
         self, name: Argument, cursor: int = 0, match: Argument | None = None, count: int | None = None
     ) -> tuple[int, list[Any]]:
-        """A cursor for the next call (0: all was seen), and some members."""
+        """Scan one page of a set. Returns the next cursor (0 when done) and a list of members."""
 
 class _AsyncSetCommands(Generic[V]):
     async def sadd(self, name: Argument, *values: Argument) -> int:
-        """Add members; returns how many are new."""
+        """Add members to a set and return the number that were not already present."""
     async def srem(self, name: Argument, *values: Argument) -> int:
-        """Remove members; returns how many there were."""
+        """Remove members from a set and return the number removed."""
     async def scard(self, name: Argument) -> int:
-        """The number of members."""
+        """Return the number of members in a set."""
     async def smembers(self, name: Argument) -> set[V]:
-        """All members."""
+        """Return all members of a set."""
     async def sismember(self, name: Argument, value: Argument) -> int:
-        """1 if it is a member, otherwise 0."""
+        """Return 1 if ``value`` is a member of the set, otherwise 0."""
     async def smismember(self, name: Argument, values: Some, *args: Argument) -> list[int]:
-        """1 or 0 for each value."""
+        """Return a list with 1 for each value that is a member of the set and 0 for each that is not."""
     async def smove(self, src: Argument, dst: Argument, value: Argument) -> bool:
-        """Move a member to another set; False if it is none."""
+        """Move a member from ``src`` to ``dst``. Returns False if it is not a member of ``src``."""
     async def spop(self, name: Argument, count: int | None = None) -> V | list[V] | None:
-        """Remove and return a member at random, or a list of ``count``."""
+        """Remove and return a random member (None if the set is empty), or a list of up to ``count``
+        members.
+        """
     async def srandmember(self, name: Argument, number: int | None = None) -> V | list[V] | None:
-        """A member at random, or a list of ``number``, with repeats if that is negative."""
+        """Return a random member (None if the set is empty), or a list of up to ``number`` members.
+
+        If ``number`` is negative, the list may contain duplicates.
+        """
     async def sdiff(self, keys: Some, *args: Argument) -> set[V]:
-        """Members of the first set that none of the others has."""
+        """Return the members of the first set that are in none of the other sets."""
     async def sinter(self, keys: Some, *args: Argument) -> set[V]:
-        """Members that all sets have."""
+        """Return the intersection of the sets."""
     async def sunion(self, keys: Some, *args: Argument) -> set[V]:
-        """Members that any of the sets has."""
+        """Return the union of the sets."""
     async def sdiffstore(self, dest: Argument, keys: Some, *args: Argument) -> int:
-        """Store what :meth:`sdiff` finds; returns how many there are."""
+        """Store the result of :meth:`sdiff` in ``dest`` and return its size."""
     async def sinterstore(self, dest: Argument, keys: Some, *args: Argument) -> int:
-        """Store what :meth:`sinter` finds; returns how many there are."""
+        """Store the intersection of the sets in ``dest`` and return its size."""
     async def sunionstore(self, dest: Argument, keys: Some, *args: Argument) -> int:
-        """Store what :meth:`sunion` finds; returns how many there are."""
+        """Store the union of the sets in ``dest`` and return its size."""
     async def sintercard(self, numkeys: int, keys: Sequence[Argument], limit: int = 0) -> int:
-        """How many members all sets have; counts no further than ``limit``, unless that is 0."""
+        """Return the size of the intersection of the sets. Counting stops at ``limit`` unless it is 0."""
     async def sscan(
         self, name: Argument, cursor: int = 0, match: Argument | None = None, count: int | None = None
     ) -> tuple[int, list[Any]]:
-        """A cursor for the next call (0: all was seen), and some members."""
+        """Scan one page of a set. Returns the next cursor (0 when done) and a list of members."""
 
 class _QueuedSetCommands(Generic[V]):
     def sadd(self, name: Argument, *values: Argument) -> Queued[int]:
-        """Add members; returns how many are new."""
+        """Add members to a set and return the number that were not already present."""
     def srem(self, name: Argument, *values: Argument) -> Queued[int]:
-        """Remove members; returns how many there were."""
+        """Remove members from a set and return the number removed."""
     def scard(self, name: Argument) -> Queued[int]:
-        """The number of members."""
+        """Return the number of members in a set."""
     def smembers(self, name: Argument) -> Queued[set[V]]:
-        """All members."""
+        """Return all members of a set."""
     def sismember(self, name: Argument, value: Argument) -> Queued[int]:
-        """1 if it is a member, otherwise 0."""
+        """Return 1 if ``value`` is a member of the set, otherwise 0."""
     def smismember(self, name: Argument, values: Some, *args: Argument) -> Queued[list[int]]:
-        """1 or 0 for each value."""
+        """Return a list with 1 for each value that is a member of the set and 0 for each that is not."""
     def smove(self, src: Argument, dst: Argument, value: Argument) -> Queued[bool]:
-        """Move a member to another set; False if it is none."""
+        """Move a member from ``src`` to ``dst``. Returns False if it is not a member of ``src``."""
     def spop(self, name: Argument, count: int | None = None) -> Queued[V | list[V] | None]:
-        """Remove and return a member at random, or a list of ``count``."""
+        """Remove and return a random member (None if the set is empty), or a list of up to ``count``
+        members.
+        """
     def srandmember(self, name: Argument, number: int | None = None) -> Queued[V | list[V] | None]:
-        """A member at random, or a list of ``number``, with repeats if that is negative."""
+        """Return a random member (None if the set is empty), or a list of up to ``number`` members.
+
+        If ``number`` is negative, the list may contain duplicates.
+        """
     def sdiff(self, keys: Some, *args: Argument) -> Queued[set[V]]:
-        """Members of the first set that none of the others has."""
+        """Return the members of the first set that are in none of the other sets."""
     def sinter(self, keys: Some, *args: Argument) -> Queued[set[V]]:
-        """Members that all sets have."""
+        """Return the intersection of the sets."""
     def sunion(self, keys: Some, *args: Argument) -> Queued[set[V]]:
-        """Members that any of the sets has."""
+        """Return the union of the sets."""
     def sdiffstore(self, dest: Argument, keys: Some, *args: Argument) -> Queued[int]:
-        """Store what :meth:`sdiff` finds; returns how many there are."""
+        """Store the result of :meth:`sdiff` in ``dest`` and return its size."""
     def sinterstore(self, dest: Argument, keys: Some, *args: Argument) -> Queued[int]:
-        """Store what :meth:`sinter` finds; returns how many there are."""
+        """Store the intersection of the sets in ``dest`` and return its size."""
     def sunionstore(self, dest: Argument, keys: Some, *args: Argument) -> Queued[int]:
-        """Store what :meth:`sunion` finds; returns how many there are."""
+        """Store the union of the sets in ``dest`` and return its size."""
     def sintercard(self, numkeys: int, keys: Sequence[Argument], limit: int = 0) -> Queued[int]:
-        """How many members all sets have; counts no further than ``limit``, unless that is 0."""
+        """Return the size of the intersection of the sets. Counting stops at ``limit`` unless it is 0."""
     def sscan(
         self, name: Argument, cursor: int = 0, match: Argument | None = None, count: int | None = None
     ) -> Queued[tuple[int, list[Any]]]:
-        """A cursor for the next call (0: all was seen), and some members."""
+        """Scan one page of a set. Returns the next cursor (0 when done) and a list of members."""
 
 class _BlockingSortedSetCommands(Generic[V]):
     def zadd(
@@ -1838,43 +2168,54 @@ class _BlockingSortedSetCommands(Generic[V]):
         gt: bool = False,
         lt: bool = False,
     ) -> int | float | None:
-        """Add members with their scores, or change the scores.
+        """Add members to a sorted set, or update the scores of existing members.
 
         Args:
-            name: the sorted set.
-            mapping: scores by member.
-            nx: only new members.
-            xx: only members that exist.
-            ch: count those whose score changes, too.
-            incr: add to the score of the one member in ``mapping``, and return it.
-            gt: change a score only if that makes it greater.
-            lt: change a score only if that makes it less.
+            name: The key of the sorted set.
+            mapping: Maps each member to its score.
+            nx: Only add new members.
+            xx: Only update existing members.
+            ch: Also count members whose score changed.
+            incr: Increment the score of the single member in ``mapping`` instead of setting it.
+            gt: Update a score only if the new score is greater.
+            lt: Update a score only if the new score is less.
 
         Returns:
-            how many are new; with ``incr`` the score, None if a condition kept it as it was.
+            The number of members added. With ``incr``, the new score, or None if a condition prevented the
+            update.
         """
     def zincrby(self, name: Argument, amount: float, value: Argument) -> float:
-        """Add to a member's score, which starts as 0; returns the sum."""
+        """Increment a member's score by ``amount`` and return the new score. A new member starts at 0."""
     def zrem(self, name: Argument, *values: Argument) -> int:
-        """Remove members; returns how many there were."""
+        """Remove members from a sorted set and return the number removed."""
     def zcard(self, name: Argument) -> int:
-        """The number of members."""
+        """Return the number of members in a sorted set."""
     def zcount(self, name: Argument, min: Argument, max: Argument) -> int:
-        """How many members have scores from ``min`` to ``max``: numbers, ``"(5"`` (without 5), ``"-inf"``."""
+        """Return the number of members with scores between ``min`` and ``max``.
+
+        A bound is a number (inclusive), a string such as ``"(5"`` (exclusive), ``"-inf"`` or ``"+inf"``.
+        """
     def zlexcount(self, name: Argument, min: Argument, max: Argument) -> int:
-        """How many members lie between two: ``"[a"`` (with a), ``"(a"`` (without), ``"-"``, ``"+"``."""
+        """Return the number of members between ``min`` and ``max`` in lexicographical order.
+
+        A bound is a string such as ``"[a"`` (inclusive) or ``"(a"`` (exclusive), or ``"-"`` or ``"+"`` for an
+        open end.
+        """
     def zscore(self, name: Argument, value: Argument) -> float | None:
-        """The score of a member; None: it is none."""
+        """Return the score of a member, or None if the member does not exist."""
     def zmscore(self, key: Argument, members: Iterable[Argument]) -> list[float | None]:
-        """The scores of several members."""
+        """Return the scores of the given members, with None for each missing member."""
     def zrank(
         self, name: Argument, value: Argument, withscore: bool = False, score_cast_func: Cast = ...
     ) -> Any:
-        """The position of a member, from 0 by rising scores; ``withscore``: a list of position and score."""
+        """Return a member's zero-based rank by ascending score, or None if the member does not exist.
+
+        With ``withscore``, the result is ``[rank, score]``.
+        """
     def zrevrank(
         self, name: Argument, value: Argument, withscore: bool = False, score_cast_func: Cast = ...
     ) -> Any:
-        """As :meth:`zrank`, by falling scores."""
+        """Return a member's zero-based rank by descending score. Otherwise the same as :meth:`zrank`."""
     def zrange(
         self,
         name: Argument,
@@ -1888,11 +2229,14 @@ class _BlockingSortedSetCommands(Generic[V]):
         offset: int | None = None,
         num: int | None = None,
     ) -> list[Any]:
-        """Members by position, or by score or name; with ``withscores`` pairs of member and score."""
+        """Return a range of members by rank, by score (``byscore``) or lexicographically (``bylex``).
+
+        With ``withscores``, the result is a list of ``(member, score)`` pairs.
+        """
     def zrevrange(
         self, name: Argument, start: int, end: int, withscores: bool = False, score_cast_func: Cast = ...
     ) -> list[Any]:
-        """Members by position, highest scores first."""
+        """Return the members ranked from ``start`` to ``end``, highest score first."""
     def zrangestore(
         self,
         dest: Argument,
@@ -1905,7 +2249,7 @@ class _BlockingSortedSetCommands(Generic[V]):
         offset: int | None = None,
         num: int | None = None,
     ) -> int:
-        """Store what :meth:`zrange` finds; returns how many there are."""
+        """Store the range that :meth:`zrange` would return in ``dest``, and return its size."""
     def zrangebyscore(
         self,
         name: Argument,
@@ -1916,7 +2260,7 @@ class _BlockingSortedSetCommands(Generic[V]):
         withscores: bool = False,
         score_cast_func: Cast = ...,
     ) -> list[Any]:
-        """Members with scores from ``min`` to ``max``, see :meth:`zcount`."""
+        """Return the members with scores between ``min`` and ``max``. See :meth:`zcount` for the bounds."""
     def zrevrangebyscore(
         self,
         name: Argument,
@@ -1927,33 +2271,44 @@ class _BlockingSortedSetCommands(Generic[V]):
         withscores: bool = False,
         score_cast_func: Cast = ...,
     ) -> list[Any]:
-        """As :meth:`zrangebyscore`, highest scores first."""
+        """Return the members with scores between ``max`` and ``min``, highest score first."""
     def zrangebylex(
         self, name: Argument, min: Argument, max: Argument, start: int | None = None, num: int | None = None
     ) -> list[V]:
-        """Members between two, see :meth:`zlexcount`."""
+        """Return the members in a lexicographical range. See :meth:`zlexcount` for the bounds."""
     def zrevrangebylex(
         self, name: Argument, max: Argument, min: Argument, start: int | None = None, num: int | None = None
     ) -> list[V]:
-        """As :meth:`zrangebylex`, backwards."""
+        """Return the members in a lexicographical range, in reverse order. See :meth:`zrangebylex`."""
     def zremrangebyrank(self, name: Argument, min: int, max: int) -> int:
-        """Remove members by position; returns how many."""
+        """Remove the members ranked from ``min`` to ``max`` and return the number removed."""
     def zremrangebyscore(self, name: Argument, min: Argument, max: Argument) -> int:
-        """Remove members by score; returns how many."""
+        """Remove the members with scores between ``min`` and ``max`` and return the number removed."""
     def zremrangebylex(self, name: Argument, min: Argument, max: Argument) -> int:
-        """Remove members between two; returns how many."""
+        """Remove the members in a lexicographical range and return the number removed."""
     def zpopmin(self, name: Argument, count: int | None = None) -> list[tuple[V, float]]:
-        """Remove and return the members with the lowest scores, with these."""
+        """Remove up to ``count`` (default 1) lowest-scoring members and return ``(member, score)`` pairs."""
     def zpopmax(self, name: Argument, count: int | None = None) -> list[tuple[V, float]]:
-        """Remove and return the members with the highest scores, with these."""
+        """Remove up to ``count`` (default 1) highest-scoring members and return ``(member, score)`` pairs."""
     def bzpopmin(self, keys: Some, timeout: float = 0) -> tuple[V, V, float] | None:
-        """Pop from the first set that has members; waits for one for ``timeout`` seconds (0: for ever)."""
+        """Pop the lowest-scoring member of the first non-empty sorted set, blocking until one is available.
+
+        Waits for up to ``timeout`` seconds (0 waits indefinitely).
+
+        Returns:
+            ``(key, member, score)``, or None on timeout.
+        """
     def bzpopmax(self, keys: Some, timeout: float = 0) -> tuple[V, V, float] | None:
-        """As :meth:`bzpopmin`, the highest score."""
+        """Like :meth:`bzpopmin`, but pop the highest-scoring member. Returns None on timeout."""
     def zmpop(
         self, num_keys: int, keys: Sequence[Argument], min: bool = False, max: bool = False, count: int = 1
     ) -> list[Any] | None:
-        """Pop from the first set that has members: its key, and members with scores, these as text."""
+        """Pop up to ``count`` members with the lowest (``min``) or highest (``max``) scores.
+
+        Returns:
+            ``[key, [[member, score], ...]]`` for the first non-empty sorted set, with the scores as strings,
+            or None if all are empty.
+        """
     def bzmpop(
         self,
         timeout: float,
@@ -1963,25 +2318,35 @@ class _BlockingSortedSetCommands(Generic[V]):
         max: bool = False,
         count: int = 1,
     ) -> list[Any] | None:
-        """As :meth:`zmpop`; waits for a member."""
+        """Like :meth:`zmpop`, but block for up to ``timeout`` seconds. Returns None on timeout."""
     def zrandmember(self, key: Argument, count: int | None = None, withscores: bool = False) -> Any:
-        """A member at random; with ``count`` a list, with ``withscores`` members and scores in turns."""
+        """Return a random member of a sorted set, or a list of random members if ``count`` is given.
+
+        With ``count`` and ``withscores``, the list alternates between members and scores.
+        """
     def zdiff(self, keys: Sequence[Argument], withscores: bool = False) -> list[Any]:
-        """Members of the first set that none of the others has; with scores in turns, these as text."""
+        """Return the members of the first sorted set that are in none of the others.
+
+        With ``withscores``, the list alternates between members and their scores as strings.
+        """
     def zdiffstore(self, dest: Argument, keys: Sequence[Argument]) -> int:
-        """Store what :meth:`zdiff` finds; returns how many there are."""
+        """Store the result of :meth:`zdiff` in ``dest`` and return its size."""
     def zinter(self, keys: Keys, aggregate: str | None = None, withscores: bool = False) -> list[Any]:
-        """Members that all sets have. Scores are added up, or the MIN or MAX counts."""
+        """Return the intersection of the sorted sets. Scores are summed unless ``aggregate`` is MIN or
+        MAX.
+        """
     def zunion(
         self, keys: Keys, aggregate: str | None = None, withscores: bool = False, score_cast_func: Cast = ...
     ) -> list[Any]:
-        """Members that any of the sets has, scored as by :meth:`zinter`."""
+        """Return the union of the sorted sets. Scores are summed unless ``aggregate`` is MIN or MAX."""
     def zinterstore(self, dest: Argument, keys: Keys, aggregate: str | None = None) -> int:
-        """Store what :meth:`zinter` finds; returns how many there are."""
+        """Store the intersection of the sorted sets in ``dest`` and return its size."""
     def zunionstore(self, dest: Argument, keys: Keys, aggregate: str | None = None) -> int:
-        """Store what :meth:`zunion` finds; returns how many there are."""
+        """Store the union of the sorted sets in ``dest`` and return its size."""
     def zintercard(self, numkeys: int, keys: Sequence[Argument], limit: int = 0) -> int:
-        """How many members all sets have; counts no further than ``limit``, unless that is 0."""
+        """Return the size of the intersection of the sorted sets. Counting stops at ``limit`` unless it
+        is 0.
+        """
     def zscan(
         self,
         name: Argument,
@@ -1990,7 +2355,9 @@ class _BlockingSortedSetCommands(Generic[V]):
         count: int | None = None,
         score_cast_func: Cast = ...,
     ) -> tuple[int, list[tuple[Any, Any]]]:
-        """A cursor for the next call (0: all was seen), and some members with their scores."""
+        """Scan one page of a sorted set. Returns the next cursor (0 when done) and ``(member, score)``
+        pairs.
+        """
 
 class _AsyncSortedSetCommands(Generic[V]):
     async def zadd(
@@ -2004,43 +2371,54 @@ class _AsyncSortedSetCommands(Generic[V]):
         gt: bool = False,
         lt: bool = False,
     ) -> int | float | None:
-        """Add members with their scores, or change the scores.
+        """Add members to a sorted set, or update the scores of existing members.
 
         Args:
-            name: the sorted set.
-            mapping: scores by member.
-            nx: only new members.
-            xx: only members that exist.
-            ch: count those whose score changes, too.
-            incr: add to the score of the one member in ``mapping``, and return it.
-            gt: change a score only if that makes it greater.
-            lt: change a score only if that makes it less.
+            name: The key of the sorted set.
+            mapping: Maps each member to its score.
+            nx: Only add new members.
+            xx: Only update existing members.
+            ch: Also count members whose score changed.
+            incr: Increment the score of the single member in ``mapping`` instead of setting it.
+            gt: Update a score only if the new score is greater.
+            lt: Update a score only if the new score is less.
 
         Returns:
-            how many are new; with ``incr`` the score, None if a condition kept it as it was.
+            The number of members added. With ``incr``, the new score, or None if a condition prevented the
+            update.
         """
     async def zincrby(self, name: Argument, amount: float, value: Argument) -> float:
-        """Add to a member's score, which starts as 0; returns the sum."""
+        """Increment a member's score by ``amount`` and return the new score. A new member starts at 0."""
     async def zrem(self, name: Argument, *values: Argument) -> int:
-        """Remove members; returns how many there were."""
+        """Remove members from a sorted set and return the number removed."""
     async def zcard(self, name: Argument) -> int:
-        """The number of members."""
+        """Return the number of members in a sorted set."""
     async def zcount(self, name: Argument, min: Argument, max: Argument) -> int:
-        """How many members have scores from ``min`` to ``max``: numbers, ``"(5"`` (without 5), ``"-inf"``."""
+        """Return the number of members with scores between ``min`` and ``max``.
+
+        A bound is a number (inclusive), a string such as ``"(5"`` (exclusive), ``"-inf"`` or ``"+inf"``.
+        """
     async def zlexcount(self, name: Argument, min: Argument, max: Argument) -> int:
-        """How many members lie between two: ``"[a"`` (with a), ``"(a"`` (without), ``"-"``, ``"+"``."""
+        """Return the number of members between ``min`` and ``max`` in lexicographical order.
+
+        A bound is a string such as ``"[a"`` (inclusive) or ``"(a"`` (exclusive), or ``"-"`` or ``"+"`` for an
+        open end.
+        """
     async def zscore(self, name: Argument, value: Argument) -> float | None:
-        """The score of a member; None: it is none."""
+        """Return the score of a member, or None if the member does not exist."""
     async def zmscore(self, key: Argument, members: Iterable[Argument]) -> list[float | None]:
-        """The scores of several members."""
+        """Return the scores of the given members, with None for each missing member."""
     async def zrank(
         self, name: Argument, value: Argument, withscore: bool = False, score_cast_func: Cast = ...
     ) -> Any:
-        """The position of a member, from 0 by rising scores; ``withscore``: a list of position and score."""
+        """Return a member's zero-based rank by ascending score, or None if the member does not exist.
+
+        With ``withscore``, the result is ``[rank, score]``.
+        """
     async def zrevrank(
         self, name: Argument, value: Argument, withscore: bool = False, score_cast_func: Cast = ...
     ) -> Any:
-        """As :meth:`zrank`, by falling scores."""
+        """Return a member's zero-based rank by descending score. Otherwise the same as :meth:`zrank`."""
     async def zrange(
         self,
         name: Argument,
@@ -2054,11 +2432,14 @@ class _AsyncSortedSetCommands(Generic[V]):
         offset: int | None = None,
         num: int | None = None,
     ) -> list[Any]:
-        """Members by position, or by score or name; with ``withscores`` pairs of member and score."""
+        """Return a range of members by rank, by score (``byscore``) or lexicographically (``bylex``).
+
+        With ``withscores``, the result is a list of ``(member, score)`` pairs.
+        """
     async def zrevrange(
         self, name: Argument, start: int, end: int, withscores: bool = False, score_cast_func: Cast = ...
     ) -> list[Any]:
-        """Members by position, highest scores first."""
+        """Return the members ranked from ``start`` to ``end``, highest score first."""
     async def zrangestore(
         self,
         dest: Argument,
@@ -2071,7 +2452,7 @@ class _AsyncSortedSetCommands(Generic[V]):
         offset: int | None = None,
         num: int | None = None,
     ) -> int:
-        """Store what :meth:`zrange` finds; returns how many there are."""
+        """Store the range that :meth:`zrange` would return in ``dest``, and return its size."""
     async def zrangebyscore(
         self,
         name: Argument,
@@ -2082,7 +2463,7 @@ class _AsyncSortedSetCommands(Generic[V]):
         withscores: bool = False,
         score_cast_func: Cast = ...,
     ) -> list[Any]:
-        """Members with scores from ``min`` to ``max``, see :meth:`zcount`."""
+        """Return the members with scores between ``min`` and ``max``. See :meth:`zcount` for the bounds."""
     async def zrevrangebyscore(
         self,
         name: Argument,
@@ -2093,33 +2474,44 @@ class _AsyncSortedSetCommands(Generic[V]):
         withscores: bool = False,
         score_cast_func: Cast = ...,
     ) -> list[Any]:
-        """As :meth:`zrangebyscore`, highest scores first."""
+        """Return the members with scores between ``max`` and ``min``, highest score first."""
     async def zrangebylex(
         self, name: Argument, min: Argument, max: Argument, start: int | None = None, num: int | None = None
     ) -> list[V]:
-        """Members between two, see :meth:`zlexcount`."""
+        """Return the members in a lexicographical range. See :meth:`zlexcount` for the bounds."""
     async def zrevrangebylex(
         self, name: Argument, max: Argument, min: Argument, start: int | None = None, num: int | None = None
     ) -> list[V]:
-        """As :meth:`zrangebylex`, backwards."""
+        """Return the members in a lexicographical range, in reverse order. See :meth:`zrangebylex`."""
     async def zremrangebyrank(self, name: Argument, min: int, max: int) -> int:
-        """Remove members by position; returns how many."""
+        """Remove the members ranked from ``min`` to ``max`` and return the number removed."""
     async def zremrangebyscore(self, name: Argument, min: Argument, max: Argument) -> int:
-        """Remove members by score; returns how many."""
+        """Remove the members with scores between ``min`` and ``max`` and return the number removed."""
     async def zremrangebylex(self, name: Argument, min: Argument, max: Argument) -> int:
-        """Remove members between two; returns how many."""
+        """Remove the members in a lexicographical range and return the number removed."""
     async def zpopmin(self, name: Argument, count: int | None = None) -> list[tuple[V, float]]:
-        """Remove and return the members with the lowest scores, with these."""
+        """Remove up to ``count`` (default 1) lowest-scoring members and return ``(member, score)`` pairs."""
     async def zpopmax(self, name: Argument, count: int | None = None) -> list[tuple[V, float]]:
-        """Remove and return the members with the highest scores, with these."""
+        """Remove up to ``count`` (default 1) highest-scoring members and return ``(member, score)`` pairs."""
     async def bzpopmin(self, keys: Some, timeout: float = 0) -> tuple[V, V, float] | None:
-        """Pop from the first set that has members; waits for one for ``timeout`` seconds (0: for ever)."""
+        """Pop the lowest-scoring member of the first non-empty sorted set, blocking until one is available.
+
+        Waits for up to ``timeout`` seconds (0 waits indefinitely).
+
+        Returns:
+            ``(key, member, score)``, or None on timeout.
+        """
     async def bzpopmax(self, keys: Some, timeout: float = 0) -> tuple[V, V, float] | None:
-        """As :meth:`bzpopmin`, the highest score."""
+        """Like :meth:`bzpopmin`, but pop the highest-scoring member. Returns None on timeout."""
     async def zmpop(
         self, num_keys: int, keys: Sequence[Argument], min: bool = False, max: bool = False, count: int = 1
     ) -> list[Any] | None:
-        """Pop from the first set that has members: its key, and members with scores, these as text."""
+        """Pop up to ``count`` members with the lowest (``min``) or highest (``max``) scores.
+
+        Returns:
+            ``[key, [[member, score], ...]]`` for the first non-empty sorted set, with the scores as strings,
+            or None if all are empty.
+        """
     async def bzmpop(
         self,
         timeout: float,
@@ -2129,25 +2521,35 @@ class _AsyncSortedSetCommands(Generic[V]):
         max: bool = False,
         count: int = 1,
     ) -> list[Any] | None:
-        """As :meth:`zmpop`; waits for a member."""
+        """Like :meth:`zmpop`, but block for up to ``timeout`` seconds. Returns None on timeout."""
     async def zrandmember(self, key: Argument, count: int | None = None, withscores: bool = False) -> Any:
-        """A member at random; with ``count`` a list, with ``withscores`` members and scores in turns."""
+        """Return a random member of a sorted set, or a list of random members if ``count`` is given.
+
+        With ``count`` and ``withscores``, the list alternates between members and scores.
+        """
     async def zdiff(self, keys: Sequence[Argument], withscores: bool = False) -> list[Any]:
-        """Members of the first set that none of the others has; with scores in turns, these as text."""
+        """Return the members of the first sorted set that are in none of the others.
+
+        With ``withscores``, the list alternates between members and their scores as strings.
+        """
     async def zdiffstore(self, dest: Argument, keys: Sequence[Argument]) -> int:
-        """Store what :meth:`zdiff` finds; returns how many there are."""
+        """Store the result of :meth:`zdiff` in ``dest`` and return its size."""
     async def zinter(self, keys: Keys, aggregate: str | None = None, withscores: bool = False) -> list[Any]:
-        """Members that all sets have. Scores are added up, or the MIN or MAX counts."""
+        """Return the intersection of the sorted sets. Scores are summed unless ``aggregate`` is MIN or
+        MAX.
+        """
     async def zunion(
         self, keys: Keys, aggregate: str | None = None, withscores: bool = False, score_cast_func: Cast = ...
     ) -> list[Any]:
-        """Members that any of the sets has, scored as by :meth:`zinter`."""
+        """Return the union of the sorted sets. Scores are summed unless ``aggregate`` is MIN or MAX."""
     async def zinterstore(self, dest: Argument, keys: Keys, aggregate: str | None = None) -> int:
-        """Store what :meth:`zinter` finds; returns how many there are."""
+        """Store the intersection of the sorted sets in ``dest`` and return its size."""
     async def zunionstore(self, dest: Argument, keys: Keys, aggregate: str | None = None) -> int:
-        """Store what :meth:`zunion` finds; returns how many there are."""
+        """Store the union of the sorted sets in ``dest`` and return its size."""
     async def zintercard(self, numkeys: int, keys: Sequence[Argument], limit: int = 0) -> int:
-        """How many members all sets have; counts no further than ``limit``, unless that is 0."""
+        """Return the size of the intersection of the sorted sets. Counting stops at ``limit`` unless it
+        is 0.
+        """
     async def zscan(
         self,
         name: Argument,
@@ -2156,7 +2558,9 @@ class _AsyncSortedSetCommands(Generic[V]):
         count: int | None = None,
         score_cast_func: Cast = ...,
     ) -> tuple[int, list[tuple[Any, Any]]]:
-        """A cursor for the next call (0: all was seen), and some members with their scores."""
+        """Scan one page of a sorted set. Returns the next cursor (0 when done) and ``(member, score)``
+        pairs.
+        """
 
 class _QueuedSortedSetCommands(Generic[V]):
     def zadd(
@@ -2170,43 +2574,54 @@ class _QueuedSortedSetCommands(Generic[V]):
         gt: bool = False,
         lt: bool = False,
     ) -> Queued[int | float | None]:
-        """Add members with their scores, or change the scores.
+        """Add members to a sorted set, or update the scores of existing members.
 
         Args:
-            name: the sorted set.
-            mapping: scores by member.
-            nx: only new members.
-            xx: only members that exist.
-            ch: count those whose score changes, too.
-            incr: add to the score of the one member in ``mapping``, and return it.
-            gt: change a score only if that makes it greater.
-            lt: change a score only if that makes it less.
+            name: The key of the sorted set.
+            mapping: Maps each member to its score.
+            nx: Only add new members.
+            xx: Only update existing members.
+            ch: Also count members whose score changed.
+            incr: Increment the score of the single member in ``mapping`` instead of setting it.
+            gt: Update a score only if the new score is greater.
+            lt: Update a score only if the new score is less.
 
         Returns:
-            how many are new; with ``incr`` the score, None if a condition kept it as it was.
+            The number of members added. With ``incr``, the new score, or None if a condition prevented the
+            update.
         """
     def zincrby(self, name: Argument, amount: float, value: Argument) -> Queued[float]:
-        """Add to a member's score, which starts as 0; returns the sum."""
+        """Increment a member's score by ``amount`` and return the new score. A new member starts at 0."""
     def zrem(self, name: Argument, *values: Argument) -> Queued[int]:
-        """Remove members; returns how many there were."""
+        """Remove members from a sorted set and return the number removed."""
     def zcard(self, name: Argument) -> Queued[int]:
-        """The number of members."""
+        """Return the number of members in a sorted set."""
     def zcount(self, name: Argument, min: Argument, max: Argument) -> Queued[int]:
-        """How many members have scores from ``min`` to ``max``: numbers, ``"(5"`` (without 5), ``"-inf"``."""
+        """Return the number of members with scores between ``min`` and ``max``.
+
+        A bound is a number (inclusive), a string such as ``"(5"`` (exclusive), ``"-inf"`` or ``"+inf"``.
+        """
     def zlexcount(self, name: Argument, min: Argument, max: Argument) -> Queued[int]:
-        """How many members lie between two: ``"[a"`` (with a), ``"(a"`` (without), ``"-"``, ``"+"``."""
+        """Return the number of members between ``min`` and ``max`` in lexicographical order.
+
+        A bound is a string such as ``"[a"`` (inclusive) or ``"(a"`` (exclusive), or ``"-"`` or ``"+"`` for an
+        open end.
+        """
     def zscore(self, name: Argument, value: Argument) -> Queued[float | None]:
-        """The score of a member; None: it is none."""
+        """Return the score of a member, or None if the member does not exist."""
     def zmscore(self, key: Argument, members: Iterable[Argument]) -> Queued[list[float | None]]:
-        """The scores of several members."""
+        """Return the scores of the given members, with None for each missing member."""
     def zrank(
         self, name: Argument, value: Argument, withscore: bool = False, score_cast_func: Cast = ...
     ) -> Queued[Any]:
-        """The position of a member, from 0 by rising scores; ``withscore``: a list of position and score."""
+        """Return a member's zero-based rank by ascending score, or None if the member does not exist.
+
+        With ``withscore``, the result is ``[rank, score]``.
+        """
     def zrevrank(
         self, name: Argument, value: Argument, withscore: bool = False, score_cast_func: Cast = ...
     ) -> Queued[Any]:
-        """As :meth:`zrank`, by falling scores."""
+        """Return a member's zero-based rank by descending score. Otherwise the same as :meth:`zrank`."""
     def zrange(
         self,
         name: Argument,
@@ -2220,11 +2635,14 @@ class _QueuedSortedSetCommands(Generic[V]):
         offset: int | None = None,
         num: int | None = None,
     ) -> Queued[list[Any]]:
-        """Members by position, or by score or name; with ``withscores`` pairs of member and score."""
+        """Return a range of members by rank, by score (``byscore``) or lexicographically (``bylex``).
+
+        With ``withscores``, the result is a list of ``(member, score)`` pairs.
+        """
     def zrevrange(
         self, name: Argument, start: int, end: int, withscores: bool = False, score_cast_func: Cast = ...
     ) -> Queued[list[Any]]:
-        """Members by position, highest scores first."""
+        """Return the members ranked from ``start`` to ``end``, highest score first."""
     def zrangestore(
         self,
         dest: Argument,
@@ -2237,7 +2655,7 @@ class _QueuedSortedSetCommands(Generic[V]):
         offset: int | None = None,
         num: int | None = None,
     ) -> Queued[int]:
-        """Store what :meth:`zrange` finds; returns how many there are."""
+        """Store the range that :meth:`zrange` would return in ``dest``, and return its size."""
     def zrangebyscore(
         self,
         name: Argument,
@@ -2248,7 +2666,7 @@ class _QueuedSortedSetCommands(Generic[V]):
         withscores: bool = False,
         score_cast_func: Cast = ...,
     ) -> Queued[list[Any]]:
-        """Members with scores from ``min`` to ``max``, see :meth:`zcount`."""
+        """Return the members with scores between ``min`` and ``max``. See :meth:`zcount` for the bounds."""
     def zrevrangebyscore(
         self,
         name: Argument,
@@ -2259,33 +2677,44 @@ class _QueuedSortedSetCommands(Generic[V]):
         withscores: bool = False,
         score_cast_func: Cast = ...,
     ) -> Queued[list[Any]]:
-        """As :meth:`zrangebyscore`, highest scores first."""
+        """Return the members with scores between ``max`` and ``min``, highest score first."""
     def zrangebylex(
         self, name: Argument, min: Argument, max: Argument, start: int | None = None, num: int | None = None
     ) -> Queued[list[V]]:
-        """Members between two, see :meth:`zlexcount`."""
+        """Return the members in a lexicographical range. See :meth:`zlexcount` for the bounds."""
     def zrevrangebylex(
         self, name: Argument, max: Argument, min: Argument, start: int | None = None, num: int | None = None
     ) -> Queued[list[V]]:
-        """As :meth:`zrangebylex`, backwards."""
+        """Return the members in a lexicographical range, in reverse order. See :meth:`zrangebylex`."""
     def zremrangebyrank(self, name: Argument, min: int, max: int) -> Queued[int]:
-        """Remove members by position; returns how many."""
+        """Remove the members ranked from ``min`` to ``max`` and return the number removed."""
     def zremrangebyscore(self, name: Argument, min: Argument, max: Argument) -> Queued[int]:
-        """Remove members by score; returns how many."""
+        """Remove the members with scores between ``min`` and ``max`` and return the number removed."""
     def zremrangebylex(self, name: Argument, min: Argument, max: Argument) -> Queued[int]:
-        """Remove members between two; returns how many."""
+        """Remove the members in a lexicographical range and return the number removed."""
     def zpopmin(self, name: Argument, count: int | None = None) -> Queued[list[tuple[V, float]]]:
-        """Remove and return the members with the lowest scores, with these."""
+        """Remove up to ``count`` (default 1) lowest-scoring members and return ``(member, score)`` pairs."""
     def zpopmax(self, name: Argument, count: int | None = None) -> Queued[list[tuple[V, float]]]:
-        """Remove and return the members with the highest scores, with these."""
+        """Remove up to ``count`` (default 1) highest-scoring members and return ``(member, score)`` pairs."""
     def bzpopmin(self, keys: Some, timeout: float = 0) -> Queued[tuple[V, V, float] | None]:
-        """Pop from the first set that has members; waits for one for ``timeout`` seconds (0: for ever)."""
+        """Pop the lowest-scoring member of the first non-empty sorted set, blocking until one is available.
+
+        Waits for up to ``timeout`` seconds (0 waits indefinitely).
+
+        Returns:
+            ``(key, member, score)``, or None on timeout.
+        """
     def bzpopmax(self, keys: Some, timeout: float = 0) -> Queued[tuple[V, V, float] | None]:
-        """As :meth:`bzpopmin`, the highest score."""
+        """Like :meth:`bzpopmin`, but pop the highest-scoring member. Returns None on timeout."""
     def zmpop(
         self, num_keys: int, keys: Sequence[Argument], min: bool = False, max: bool = False, count: int = 1
     ) -> Queued[list[Any] | None]:
-        """Pop from the first set that has members: its key, and members with scores, these as text."""
+        """Pop up to ``count`` members with the lowest (``min``) or highest (``max``) scores.
+
+        Returns:
+            ``[key, [[member, score], ...]]`` for the first non-empty sorted set, with the scores as strings,
+            or None if all are empty.
+        """
     def bzmpop(
         self,
         timeout: float,
@@ -2295,25 +2724,35 @@ class _QueuedSortedSetCommands(Generic[V]):
         max: bool = False,
         count: int = 1,
     ) -> Queued[list[Any] | None]:
-        """As :meth:`zmpop`; waits for a member."""
+        """Like :meth:`zmpop`, but block for up to ``timeout`` seconds. Returns None on timeout."""
     def zrandmember(self, key: Argument, count: int | None = None, withscores: bool = False) -> Queued[Any]:
-        """A member at random; with ``count`` a list, with ``withscores`` members and scores in turns."""
+        """Return a random member of a sorted set, or a list of random members if ``count`` is given.
+
+        With ``count`` and ``withscores``, the list alternates between members and scores.
+        """
     def zdiff(self, keys: Sequence[Argument], withscores: bool = False) -> Queued[list[Any]]:
-        """Members of the first set that none of the others has; with scores in turns, these as text."""
+        """Return the members of the first sorted set that are in none of the others.
+
+        With ``withscores``, the list alternates between members and their scores as strings.
+        """
     def zdiffstore(self, dest: Argument, keys: Sequence[Argument]) -> Queued[int]:
-        """Store what :meth:`zdiff` finds; returns how many there are."""
+        """Store the result of :meth:`zdiff` in ``dest`` and return its size."""
     def zinter(self, keys: Keys, aggregate: str | None = None, withscores: bool = False) -> Queued[list[Any]]:
-        """Members that all sets have. Scores are added up, or the MIN or MAX counts."""
+        """Return the intersection of the sorted sets. Scores are summed unless ``aggregate`` is MIN or
+        MAX.
+        """
     def zunion(
         self, keys: Keys, aggregate: str | None = None, withscores: bool = False, score_cast_func: Cast = ...
     ) -> Queued[list[Any]]:
-        """Members that any of the sets has, scored as by :meth:`zinter`."""
+        """Return the union of the sorted sets. Scores are summed unless ``aggregate`` is MIN or MAX."""
     def zinterstore(self, dest: Argument, keys: Keys, aggregate: str | None = None) -> Queued[int]:
-        """Store what :meth:`zinter` finds; returns how many there are."""
+        """Store the intersection of the sorted sets in ``dest`` and return its size."""
     def zunionstore(self, dest: Argument, keys: Keys, aggregate: str | None = None) -> Queued[int]:
-        """Store what :meth:`zunion` finds; returns how many there are."""
+        """Store the union of the sorted sets in ``dest`` and return its size."""
     def zintercard(self, numkeys: int, keys: Sequence[Argument], limit: int = 0) -> Queued[int]:
-        """How many members all sets have; counts no further than ``limit``, unless that is 0."""
+        """Return the size of the intersection of the sorted sets. Counting stops at ``limit`` unless it
+        is 0.
+        """
     def zscan(
         self,
         name: Argument,
@@ -2322,7 +2761,9 @@ class _QueuedSortedSetCommands(Generic[V]):
         count: int | None = None,
         score_cast_func: Cast = ...,
     ) -> Queued[tuple[int, list[tuple[Any, Any]]]]:
-        """A cursor for the next call (0: all was seen), and some members with their scores."""
+        """Scan one page of a sorted set. Returns the next cursor (0 when done) and ``(member, score)``
+        pairs.
+        """
 
 class _BlockingStreamCommands(Generic[V]):
     def xadd(
@@ -2336,32 +2777,37 @@ class _BlockingStreamCommands(Generic[V]):
         minid: Argument | None = None,
         limit: int | None = None,
     ) -> V | None:
-        """Append an entry and return its id.
+        """Append an entry to a stream and return its ID.
 
         Args:
-            name: the stream.
-            fields: the entry.
-            id: its id; ``*``: the server makes one.
-            maxlen: cut the stream to this length,
-            approximate: or to somewhat more, which is faster.
-            nomkstream: do nothing if there is no such stream.
-            minid: cut away what is older than this id.
-            limit: remove this many entries at most.
+            name: The key of the stream.
+            fields: The entry's fields and values.
+            id: The entry's ID. With ``*``, the server generates one.
+            maxlen: Trim the stream to this length.
+            approximate: Allow trimming to leave some extra entries, which is faster.
+            nomkstream: If the stream does not exist, return None instead of creating it.
+            minid: Remove entries with IDs lower than this one.
+            limit: The maximum number of entries that trimming removes.
         """
     def xlen(self, name: Argument) -> int:
-        """The number of entries."""
+        """Return the number of entries in a stream."""
     def xrange(
         self, name: Argument, min: Argument = "-", max: Argument = "+", count: int | None = None
     ) -> list[Entry]:
-        """Entries from ``min`` to ``max``, as ids with their fields."""
+        """Return the entries with IDs from ``min`` to ``max`` as ``(id, fields)`` pairs."""
     def xrevrange(
         self, name: Argument, max: Argument = "+", min: Argument = "-", count: int | None = None
     ) -> list[Entry]:
-        """As :meth:`xrange`, newest first."""
+        """Return the entries with IDs from ``max`` down to ``min`` as ``(id, fields)`` pairs, newest
+        first.
+        """
     def xread(
         self, streams: Mapping[Any, Argument], count: int | None = None, block: int | None = None
     ) -> list[list[Any]]:
-        """Entries after the ids given, stream by stream; ``block``: wait for some, in ms (0: for ever)."""
+        """Read the entries after the given ID of each stream, and return a list of ``[stream, entries]``.
+
+        With ``block``, wait for up to that many milliseconds for new entries (0 waits indefinitely).
+        """
     def xreadgroup(
         self,
         groupname: str | bytes,
@@ -2372,9 +2818,12 @@ class _BlockingStreamCommands(Generic[V]):
         noack: bool = False,
         claim_min_idle_time: int | None = None,
     ) -> list[list[Any]]:
-        """Entries for one consumer of a group; the id ``>`` means new ones."""
+        """Read entries as a consumer in a group, and return a list of ``[stream, entries]``.
+
+        The ID ``>`` requests entries that have not been delivered to the group yet.
+        """
     def xdel(self, name: Argument, *ids: Argument) -> int:
-        """Delete entries; returns how many there were."""
+        """Delete entries from a stream and return the number deleted."""
     def xtrim(
         self,
         name: Argument,
@@ -2383,12 +2832,15 @@ class _BlockingStreamCommands(Generic[V]):
         minid: Argument | None = None,
         limit: int | None = None,
     ) -> int:
-        """Cut a stream, as :meth:`xadd` does; returns how many entries are gone."""
+        """Trim a stream and return the number of entries removed. See :meth:`xadd` for the options."""
     def xack(self, name: Argument, groupname: Argument, *ids: Argument) -> int:
-        """Entries are dealt with; returns how many were pending."""
+        """Acknowledge entries for a consumer group and return how many of them were pending."""
     def xpending(self, name: Argument, groupname: Argument) -> dict[str, Any]:
-        """How many entries are pending (``pending``), from which id to which (``min``, ``max``), and whose
-        (``consumers``)."""
+        """Return a summary of a consumer group's pending entries.
+
+        The dict holds their number (``pending``), their lowest and highest IDs (``min``, ``max``) and the
+        count for each consumer (``consumers``).
+        """
     def xpending_range(
         self,
         name: Argument,
@@ -2399,7 +2851,10 @@ class _BlockingStreamCommands(Generic[V]):
         consumername: Argument | None = None,
         idle: int | None = None,
     ) -> list[dict[str, Any]]:
-        """Pending entries one by one; ``idle``: only those delivered at least so many ms ago."""
+        """Return the details of each pending entry with an ID from ``min`` to ``max``.
+
+        With ``idle``, only entries that were delivered at least that many milliseconds ago are included.
+        """
     def xclaim(
         self,
         name: Argument,
@@ -2413,7 +2868,10 @@ class _BlockingStreamCommands(Generic[V]):
         force: bool = False,
         justid: bool = False,
     ) -> list[Any]:
-        """Take pending entries over from consumers that have had them for ``min_idle_time`` ms."""
+        """Transfer pending entries that have been idle for at least ``min_idle_time`` ms to ``consumername``.
+
+        Returns the claimed entries, or only their IDs with ``justid``.
+        """
     def xautoclaim(
         self,
         name: Argument,
@@ -2424,10 +2882,11 @@ class _BlockingStreamCommands(Generic[V]):
         count: int | None = None,
         justid: bool = False,
     ) -> list[Any]:
-        """As :meth:`xclaim` for all such entries from ``start_id`` on.
+        """Like :meth:`xclaim`, but scan from ``start_id`` for entries that have been idle long enough.
 
         Returns:
-            where to go on, the entries, and the ids of deleted ones; with ``justid`` only ids.
+            A list of the next start ID, the claimed entries and the IDs of deleted entries. With ``justid``,
+            only the IDs of the claimed entries.
         """
     def xgroup_create(
         self,
@@ -2437,23 +2896,26 @@ class _BlockingStreamCommands(Generic[V]):
         mkstream: bool = False,
         entries_read: int | None = None,
     ) -> bool:
-        """Make a group that begins after ``id`` (``$``: at the end); ``mkstream``: and the stream."""
+        """Create a consumer group that starts reading after ``id`` (``$`` is the last entry). Returns True.
+
+        With ``mkstream``, the stream is created if it does not exist.
+        """
     def xgroup_setid(
         self, name: Argument, groupname: Argument, id: Argument, entries_read: int | None = None
     ) -> bool:
-        """Let a group go on after ``id``."""
+        """Set a consumer group's last delivered ID, so that it continues after ``id``. Returns True."""
     def xgroup_destroy(self, name: Argument, groupname: Argument) -> bool:
-        """Delete a group; False if there was none."""
+        """Delete a consumer group. Returns False if it did not exist."""
     def xgroup_createconsumer(self, name: Argument, groupname: Argument, consumername: Argument) -> int:
-        """Make a consumer; 0 if there is one."""
+        """Create a consumer in a group. Returns 1 if it was created, or 0 if it already exists."""
     def xgroup_delconsumer(self, name: Argument, groupname: Argument, consumername: Argument) -> int:
-        """Delete a consumer; returns how many entries it had pending."""
+        """Delete a consumer from a group and return the number of pending entries it had."""
     def xinfo_stream(self, name: Argument, full: bool = False) -> dict[str, Any]:
-        """What there is to know of a stream."""
+        """Return information about a stream. With ``full``, include its entries, groups and consumers."""
     def xinfo_groups(self, name: Argument) -> list[dict[str, Any]]:
-        """A stream's groups."""
+        """Return information about each consumer group of a stream."""
     def xinfo_consumers(self, name: Argument, groupname: Argument) -> list[dict[str, Any]]:
-        """A group's consumers."""
+        """Return information about each consumer in a group."""
 
 class _AsyncStreamCommands(Generic[V]):
     async def xadd(
@@ -2467,32 +2929,37 @@ class _AsyncStreamCommands(Generic[V]):
         minid: Argument | None = None,
         limit: int | None = None,
     ) -> V | None:
-        """Append an entry and return its id.
+        """Append an entry to a stream and return its ID.
 
         Args:
-            name: the stream.
-            fields: the entry.
-            id: its id; ``*``: the server makes one.
-            maxlen: cut the stream to this length,
-            approximate: or to somewhat more, which is faster.
-            nomkstream: do nothing if there is no such stream.
-            minid: cut away what is older than this id.
-            limit: remove this many entries at most.
+            name: The key of the stream.
+            fields: The entry's fields and values.
+            id: The entry's ID. With ``*``, the server generates one.
+            maxlen: Trim the stream to this length.
+            approximate: Allow trimming to leave some extra entries, which is faster.
+            nomkstream: If the stream does not exist, return None instead of creating it.
+            minid: Remove entries with IDs lower than this one.
+            limit: The maximum number of entries that trimming removes.
         """
     async def xlen(self, name: Argument) -> int:
-        """The number of entries."""
+        """Return the number of entries in a stream."""
     async def xrange(
         self, name: Argument, min: Argument = "-", max: Argument = "+", count: int | None = None
     ) -> list[Entry]:
-        """Entries from ``min`` to ``max``, as ids with their fields."""
+        """Return the entries with IDs from ``min`` to ``max`` as ``(id, fields)`` pairs."""
     async def xrevrange(
         self, name: Argument, max: Argument = "+", min: Argument = "-", count: int | None = None
     ) -> list[Entry]:
-        """As :meth:`xrange`, newest first."""
+        """Return the entries with IDs from ``max`` down to ``min`` as ``(id, fields)`` pairs, newest
+        first.
+        """
     async def xread(
         self, streams: Mapping[Any, Argument], count: int | None = None, block: int | None = None
     ) -> list[list[Any]]:
-        """Entries after the ids given, stream by stream; ``block``: wait for some, in ms (0: for ever)."""
+        """Read the entries after the given ID of each stream, and return a list of ``[stream, entries]``.
+
+        With ``block``, wait for up to that many milliseconds for new entries (0 waits indefinitely).
+        """
     async def xreadgroup(
         self,
         groupname: str | bytes,
@@ -2503,9 +2970,12 @@ class _AsyncStreamCommands(Generic[V]):
         noack: bool = False,
         claim_min_idle_time: int | None = None,
     ) -> list[list[Any]]:
-        """Entries for one consumer of a group; the id ``>`` means new ones."""
+        """Read entries as a consumer in a group, and return a list of ``[stream, entries]``.
+
+        The ID ``>`` requests entries that have not been delivered to the group yet.
+        """
     async def xdel(self, name: Argument, *ids: Argument) -> int:
-        """Delete entries; returns how many there were."""
+        """Delete entries from a stream and return the number deleted."""
     async def xtrim(
         self,
         name: Argument,
@@ -2514,12 +2984,15 @@ class _AsyncStreamCommands(Generic[V]):
         minid: Argument | None = None,
         limit: int | None = None,
     ) -> int:
-        """Cut a stream, as :meth:`xadd` does; returns how many entries are gone."""
+        """Trim a stream and return the number of entries removed. See :meth:`xadd` for the options."""
     async def xack(self, name: Argument, groupname: Argument, *ids: Argument) -> int:
-        """Entries are dealt with; returns how many were pending."""
+        """Acknowledge entries for a consumer group and return how many of them were pending."""
     async def xpending(self, name: Argument, groupname: Argument) -> dict[str, Any]:
-        """How many entries are pending (``pending``), from which id to which (``min``, ``max``), and whose
-        (``consumers``)."""
+        """Return a summary of a consumer group's pending entries.
+
+        The dict holds their number (``pending``), their lowest and highest IDs (``min``, ``max``) and the
+        count for each consumer (``consumers``).
+        """
     async def xpending_range(
         self,
         name: Argument,
@@ -2530,7 +3003,10 @@ class _AsyncStreamCommands(Generic[V]):
         consumername: Argument | None = None,
         idle: int | None = None,
     ) -> list[dict[str, Any]]:
-        """Pending entries one by one; ``idle``: only those delivered at least so many ms ago."""
+        """Return the details of each pending entry with an ID from ``min`` to ``max``.
+
+        With ``idle``, only entries that were delivered at least that many milliseconds ago are included.
+        """
     async def xclaim(
         self,
         name: Argument,
@@ -2544,7 +3020,10 @@ class _AsyncStreamCommands(Generic[V]):
         force: bool = False,
         justid: bool = False,
     ) -> list[Any]:
-        """Take pending entries over from consumers that have had them for ``min_idle_time`` ms."""
+        """Transfer pending entries that have been idle for at least ``min_idle_time`` ms to ``consumername``.
+
+        Returns the claimed entries, or only their IDs with ``justid``.
+        """
     async def xautoclaim(
         self,
         name: Argument,
@@ -2555,10 +3034,11 @@ class _AsyncStreamCommands(Generic[V]):
         count: int | None = None,
         justid: bool = False,
     ) -> list[Any]:
-        """As :meth:`xclaim` for all such entries from ``start_id`` on.
+        """Like :meth:`xclaim`, but scan from ``start_id`` for entries that have been idle long enough.
 
         Returns:
-            where to go on, the entries, and the ids of deleted ones; with ``justid`` only ids.
+            A list of the next start ID, the claimed entries and the IDs of deleted entries. With ``justid``,
+            only the IDs of the claimed entries.
         """
     async def xgroup_create(
         self,
@@ -2568,23 +3048,26 @@ class _AsyncStreamCommands(Generic[V]):
         mkstream: bool = False,
         entries_read: int | None = None,
     ) -> bool:
-        """Make a group that begins after ``id`` (``$``: at the end); ``mkstream``: and the stream."""
+        """Create a consumer group that starts reading after ``id`` (``$`` is the last entry). Returns True.
+
+        With ``mkstream``, the stream is created if it does not exist.
+        """
     async def xgroup_setid(
         self, name: Argument, groupname: Argument, id: Argument, entries_read: int | None = None
     ) -> bool:
-        """Let a group go on after ``id``."""
+        """Set a consumer group's last delivered ID, so that it continues after ``id``. Returns True."""
     async def xgroup_destroy(self, name: Argument, groupname: Argument) -> bool:
-        """Delete a group; False if there was none."""
+        """Delete a consumer group. Returns False if it did not exist."""
     async def xgroup_createconsumer(self, name: Argument, groupname: Argument, consumername: Argument) -> int:
-        """Make a consumer; 0 if there is one."""
+        """Create a consumer in a group. Returns 1 if it was created, or 0 if it already exists."""
     async def xgroup_delconsumer(self, name: Argument, groupname: Argument, consumername: Argument) -> int:
-        """Delete a consumer; returns how many entries it had pending."""
+        """Delete a consumer from a group and return the number of pending entries it had."""
     async def xinfo_stream(self, name: Argument, full: bool = False) -> dict[str, Any]:
-        """What there is to know of a stream."""
+        """Return information about a stream. With ``full``, include its entries, groups and consumers."""
     async def xinfo_groups(self, name: Argument) -> list[dict[str, Any]]:
-        """A stream's groups."""
+        """Return information about each consumer group of a stream."""
     async def xinfo_consumers(self, name: Argument, groupname: Argument) -> list[dict[str, Any]]:
-        """A group's consumers."""
+        """Return information about each consumer in a group."""
 
 class _QueuedStreamCommands(Generic[V]):
     def xadd(
@@ -2598,32 +3081,37 @@ class _QueuedStreamCommands(Generic[V]):
         minid: Argument | None = None,
         limit: int | None = None,
     ) -> Queued[V | None]:
-        """Append an entry and return its id.
+        """Append an entry to a stream and return its ID.
 
         Args:
-            name: the stream.
-            fields: the entry.
-            id: its id; ``*``: the server makes one.
-            maxlen: cut the stream to this length,
-            approximate: or to somewhat more, which is faster.
-            nomkstream: do nothing if there is no such stream.
-            minid: cut away what is older than this id.
-            limit: remove this many entries at most.
+            name: The key of the stream.
+            fields: The entry's fields and values.
+            id: The entry's ID. With ``*``, the server generates one.
+            maxlen: Trim the stream to this length.
+            approximate: Allow trimming to leave some extra entries, which is faster.
+            nomkstream: If the stream does not exist, return None instead of creating it.
+            minid: Remove entries with IDs lower than this one.
+            limit: The maximum number of entries that trimming removes.
         """
     def xlen(self, name: Argument) -> Queued[int]:
-        """The number of entries."""
+        """Return the number of entries in a stream."""
     def xrange(
         self, name: Argument, min: Argument = "-", max: Argument = "+", count: int | None = None
     ) -> Queued[list[Entry]]:
-        """Entries from ``min`` to ``max``, as ids with their fields."""
+        """Return the entries with IDs from ``min`` to ``max`` as ``(id, fields)`` pairs."""
     def xrevrange(
         self, name: Argument, max: Argument = "+", min: Argument = "-", count: int | None = None
     ) -> Queued[list[Entry]]:
-        """As :meth:`xrange`, newest first."""
+        """Return the entries with IDs from ``max`` down to ``min`` as ``(id, fields)`` pairs, newest
+        first.
+        """
     def xread(
         self, streams: Mapping[Any, Argument], count: int | None = None, block: int | None = None
     ) -> Queued[list[list[Any]]]:
-        """Entries after the ids given, stream by stream; ``block``: wait for some, in ms (0: for ever)."""
+        """Read the entries after the given ID of each stream, and return a list of ``[stream, entries]``.
+
+        With ``block``, wait for up to that many milliseconds for new entries (0 waits indefinitely).
+        """
     def xreadgroup(
         self,
         groupname: str | bytes,
@@ -2634,9 +3122,12 @@ class _QueuedStreamCommands(Generic[V]):
         noack: bool = False,
         claim_min_idle_time: int | None = None,
     ) -> Queued[list[list[Any]]]:
-        """Entries for one consumer of a group; the id ``>`` means new ones."""
+        """Read entries as a consumer in a group, and return a list of ``[stream, entries]``.
+
+        The ID ``>`` requests entries that have not been delivered to the group yet.
+        """
     def xdel(self, name: Argument, *ids: Argument) -> Queued[int]:
-        """Delete entries; returns how many there were."""
+        """Delete entries from a stream and return the number deleted."""
     def xtrim(
         self,
         name: Argument,
@@ -2645,12 +3136,15 @@ class _QueuedStreamCommands(Generic[V]):
         minid: Argument | None = None,
         limit: int | None = None,
     ) -> Queued[int]:
-        """Cut a stream, as :meth:`xadd` does; returns how many entries are gone."""
+        """Trim a stream and return the number of entries removed. See :meth:`xadd` for the options."""
     def xack(self, name: Argument, groupname: Argument, *ids: Argument) -> Queued[int]:
-        """Entries are dealt with; returns how many were pending."""
+        """Acknowledge entries for a consumer group and return how many of them were pending."""
     def xpending(self, name: Argument, groupname: Argument) -> Queued[dict[str, Any]]:
-        """How many entries are pending (``pending``), from which id to which (``min``, ``max``), and whose
-        (``consumers``)."""
+        """Return a summary of a consumer group's pending entries.
+
+        The dict holds their number (``pending``), their lowest and highest IDs (``min``, ``max``) and the
+        count for each consumer (``consumers``).
+        """
     def xpending_range(
         self,
         name: Argument,
@@ -2661,7 +3155,10 @@ class _QueuedStreamCommands(Generic[V]):
         consumername: Argument | None = None,
         idle: int | None = None,
     ) -> Queued[list[dict[str, Any]]]:
-        """Pending entries one by one; ``idle``: only those delivered at least so many ms ago."""
+        """Return the details of each pending entry with an ID from ``min`` to ``max``.
+
+        With ``idle``, only entries that were delivered at least that many milliseconds ago are included.
+        """
     def xclaim(
         self,
         name: Argument,
@@ -2675,7 +3172,10 @@ class _QueuedStreamCommands(Generic[V]):
         force: bool = False,
         justid: bool = False,
     ) -> Queued[list[Any]]:
-        """Take pending entries over from consumers that have had them for ``min_idle_time`` ms."""
+        """Transfer pending entries that have been idle for at least ``min_idle_time`` ms to ``consumername``.
+
+        Returns the claimed entries, or only their IDs with ``justid``.
+        """
     def xautoclaim(
         self,
         name: Argument,
@@ -2686,10 +3186,11 @@ class _QueuedStreamCommands(Generic[V]):
         count: int | None = None,
         justid: bool = False,
     ) -> Queued[list[Any]]:
-        """As :meth:`xclaim` for all such entries from ``start_id`` on.
+        """Like :meth:`xclaim`, but scan from ``start_id`` for entries that have been idle long enough.
 
         Returns:
-            where to go on, the entries, and the ids of deleted ones; with ``justid`` only ids.
+            A list of the next start ID, the claimed entries and the IDs of deleted entries. With ``justid``,
+            only the IDs of the claimed entries.
         """
     def xgroup_create(
         self,
@@ -2699,30 +3200,33 @@ class _QueuedStreamCommands(Generic[V]):
         mkstream: bool = False,
         entries_read: int | None = None,
     ) -> Queued[bool]:
-        """Make a group that begins after ``id`` (``$``: at the end); ``mkstream``: and the stream."""
+        """Create a consumer group that starts reading after ``id`` (``$`` is the last entry). Returns True.
+
+        With ``mkstream``, the stream is created if it does not exist.
+        """
     def xgroup_setid(
         self, name: Argument, groupname: Argument, id: Argument, entries_read: int | None = None
     ) -> Queued[bool]:
-        """Let a group go on after ``id``."""
+        """Set a consumer group's last delivered ID, so that it continues after ``id``. Returns True."""
     def xgroup_destroy(self, name: Argument, groupname: Argument) -> Queued[bool]:
-        """Delete a group; False if there was none."""
+        """Delete a consumer group. Returns False if it did not exist."""
     def xgroup_createconsumer(
         self, name: Argument, groupname: Argument, consumername: Argument
     ) -> Queued[int]:
-        """Make a consumer; 0 if there is one."""
+        """Create a consumer in a group. Returns 1 if it was created, or 0 if it already exists."""
     def xgroup_delconsumer(self, name: Argument, groupname: Argument, consumername: Argument) -> Queued[int]:
-        """Delete a consumer; returns how many entries it had pending."""
+        """Delete a consumer from a group and return the number of pending entries it had."""
     def xinfo_stream(self, name: Argument, full: bool = False) -> Queued[dict[str, Any]]:
-        """What there is to know of a stream."""
+        """Return information about a stream. With ``full``, include its entries, groups and consumers."""
     def xinfo_groups(self, name: Argument) -> Queued[list[dict[str, Any]]]:
-        """A stream's groups."""
+        """Return information about each consumer group of a stream."""
     def xinfo_consumers(self, name: Argument, groupname: Argument) -> Queued[list[dict[str, Any]]]:
-        """A group's consumers."""
+        """Return information about each consumer in a group."""
 
 class _BlockingStringCommands(Generic[V]):
     @overload
     def get(self, key: Argument) -> V | None:
-        """The value of a key, None if there is no such key."""
+        """Return the value of a key, or None if the key does not exist."""
     @overload
     def get(self, name: Argument) -> V | None: ...
     @overload
@@ -2743,26 +3247,28 @@ class _BlockingStringCommands(Generic[V]):
         ifdeq: str | bytes | None = ...,
         ifdne: str | bytes | None = ...,
     ) -> bool:
-        """Set a key to a value; an expiry it had is gone unless ``keepttl``.
+        """Set a key to a value. Any existing expiry is removed unless ``keepttl`` is set.
 
         Args:
-            key: the key.
-            value: the value.
-            ex: expire after so many seconds.
-            px: expire after so many milliseconds.
-            nx: only if the key does not exist.
-            xx: only if the key exists.
-            keepttl: keep the expiry the key has.
-            get: return the value that the key had before.
-            exat: expire at this Unix time in seconds.
-            pxat: expire at this Unix time in milliseconds.
-            ifeq: only if the key has this value.
-            ifne: only if it has another or none; this and what follows needs pycluster or Redis 8.4.
-            ifdeq: only if its value has this digest, which :meth:`digest` returns.
-            ifdne: only if its value has another digest, or there is none.
+            key: The key to set.
+            value: The value to store.
+            ex: The time to live in seconds.
+            px: The time to live in milliseconds.
+            nx: Set the key only if it does not exist.
+            xx: Set the key only if it already exists.
+            keepttl: Keep the key's current expiry.
+            get: Return the previous value instead of a bool.
+            exat: Expire the key at this Unix time in seconds.
+            pxat: Expire the key at this Unix time in milliseconds.
+            ifeq: Set the key only if its current value equals this one.
+            ifne: Set the key only if it has a different value or does not exist. ``ifne``, ``ifdeq`` and
+                ``ifdne`` require pycluster or Redis 8.4.
+            ifdeq: Set the key only if its value has this digest, as returned by :meth:`digest`.
+            ifdne: Set the key only if its value has a different digest or the key does not exist.
 
         Returns:
-            True; False if a condition kept it from being set.
+            True if the key was set, False if a condition was not met. With ``get``, the previous value or
+            None.
         """
     @overload
     def set(
@@ -2833,9 +3339,10 @@ class _BlockingStringCommands(Generic[V]):
         nx: bool = False,
         xx: bool = False,
     ) -> V | None:
-        """SET with GET: set a key, with the options of :meth:`set`, and return the value it had before.
+        """Set a key and return its previous value (SET with GET). The options are those of :meth:`set`.
 
-        With ``nx`` a returned value means that the key was not set; with ``xx`` None means that.
+        With ``nx``, the key was set only if the result is None. With ``xx``, it was set only if the result is
+        not None.
         """
     def compare_and_set(
         self,
@@ -2849,13 +3356,15 @@ class _BlockingStringCommands(Generic[V]):
         pxat: Moment | None = None,
         keepttl: bool = False,
     ) -> bool:
-        """SET with IFEQ: set a key only if its value is ``expected``, in one step.
+        """Atomically set a key only if its current value equals ``expected`` (SET with IFEQ).
 
         Returns:
-            True if it was set; False if the value was another, or there was none.
+            True if the key was set, False if it had a different value or did not exist.
         """
     def compare_and_delete(self, key: Argument, expected: Argument) -> bool:
-        """DELIFEQ: delete a key only if its value is ``expected``, in one step; True if it was deleted."""
+        """Atomically delete a key only if its value equals ``expected`` (DELIFEQ). Returns True if
+        deleted.
+        """
     def delex(
         self,
         name: Argument,
@@ -2864,35 +3373,39 @@ class _BlockingStringCommands(Generic[V]):
         ifdeq: str | bytes | None = None,
         ifdne: str | bytes | None = None,
     ) -> int:
-        """Delete a key if its value, or that value's digest, is this one or another; returns 1 or 0.
+        """Delete a key if its value or digest meets a condition. Returns 1 if it was deleted, otherwise 0.
 
-        Needs pycluster or Redis 8.4; :meth:`compare_and_delete` is for pycluster and Valkey.
+        The conditions are those of :meth:`set`. Requires pycluster or Redis 8.4; :meth:`compare_and_delete`
+        works with pycluster and Valkey.
         """
     def digest(self, name: Argument) -> V | None:
-        """The digest of a string, as :meth:`set` and :meth:`delex` compare it; None if there is none."""
+        """Return the digest of a string value, or None if the key does not exist.
+
+        :meth:`set` and :meth:`delex` accept the digest as ``ifdeq`` or ``ifdne``.
+        """
     @overload
     def setex(self, key: Argument, time: Span, value: Argument) -> bool:
-        """Set a key that expires after ``time`` seconds."""
+        """Set a key with a time to live of ``time`` seconds, and return True."""
     @overload
     def setex(self, name: Argument, time: Span, value: Argument) -> bool: ...
     @overload
     def psetex(self, key: Argument, time_ms: Span, value: Argument) -> bool:
-        """Set a key that expires after ``time_ms`` milliseconds."""
+        """Set a key with a time to live of ``time_ms`` milliseconds, and return True."""
     @overload
     def psetex(self, name: Argument, time_ms: Span, value: Argument) -> bool: ...
     @overload
     def setnx(self, key: Argument, value: Argument) -> bool:
-        """Set a key that does not exist; False if it does."""
+        """Set a key only if it does not exist. Returns True if it was set."""
     @overload
     def setnx(self, name: Argument, value: Argument) -> bool: ...
     @overload
     def getset(self, key: Argument, value: Argument) -> V | None:
-        """Set a key and return the value it had before."""
+        """Set a key and return its previous value, or None if it did not exist."""
     @overload
     def getset(self, name: Argument, value: Argument) -> V | None: ...
     @overload
     def getdel(self, key: Argument) -> V | None:
-        """The value of a key, which is deleted."""
+        """Delete a key and return its value, or None if it did not exist."""
     @overload
     def getdel(self, name: Argument) -> V | None: ...
     @overload
@@ -2905,7 +3418,7 @@ class _BlockingStringCommands(Generic[V]):
         pxat: Moment | None = None,
         persist: bool = False,
     ) -> V | None:
-        """The value of a key, whose expiry is set as by :meth:`set`, or taken away with ``persist``."""
+        """Return the value of a key, and set its expiry as in :meth:`set` or remove it (``persist``)."""
     @overload
     def getex(
         self,
@@ -2917,25 +3430,25 @@ class _BlockingStringCommands(Generic[V]):
         persist: bool = False,
     ) -> V | None: ...
     def mget(self, keys: Some, *args: Argument) -> list[V | None]:
-        """The values of many keys, in their order, None where there is none.
+        """Return the values of the keys in the order given, with None for each missing key.
 
-        One MGET per hash slot, sent to all nodes at once: not atomic across slots.
+        Sends one MGET per hash slot, to all nodes concurrently, so the read is not atomic across slots.
         """
     @overload
     def mset(self, values: Mapping[str, Argument] | Mapping[bytes, Argument]) -> None:
-        """Set many keys.
+        """Set multiple keys from a mapping.
 
-        One MSET per hash slot, sent to all nodes at once: not atomic across slots, and if some nodes fail,
-        the keys of the others are set all the same.
+        Sends one MSET per hash slot, to all nodes concurrently, so the write is not atomic across slots. If
+        some nodes fail, the keys on the other nodes are still set.
         """
     @overload
     def mset(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> None: ...
     def mget_nonatomic(self, keys: Some, *args: Argument) -> list[V | None]:
-        """As :meth:`mget`."""
+        """Return the values of the keys in the order given. This is an alias of :meth:`mget`."""
     def mset_nonatomic(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> list[bool]:
-        """As :meth:`mset`; returns True for each command that was sent."""
+        """Set multiple keys like :meth:`mset`. Returns a list with True for each MSET that was sent."""
     def msetnx(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> bool:
-        """Set keys of one slot if none of them exists; False if one does."""
+        """Set multiple keys in one slot only if none of them exists. Returns True if they were set."""
     def msetex(
         self,
         mapping: Mapping[str, Argument] | Mapping[bytes, Argument],
@@ -2946,8 +3459,11 @@ class _BlockingStringCommands(Generic[V]):
         pxat: Moment | None = None,
         keepttl: bool = False,
     ) -> int:
-        """Set keys of one slot with an expiry; NX: only if none of them exists, XX: only if all do. 0: not
-        set."""
+        """Set multiple keys in one slot together with their expiry. Returns 1 if they were set, otherwise 0.
+
+        With ``data_persist_option="NX"``, the keys are set only if none of them exists; with ``"XX"``, only
+        if all of them exist.
+        """
     def lcs(
         self,
         key1: Argument,
@@ -2957,67 +3473,76 @@ class _BlockingStringCommands(Generic[V]):
         minmatchlen: int | None = 0,
         withmatchlen: bool = False,
     ) -> Any:
-        """The longest common subsequence of two strings; ``len``: its length, ``idx``: where it is."""
+        """Return the longest common subsequence of two strings.
+
+        With ``len``, return its length instead. With ``idx``, return the positions of the matches.
+        """
     @overload
     def incr(self, key: Argument, by: int = 1) -> int:
-        """Add to an integer, which starts as 0; returns the sum."""
+        """Increment an integer by ``by`` and return the new value. A missing key counts as 0."""
     @overload
     def incr(self, name: Argument, amount: int = 1) -> int: ...
     @overload
     def incrby(self, key: Argument, by: int = 1) -> int:
-        """As :meth:`incr`."""
+        """Increment an integer by ``by`` and return the new value. This is an alias of :meth:`incr`."""
     @overload
     def incrby(self, name: Argument, amount: int = 1) -> int: ...
     @overload
     def decr(self, key: Argument, by: int = 1) -> int:
-        """Subtract from an integer, which starts as 0; returns the difference."""
+        """Decrement an integer by ``by`` and return the new value. A missing key counts as 0."""
     @overload
     def decr(self, name: Argument, amount: int = 1) -> int: ...
     @overload
     def decrby(self, key: Argument, by: int = 1) -> int:
-        """As :meth:`decr`."""
+        """Decrement an integer by ``by`` and return the new value. This is an alias of :meth:`decr`."""
     @overload
     def decrby(self, name: Argument, amount: int = 1) -> int: ...
     def incr_float(self, key: Argument, by: float) -> float:
-        """Add to a decimal number, which starts as 0; returns the sum."""
+        """Increment a number by the float ``by`` and return the new value. A missing key counts as 0."""
     @overload
     def incrbyfloat(self, key: Argument, by: float = 1.0) -> float:
-        """As :meth:`incr_float`."""
+        """Increment a number by the float ``by`` and return the new value, like :meth:`incr_float`."""
     @overload
     def incrbyfloat(self, name: Argument, amount: float = 1.0) -> float: ...
     def append(self, key: Argument, value: Argument) -> int:
-        """Append to a string, which starts empty; returns its new length in bytes."""
+        """Append to a string, creating the key if necessary, and return the new length in bytes."""
     @overload
     def strlen(self, key: Argument) -> int:
-        """The length of a string in bytes, 0 if there is no such key."""
+        """Return the length of a string in bytes, or 0 if the key does not exist."""
     @overload
     def strlen(self, name: Argument) -> int: ...
     def getrange(self, key: Argument, start: int, end: int) -> V:
-        """Bytes ``start`` to ``end`` of a string, both included; negative positions count from the end."""
+        """Return the bytes from ``start`` to ``end``, inclusive. Negative offsets count from the end."""
     @overload
     def substr(self, key: Argument, start: int, end: int = -1) -> V:
-        """As :meth:`getrange`."""
+        """Return the bytes from ``start`` to ``end``, inclusive. This is the old name of :meth:`getrange`."""
     @overload
     def substr(self, name: Argument, start: int, end: int = -1) -> V: ...
     @overload
     def setrange(self, key: Argument, offset: int, value: Argument) -> int:
-        """Overwrite a string from ``offset`` on, after NULs if it is shorter; returns its new length."""
+        """Overwrite part of a string, starting at ``offset``, and return the new length.
+
+        A string that is shorter than ``offset`` is padded with zero bytes first.
+        """
     @overload
     def setrange(self, name: Argument, offset: int, value: Argument) -> int: ...
     @overload
     def getbit(self, key: Argument, offset: int) -> int:
-        """One bit of a string."""
+        """Return the bit (0 or 1) at ``offset`` in a string."""
     @overload
     def getbit(self, name: Argument, offset: int) -> int: ...
     @overload
     def setbit(self, key: Argument, offset: int, value: int) -> int:
-        """Set one bit of a string and return what it was."""
+        """Set or clear the bit at ``offset`` and return its previous value."""
     @overload
     def setbit(self, name: Argument, offset: int, value: int) -> int: ...
     def bitcount(
         self, key: Argument, start: int | None = None, end: int | None = None, mode: str | None = None
     ) -> int:
-        """How many bits are set, from byte (or with ``mode="BIT"`` bit) ``start`` to ``end``."""
+        """Return the number of set bits in a string, optionally only from ``start`` to ``end``.
+
+        The offsets are in bytes, or in bits with ``mode="BIT"``.
+        """
     def bitpos(
         self,
         key: Argument,
@@ -3026,20 +3551,24 @@ class _BlockingStringCommands(Generic[V]):
         end: int | None = None,
         mode: str | None = None,
     ) -> int:
-        """The position of the first bit that is ``bit``, -1 if there is none."""
+        """Return the position of the first bit that equals ``bit``, or -1 if there is none."""
     def bitop(self, operation: str, dest: Argument, *keys: Argument) -> int:
-        """Combine strings of one slot by AND, OR, XOR or NOT, and store the result; returns its length."""
+        """Combine strings with a bitwise AND, OR, XOR or NOT, store the result in ``dest`` and return its
+        length.
+
+        All keys must be in the same slot.
+        """
     def pfadd(self, name: Argument, *values: Argument) -> int:
-        """Count distinct values approximately; 1 if the estimate may have changed."""
+        """Add values to a HyperLogLog. Returns 1 if its estimate may have changed, otherwise 0."""
     def pfcount(self, *sources: Argument) -> int:
-        """About how many distinct values were added, to keys of one slot together."""
+        """Return the estimated number of distinct values in the union of HyperLogLogs, all in one slot."""
     def pfmerge(self, dest: Argument, *sources: Argument) -> bool:
-        """Count in ``dest`` what was added to any of the sources, too."""
+        """Merge the source HyperLogLogs into ``dest`` and return True."""
 
 class _AsyncStringCommands(Generic[V]):
     @overload
     async def get(self, key: Argument) -> V | None:
-        """The value of a key, None if there is no such key."""
+        """Return the value of a key, or None if the key does not exist."""
     @overload
     async def get(self, name: Argument) -> V | None: ...
     @overload
@@ -3060,26 +3589,28 @@ class _AsyncStringCommands(Generic[V]):
         ifdeq: str | bytes | None = ...,
         ifdne: str | bytes | None = ...,
     ) -> bool:
-        """Set a key to a value; an expiry it had is gone unless ``keepttl``.
+        """Set a key to a value. Any existing expiry is removed unless ``keepttl`` is set.
 
         Args:
-            key: the key.
-            value: the value.
-            ex: expire after so many seconds.
-            px: expire after so many milliseconds.
-            nx: only if the key does not exist.
-            xx: only if the key exists.
-            keepttl: keep the expiry the key has.
-            get: return the value that the key had before.
-            exat: expire at this Unix time in seconds.
-            pxat: expire at this Unix time in milliseconds.
-            ifeq: only if the key has this value.
-            ifne: only if it has another or none; this and what follows needs pycluster or Redis 8.4.
-            ifdeq: only if its value has this digest, which :meth:`digest` returns.
-            ifdne: only if its value has another digest, or there is none.
+            key: The key to set.
+            value: The value to store.
+            ex: The time to live in seconds.
+            px: The time to live in milliseconds.
+            nx: Set the key only if it does not exist.
+            xx: Set the key only if it already exists.
+            keepttl: Keep the key's current expiry.
+            get: Return the previous value instead of a bool.
+            exat: Expire the key at this Unix time in seconds.
+            pxat: Expire the key at this Unix time in milliseconds.
+            ifeq: Set the key only if its current value equals this one.
+            ifne: Set the key only if it has a different value or does not exist. ``ifne``, ``ifdeq`` and
+                ``ifdne`` require pycluster or Redis 8.4.
+            ifdeq: Set the key only if its value has this digest, as returned by :meth:`digest`.
+            ifdne: Set the key only if its value has a different digest or the key does not exist.
 
         Returns:
-            True; False if a condition kept it from being set.
+            True if the key was set, False if a condition was not met. With ``get``, the previous value or
+            None.
         """
     @overload
     async def set(
@@ -3150,9 +3681,10 @@ class _AsyncStringCommands(Generic[V]):
         nx: bool = False,
         xx: bool = False,
     ) -> V | None:
-        """SET with GET: set a key, with the options of :meth:`set`, and return the value it had before.
+        """Set a key and return its previous value (SET with GET). The options are those of :meth:`set`.
 
-        With ``nx`` a returned value means that the key was not set; with ``xx`` None means that.
+        With ``nx``, the key was set only if the result is None. With ``xx``, it was set only if the result is
+        not None.
         """
     async def compare_and_set(
         self,
@@ -3166,13 +3698,15 @@ class _AsyncStringCommands(Generic[V]):
         pxat: Moment | None = None,
         keepttl: bool = False,
     ) -> bool:
-        """SET with IFEQ: set a key only if its value is ``expected``, in one step.
+        """Atomically set a key only if its current value equals ``expected`` (SET with IFEQ).
 
         Returns:
-            True if it was set; False if the value was another, or there was none.
+            True if the key was set, False if it had a different value or did not exist.
         """
     async def compare_and_delete(self, key: Argument, expected: Argument) -> bool:
-        """DELIFEQ: delete a key only if its value is ``expected``, in one step; True if it was deleted."""
+        """Atomically delete a key only if its value equals ``expected`` (DELIFEQ). Returns True if
+        deleted.
+        """
     async def delex(
         self,
         name: Argument,
@@ -3181,35 +3715,39 @@ class _AsyncStringCommands(Generic[V]):
         ifdeq: str | bytes | None = None,
         ifdne: str | bytes | None = None,
     ) -> int:
-        """Delete a key if its value, or that value's digest, is this one or another; returns 1 or 0.
+        """Delete a key if its value or digest meets a condition. Returns 1 if it was deleted, otherwise 0.
 
-        Needs pycluster or Redis 8.4; :meth:`compare_and_delete` is for pycluster and Valkey.
+        The conditions are those of :meth:`set`. Requires pycluster or Redis 8.4; :meth:`compare_and_delete`
+        works with pycluster and Valkey.
         """
     async def digest(self, name: Argument) -> V | None:
-        """The digest of a string, as :meth:`set` and :meth:`delex` compare it; None if there is none."""
+        """Return the digest of a string value, or None if the key does not exist.
+
+        :meth:`set` and :meth:`delex` accept the digest as ``ifdeq`` or ``ifdne``.
+        """
     @overload
     async def setex(self, key: Argument, time: Span, value: Argument) -> bool:
-        """Set a key that expires after ``time`` seconds."""
+        """Set a key with a time to live of ``time`` seconds, and return True."""
     @overload
     async def setex(self, name: Argument, time: Span, value: Argument) -> bool: ...
     @overload
     async def psetex(self, key: Argument, time_ms: Span, value: Argument) -> bool:
-        """Set a key that expires after ``time_ms`` milliseconds."""
+        """Set a key with a time to live of ``time_ms`` milliseconds, and return True."""
     @overload
     async def psetex(self, name: Argument, time_ms: Span, value: Argument) -> bool: ...
     @overload
     async def setnx(self, key: Argument, value: Argument) -> bool:
-        """Set a key that does not exist; False if it does."""
+        """Set a key only if it does not exist. Returns True if it was set."""
     @overload
     async def setnx(self, name: Argument, value: Argument) -> bool: ...
     @overload
     async def getset(self, key: Argument, value: Argument) -> V | None:
-        """Set a key and return the value it had before."""
+        """Set a key and return its previous value, or None if it did not exist."""
     @overload
     async def getset(self, name: Argument, value: Argument) -> V | None: ...
     @overload
     async def getdel(self, key: Argument) -> V | None:
-        """The value of a key, which is deleted."""
+        """Delete a key and return its value, or None if it did not exist."""
     @overload
     async def getdel(self, name: Argument) -> V | None: ...
     @overload
@@ -3222,7 +3760,7 @@ class _AsyncStringCommands(Generic[V]):
         pxat: Moment | None = None,
         persist: bool = False,
     ) -> V | None:
-        """The value of a key, whose expiry is set as by :meth:`set`, or taken away with ``persist``."""
+        """Return the value of a key, and set its expiry as in :meth:`set` or remove it (``persist``)."""
     @overload
     async def getex(
         self,
@@ -3234,25 +3772,25 @@ class _AsyncStringCommands(Generic[V]):
         persist: bool = False,
     ) -> V | None: ...
     async def mget(self, keys: Some, *args: Argument) -> list[V | None]:
-        """The values of many keys, in their order, None where there is none.
+        """Return the values of the keys in the order given, with None for each missing key.
 
-        One MGET per hash slot, sent to all nodes at once: not atomic across slots.
+        Sends one MGET per hash slot, to all nodes concurrently, so the read is not atomic across slots.
         """
     @overload
     async def mset(self, values: Mapping[str, Argument] | Mapping[bytes, Argument]) -> None:
-        """Set many keys.
+        """Set multiple keys from a mapping.
 
-        One MSET per hash slot, sent to all nodes at once: not atomic across slots, and if some nodes fail,
-        the keys of the others are set all the same.
+        Sends one MSET per hash slot, to all nodes concurrently, so the write is not atomic across slots. If
+        some nodes fail, the keys on the other nodes are still set.
         """
     @overload
     async def mset(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> None: ...
     async def mget_nonatomic(self, keys: Some, *args: Argument) -> list[V | None]:
-        """As :meth:`mget`."""
+        """Return the values of the keys in the order given. This is an alias of :meth:`mget`."""
     async def mset_nonatomic(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> list[bool]:
-        """As :meth:`mset`; returns True for each command that was sent."""
+        """Set multiple keys like :meth:`mset`. Returns a list with True for each MSET that was sent."""
     async def msetnx(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> bool:
-        """Set keys of one slot if none of them exists; False if one does."""
+        """Set multiple keys in one slot only if none of them exists. Returns True if they were set."""
     async def msetex(
         self,
         mapping: Mapping[str, Argument] | Mapping[bytes, Argument],
@@ -3263,8 +3801,11 @@ class _AsyncStringCommands(Generic[V]):
         pxat: Moment | None = None,
         keepttl: bool = False,
     ) -> int:
-        """Set keys of one slot with an expiry; NX: only if none of them exists, XX: only if all do. 0: not
-        set."""
+        """Set multiple keys in one slot together with their expiry. Returns 1 if they were set, otherwise 0.
+
+        With ``data_persist_option="NX"``, the keys are set only if none of them exists; with ``"XX"``, only
+        if all of them exist.
+        """
     async def lcs(
         self,
         key1: Argument,
@@ -3274,67 +3815,76 @@ class _AsyncStringCommands(Generic[V]):
         minmatchlen: int | None = 0,
         withmatchlen: bool = False,
     ) -> Any:
-        """The longest common subsequence of two strings; ``len``: its length, ``idx``: where it is."""
+        """Return the longest common subsequence of two strings.
+
+        With ``len``, return its length instead. With ``idx``, return the positions of the matches.
+        """
     @overload
     async def incr(self, key: Argument, by: int = 1) -> int:
-        """Add to an integer, which starts as 0; returns the sum."""
+        """Increment an integer by ``by`` and return the new value. A missing key counts as 0."""
     @overload
     async def incr(self, name: Argument, amount: int = 1) -> int: ...
     @overload
     async def incrby(self, key: Argument, by: int = 1) -> int:
-        """As :meth:`incr`."""
+        """Increment an integer by ``by`` and return the new value. This is an alias of :meth:`incr`."""
     @overload
     async def incrby(self, name: Argument, amount: int = 1) -> int: ...
     @overload
     async def decr(self, key: Argument, by: int = 1) -> int:
-        """Subtract from an integer, which starts as 0; returns the difference."""
+        """Decrement an integer by ``by`` and return the new value. A missing key counts as 0."""
     @overload
     async def decr(self, name: Argument, amount: int = 1) -> int: ...
     @overload
     async def decrby(self, key: Argument, by: int = 1) -> int:
-        """As :meth:`decr`."""
+        """Decrement an integer by ``by`` and return the new value. This is an alias of :meth:`decr`."""
     @overload
     async def decrby(self, name: Argument, amount: int = 1) -> int: ...
     async def incr_float(self, key: Argument, by: float) -> float:
-        """Add to a decimal number, which starts as 0; returns the sum."""
+        """Increment a number by the float ``by`` and return the new value. A missing key counts as 0."""
     @overload
     async def incrbyfloat(self, key: Argument, by: float = 1.0) -> float:
-        """As :meth:`incr_float`."""
+        """Increment a number by the float ``by`` and return the new value, like :meth:`incr_float`."""
     @overload
     async def incrbyfloat(self, name: Argument, amount: float = 1.0) -> float: ...
     async def append(self, key: Argument, value: Argument) -> int:
-        """Append to a string, which starts empty; returns its new length in bytes."""
+        """Append to a string, creating the key if necessary, and return the new length in bytes."""
     @overload
     async def strlen(self, key: Argument) -> int:
-        """The length of a string in bytes, 0 if there is no such key."""
+        """Return the length of a string in bytes, or 0 if the key does not exist."""
     @overload
     async def strlen(self, name: Argument) -> int: ...
     async def getrange(self, key: Argument, start: int, end: int) -> V:
-        """Bytes ``start`` to ``end`` of a string, both included; negative positions count from the end."""
+        """Return the bytes from ``start`` to ``end``, inclusive. Negative offsets count from the end."""
     @overload
     async def substr(self, key: Argument, start: int, end: int = -1) -> V:
-        """As :meth:`getrange`."""
+        """Return the bytes from ``start`` to ``end``, inclusive. This is the old name of :meth:`getrange`."""
     @overload
     async def substr(self, name: Argument, start: int, end: int = -1) -> V: ...
     @overload
     async def setrange(self, key: Argument, offset: int, value: Argument) -> int:
-        """Overwrite a string from ``offset`` on, after NULs if it is shorter; returns its new length."""
+        """Overwrite part of a string, starting at ``offset``, and return the new length.
+
+        A string that is shorter than ``offset`` is padded with zero bytes first.
+        """
     @overload
     async def setrange(self, name: Argument, offset: int, value: Argument) -> int: ...
     @overload
     async def getbit(self, key: Argument, offset: int) -> int:
-        """One bit of a string."""
+        """Return the bit (0 or 1) at ``offset`` in a string."""
     @overload
     async def getbit(self, name: Argument, offset: int) -> int: ...
     @overload
     async def setbit(self, key: Argument, offset: int, value: int) -> int:
-        """Set one bit of a string and return what it was."""
+        """Set or clear the bit at ``offset`` and return its previous value."""
     @overload
     async def setbit(self, name: Argument, offset: int, value: int) -> int: ...
     async def bitcount(
         self, key: Argument, start: int | None = None, end: int | None = None, mode: str | None = None
     ) -> int:
-        """How many bits are set, from byte (or with ``mode="BIT"`` bit) ``start`` to ``end``."""
+        """Return the number of set bits in a string, optionally only from ``start`` to ``end``.
+
+        The offsets are in bytes, or in bits with ``mode="BIT"``.
+        """
     async def bitpos(
         self,
         key: Argument,
@@ -3343,20 +3893,24 @@ class _AsyncStringCommands(Generic[V]):
         end: int | None = None,
         mode: str | None = None,
     ) -> int:
-        """The position of the first bit that is ``bit``, -1 if there is none."""
+        """Return the position of the first bit that equals ``bit``, or -1 if there is none."""
     async def bitop(self, operation: str, dest: Argument, *keys: Argument) -> int:
-        """Combine strings of one slot by AND, OR, XOR or NOT, and store the result; returns its length."""
+        """Combine strings with a bitwise AND, OR, XOR or NOT, store the result in ``dest`` and return its
+        length.
+
+        All keys must be in the same slot.
+        """
     async def pfadd(self, name: Argument, *values: Argument) -> int:
-        """Count distinct values approximately; 1 if the estimate may have changed."""
+        """Add values to a HyperLogLog. Returns 1 if its estimate may have changed, otherwise 0."""
     async def pfcount(self, *sources: Argument) -> int:
-        """About how many distinct values were added, to keys of one slot together."""
+        """Return the estimated number of distinct values in the union of HyperLogLogs, all in one slot."""
     async def pfmerge(self, dest: Argument, *sources: Argument) -> bool:
-        """Count in ``dest`` what was added to any of the sources, too."""
+        """Merge the source HyperLogLogs into ``dest`` and return True."""
 
 class _QueuedStringCommands(Generic[V]):
     @overload
     def get(self, key: Argument) -> Queued[V | None]:
-        """The value of a key, None if there is no such key."""
+        """Return the value of a key, or None if the key does not exist."""
     @overload
     def get(self, name: Argument) -> Queued[V | None]: ...
     @overload
@@ -3377,26 +3931,28 @@ class _QueuedStringCommands(Generic[V]):
         ifdeq: str | bytes | None = ...,
         ifdne: str | bytes | None = ...,
     ) -> Queued[bool]:
-        """Set a key to a value; an expiry it had is gone unless ``keepttl``.
+        """Set a key to a value. Any existing expiry is removed unless ``keepttl`` is set.
 
         Args:
-            key: the key.
-            value: the value.
-            ex: expire after so many seconds.
-            px: expire after so many milliseconds.
-            nx: only if the key does not exist.
-            xx: only if the key exists.
-            keepttl: keep the expiry the key has.
-            get: return the value that the key had before.
-            exat: expire at this Unix time in seconds.
-            pxat: expire at this Unix time in milliseconds.
-            ifeq: only if the key has this value.
-            ifne: only if it has another or none; this and what follows needs pycluster or Redis 8.4.
-            ifdeq: only if its value has this digest, which :meth:`digest` returns.
-            ifdne: only if its value has another digest, or there is none.
+            key: The key to set.
+            value: The value to store.
+            ex: The time to live in seconds.
+            px: The time to live in milliseconds.
+            nx: Set the key only if it does not exist.
+            xx: Set the key only if it already exists.
+            keepttl: Keep the key's current expiry.
+            get: Return the previous value instead of a bool.
+            exat: Expire the key at this Unix time in seconds.
+            pxat: Expire the key at this Unix time in milliseconds.
+            ifeq: Set the key only if its current value equals this one.
+            ifne: Set the key only if it has a different value or does not exist. ``ifne``, ``ifdeq`` and
+                ``ifdne`` require pycluster or Redis 8.4.
+            ifdeq: Set the key only if its value has this digest, as returned by :meth:`digest`.
+            ifdne: Set the key only if its value has a different digest or the key does not exist.
 
         Returns:
-            True; False if a condition kept it from being set.
+            True if the key was set, False if a condition was not met. With ``get``, the previous value or
+            None.
         """
     @overload
     def set(
@@ -3467,9 +4023,10 @@ class _QueuedStringCommands(Generic[V]):
         nx: bool = False,
         xx: bool = False,
     ) -> Queued[V | None]:
-        """SET with GET: set a key, with the options of :meth:`set`, and return the value it had before.
+        """Set a key and return its previous value (SET with GET). The options are those of :meth:`set`.
 
-        With ``nx`` a returned value means that the key was not set; with ``xx`` None means that.
+        With ``nx``, the key was set only if the result is None. With ``xx``, it was set only if the result is
+        not None.
         """
     def compare_and_set(
         self,
@@ -3483,13 +4040,15 @@ class _QueuedStringCommands(Generic[V]):
         pxat: Moment | None = None,
         keepttl: bool = False,
     ) -> Queued[bool]:
-        """SET with IFEQ: set a key only if its value is ``expected``, in one step.
+        """Atomically set a key only if its current value equals ``expected`` (SET with IFEQ).
 
         Returns:
-            True if it was set; False if the value was another, or there was none.
+            True if the key was set, False if it had a different value or did not exist.
         """
     def compare_and_delete(self, key: Argument, expected: Argument) -> Queued[bool]:
-        """DELIFEQ: delete a key only if its value is ``expected``, in one step; True if it was deleted."""
+        """Atomically delete a key only if its value equals ``expected`` (DELIFEQ). Returns True if
+        deleted.
+        """
     def delex(
         self,
         name: Argument,
@@ -3498,35 +4057,39 @@ class _QueuedStringCommands(Generic[V]):
         ifdeq: str | bytes | None = None,
         ifdne: str | bytes | None = None,
     ) -> Queued[int]:
-        """Delete a key if its value, or that value's digest, is this one or another; returns 1 or 0.
+        """Delete a key if its value or digest meets a condition. Returns 1 if it was deleted, otherwise 0.
 
-        Needs pycluster or Redis 8.4; :meth:`compare_and_delete` is for pycluster and Valkey.
+        The conditions are those of :meth:`set`. Requires pycluster or Redis 8.4; :meth:`compare_and_delete`
+        works with pycluster and Valkey.
         """
     def digest(self, name: Argument) -> Queued[V | None]:
-        """The digest of a string, as :meth:`set` and :meth:`delex` compare it; None if there is none."""
+        """Return the digest of a string value, or None if the key does not exist.
+
+        :meth:`set` and :meth:`delex` accept the digest as ``ifdeq`` or ``ifdne``.
+        """
     @overload
     def setex(self, key: Argument, time: Span, value: Argument) -> Queued[bool]:
-        """Set a key that expires after ``time`` seconds."""
+        """Set a key with a time to live of ``time`` seconds, and return True."""
     @overload
     def setex(self, name: Argument, time: Span, value: Argument) -> Queued[bool]: ...
     @overload
     def psetex(self, key: Argument, time_ms: Span, value: Argument) -> Queued[bool]:
-        """Set a key that expires after ``time_ms`` milliseconds."""
+        """Set a key with a time to live of ``time_ms`` milliseconds, and return True."""
     @overload
     def psetex(self, name: Argument, time_ms: Span, value: Argument) -> Queued[bool]: ...
     @overload
     def setnx(self, key: Argument, value: Argument) -> Queued[bool]:
-        """Set a key that does not exist; False if it does."""
+        """Set a key only if it does not exist. Returns True if it was set."""
     @overload
     def setnx(self, name: Argument, value: Argument) -> Queued[bool]: ...
     @overload
     def getset(self, key: Argument, value: Argument) -> Queued[V | None]:
-        """Set a key and return the value it had before."""
+        """Set a key and return its previous value, or None if it did not exist."""
     @overload
     def getset(self, name: Argument, value: Argument) -> Queued[V | None]: ...
     @overload
     def getdel(self, key: Argument) -> Queued[V | None]:
-        """The value of a key, which is deleted."""
+        """Delete a key and return its value, or None if it did not exist."""
     @overload
     def getdel(self, name: Argument) -> Queued[V | None]: ...
     @overload
@@ -3539,7 +4102,7 @@ class _QueuedStringCommands(Generic[V]):
         pxat: Moment | None = None,
         persist: bool = False,
     ) -> Queued[V | None]:
-        """The value of a key, whose expiry is set as by :meth:`set`, or taken away with ``persist``."""
+        """Return the value of a key, and set its expiry as in :meth:`set` or remove it (``persist``)."""
     @overload
     def getex(
         self,
@@ -3551,27 +4114,27 @@ class _QueuedStringCommands(Generic[V]):
         persist: bool = False,
     ) -> Queued[V | None]: ...
     def mget(self, keys: Some, *args: Argument) -> Queued[list[V | None]]:
-        """The values of many keys, in their order, None where there is none.
+        """Return the values of the keys in the order given, with None for each missing key.
 
-        One MGET per hash slot, sent to all nodes at once: not atomic across slots.
+        Sends one MGET per hash slot, to all nodes concurrently, so the read is not atomic across slots.
         """
     @overload
     def mset(self, values: Mapping[str, Argument] | Mapping[bytes, Argument]) -> Queued[None]:
-        """Set many keys.
+        """Set multiple keys from a mapping.
 
-        One MSET per hash slot, sent to all nodes at once: not atomic across slots, and if some nodes fail,
-        the keys of the others are set all the same.
+        Sends one MSET per hash slot, to all nodes concurrently, so the write is not atomic across slots. If
+        some nodes fail, the keys on the other nodes are still set.
         """
     @overload
     def mset(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> Queued[None]: ...
     def mget_nonatomic(self, keys: Some, *args: Argument) -> Queued[list[V | None]]:
-        """As :meth:`mget`."""
+        """Return the values of the keys in the order given. This is an alias of :meth:`mget`."""
     def mset_nonatomic(
         self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]
     ) -> Queued[list[bool]]:
-        """As :meth:`mset`; returns True for each command that was sent."""
+        """Set multiple keys like :meth:`mset`. Returns a list with True for each MSET that was sent."""
     def msetnx(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> Queued[bool]:
-        """Set keys of one slot if none of them exists; False if one does."""
+        """Set multiple keys in one slot only if none of them exists. Returns True if they were set."""
     def msetex(
         self,
         mapping: Mapping[str, Argument] | Mapping[bytes, Argument],
@@ -3582,8 +4145,11 @@ class _QueuedStringCommands(Generic[V]):
         pxat: Moment | None = None,
         keepttl: bool = False,
     ) -> Queued[int]:
-        """Set keys of one slot with an expiry; NX: only if none of them exists, XX: only if all do. 0: not
-        set."""
+        """Set multiple keys in one slot together with their expiry. Returns 1 if they were set, otherwise 0.
+
+        With ``data_persist_option="NX"``, the keys are set only if none of them exists; with ``"XX"``, only
+        if all of them exist.
+        """
     def lcs(
         self,
         key1: Argument,
@@ -3593,67 +4159,76 @@ class _QueuedStringCommands(Generic[V]):
         minmatchlen: int | None = 0,
         withmatchlen: bool = False,
     ) -> Queued[Any]:
-        """The longest common subsequence of two strings; ``len``: its length, ``idx``: where it is."""
+        """Return the longest common subsequence of two strings.
+
+        With ``len``, return its length instead. With ``idx``, return the positions of the matches.
+        """
     @overload
     def incr(self, key: Argument, by: int = 1) -> Queued[int]:
-        """Add to an integer, which starts as 0; returns the sum."""
+        """Increment an integer by ``by`` and return the new value. A missing key counts as 0."""
     @overload
     def incr(self, name: Argument, amount: int = 1) -> Queued[int]: ...
     @overload
     def incrby(self, key: Argument, by: int = 1) -> Queued[int]:
-        """As :meth:`incr`."""
+        """Increment an integer by ``by`` and return the new value. This is an alias of :meth:`incr`."""
     @overload
     def incrby(self, name: Argument, amount: int = 1) -> Queued[int]: ...
     @overload
     def decr(self, key: Argument, by: int = 1) -> Queued[int]:
-        """Subtract from an integer, which starts as 0; returns the difference."""
+        """Decrement an integer by ``by`` and return the new value. A missing key counts as 0."""
     @overload
     def decr(self, name: Argument, amount: int = 1) -> Queued[int]: ...
     @overload
     def decrby(self, key: Argument, by: int = 1) -> Queued[int]:
-        """As :meth:`decr`."""
+        """Decrement an integer by ``by`` and return the new value. This is an alias of :meth:`decr`."""
     @overload
     def decrby(self, name: Argument, amount: int = 1) -> Queued[int]: ...
     def incr_float(self, key: Argument, by: float) -> Queued[float]:
-        """Add to a decimal number, which starts as 0; returns the sum."""
+        """Increment a number by the float ``by`` and return the new value. A missing key counts as 0."""
     @overload
     def incrbyfloat(self, key: Argument, by: float = 1.0) -> Queued[float]:
-        """As :meth:`incr_float`."""
+        """Increment a number by the float ``by`` and return the new value, like :meth:`incr_float`."""
     @overload
     def incrbyfloat(self, name: Argument, amount: float = 1.0) -> Queued[float]: ...
     def append(self, key: Argument, value: Argument) -> Queued[int]:
-        """Append to a string, which starts empty; returns its new length in bytes."""
+        """Append to a string, creating the key if necessary, and return the new length in bytes."""
     @overload
     def strlen(self, key: Argument) -> Queued[int]:
-        """The length of a string in bytes, 0 if there is no such key."""
+        """Return the length of a string in bytes, or 0 if the key does not exist."""
     @overload
     def strlen(self, name: Argument) -> Queued[int]: ...
     def getrange(self, key: Argument, start: int, end: int) -> Queued[V]:
-        """Bytes ``start`` to ``end`` of a string, both included; negative positions count from the end."""
+        """Return the bytes from ``start`` to ``end``, inclusive. Negative offsets count from the end."""
     @overload
     def substr(self, key: Argument, start: int, end: int = -1) -> Queued[V]:
-        """As :meth:`getrange`."""
+        """Return the bytes from ``start`` to ``end``, inclusive. This is the old name of :meth:`getrange`."""
     @overload
     def substr(self, name: Argument, start: int, end: int = -1) -> Queued[V]: ...
     @overload
     def setrange(self, key: Argument, offset: int, value: Argument) -> Queued[int]:
-        """Overwrite a string from ``offset`` on, after NULs if it is shorter; returns its new length."""
+        """Overwrite part of a string, starting at ``offset``, and return the new length.
+
+        A string that is shorter than ``offset`` is padded with zero bytes first.
+        """
     @overload
     def setrange(self, name: Argument, offset: int, value: Argument) -> Queued[int]: ...
     @overload
     def getbit(self, key: Argument, offset: int) -> Queued[int]:
-        """One bit of a string."""
+        """Return the bit (0 or 1) at ``offset`` in a string."""
     @overload
     def getbit(self, name: Argument, offset: int) -> Queued[int]: ...
     @overload
     def setbit(self, key: Argument, offset: int, value: int) -> Queued[int]:
-        """Set one bit of a string and return what it was."""
+        """Set or clear the bit at ``offset`` and return its previous value."""
     @overload
     def setbit(self, name: Argument, offset: int, value: int) -> Queued[int]: ...
     def bitcount(
         self, key: Argument, start: int | None = None, end: int | None = None, mode: str | None = None
     ) -> Queued[int]:
-        """How many bits are set, from byte (or with ``mode="BIT"`` bit) ``start`` to ``end``."""
+        """Return the number of set bits in a string, optionally only from ``start`` to ``end``.
+
+        The offsets are in bytes, or in bits with ``mode="BIT"``.
+        """
     def bitpos(
         self,
         key: Argument,
@@ -3662,15 +4237,19 @@ class _QueuedStringCommands(Generic[V]):
         end: int | None = None,
         mode: str | None = None,
     ) -> Queued[int]:
-        """The position of the first bit that is ``bit``, -1 if there is none."""
+        """Return the position of the first bit that equals ``bit``, or -1 if there is none."""
     def bitop(self, operation: str, dest: Argument, *keys: Argument) -> Queued[int]:
-        """Combine strings of one slot by AND, OR, XOR or NOT, and store the result; returns its length."""
+        """Combine strings with a bitwise AND, OR, XOR or NOT, store the result in ``dest`` and return its
+        length.
+
+        All keys must be in the same slot.
+        """
     def pfadd(self, name: Argument, *values: Argument) -> Queued[int]:
-        """Count distinct values approximately; 1 if the estimate may have changed."""
+        """Add values to a HyperLogLog. Returns 1 if its estimate may have changed, otherwise 0."""
     def pfcount(self, *sources: Argument) -> Queued[int]:
-        """About how many distinct values were added, to keys of one slot together."""
+        """Return the estimated number of distinct values in the union of HyperLogLogs, all in one slot."""
     def pfmerge(self, dest: Argument, *sources: Argument) -> Queued[bool]:
-        """Count in ``dest`` what was added to any of the sources, too."""
+        """Merge the source HyperLogLogs into ``dest`` and return True."""
 
 class BlockingCommands(
     _BlockingGenericCommands[V],

@@ -1,5 +1,5 @@
 # Made from async_dedicated.py by scripts/blocking: change that file instead.
-"""A connection that is not shared, for push messages, WATCH and other state of a connection."""
+"""A dedicated connection, for push messages, WATCH and other per-connection state."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ from pycluster.client.protocol.resp import Argument, pack
 
 
 class DedicatedConnection:
-    """One connection, for one thread at a time; ends with its ``with`` block.
+    """A dedicated connection for one thread at a time, closed when its ``with`` block exits.
 
-    Nothing is redirected or sent again. After an error other than ResponseError it cannot be used any more:
-    open another one.
+    Commands are never redirected or retried. After any error other than ResponseError the connection is
+    unusable, so open a new one.
     """
 
     def __init__(self, connection: Connection, options: ClientOptions) -> None:
@@ -32,24 +32,27 @@ class DedicatedConnection:
 
     @property
     def address(self) -> Address:
-        """The node."""
+        """The address of the connected node."""
         return self._connection.address
 
     @property
     def protocol(self) -> int:
-        """The version of RESP, 2 or 3; push messages come with 3 only."""
+        """The RESP version, 2 or 3. Push messages require RESP3."""
         return self._connection.protocol
 
     def fileno(self) -> int:
-        """The socket's descriptor, to wait for it together with others."""
+        """Return the socket's file descriptor, for use with ``select`` or ``poll``."""
         return self._connection.fileno()
 
     def execute(self, *args: Argument, timeout_s: float | None = None) -> Any:
-        """Send a command and return its reply; push messages before the reply are kept for :meth:`next_push`.
+        """Send a command and return its reply.
+
+        Push messages that arrive before the reply are buffered for :meth:`next_push`.
 
         Raises:
-            ResponseError: the server's error.
-            ConnectionFailedError, ConnectionLostError, DeadlineExceededError: the connection has ended.
+            ResponseError: the server returned an error.
+            ConnectionFailedError, ConnectionLostError, DeadlineExceededError: the connection is no longer
+            usable.
         """
         (reply,) = self.execute_many([args], timeout_s=timeout_s)
         if isinstance(reply, ResponseError):
@@ -59,8 +62,8 @@ class DedicatedConnection:
     def execute_many(
         self, commands: Sequence[Sequence[Argument]], *, timeout_s: float | None = None
     ) -> list[Any]:
-        """Send commands together and return their replies in order, with errors in their places."""
-        # Even if they were not sent completely, the first of several may have been.
+        """Pipeline ``commands`` and return their replies in order. Error replies are returned, not raised."""
+        # Even if the pipeline was only partly sent, its first commands may have been executed.
         try:
             return self._connection.converse(commands, self._options.limit_ms(timeout_s))
         except ConnectionFailedError as exc:
@@ -72,19 +75,19 @@ class DedicatedConnection:
             raise
 
     def send(self, *args: Argument) -> None:
-        """Send a command that is answered with push messages, such as SUBSCRIBE."""
+        """Send a command whose replies arrive as push messages, such as SUBSCRIBE."""
         self._connection.tell(pack(args), self._options.timeout_ms)
 
     def next_push(self, timeout_s: float) -> list[Any] | None:
-        """The next push message, such as ``[b"invalidate", [b"key"]]``; None if none comes in time.
+        """Return the next push message, such as ``[b"invalidate", [b"key"]]``, or None on timeout.
 
         Raises:
-            ConnectionLostError: the connection broke; messages may have been missed.
+            ConnectionLostError: the connection was lost, and messages may have been missed.
         """
         return self._connection.read_push(timeout_s)
 
     def close(self) -> None:
-        """Close the connection; a thread that waits for a message gets ConnectionLostError."""
+        """Close the connection. A thread that is waiting for a message gets ConnectionLostError."""
         self._connection.hang_up()
 
     def __enter__(self) -> Self:

@@ -1,5 +1,5 @@
 # Made from async_observed.py by scripts/blocking: change that file instead.
-"""Executors of blocking clients that report to OpenTelemetry."""
+"""OpenTelemetry instrumentation for the executor of blocking clients."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from pycluster.client.routing.batch import Batch
 
 
 class ObservedExecutor(Executor):
-    """An executor that makes a span for each command."""
+    """An executor that records a span for each command."""
 
     def __init__(self, seeds: tuple[Address, ...], options: ClientOptions, telemetry: Telemetry) -> None:
         super().__init__(seeds, told_too(options, telemetry))
@@ -36,7 +36,7 @@ class ObservedExecutor(Executor):
     def replies(self, parts: Sequence[Part], timeout_ms: int) -> list[Any]:
         if not parts or not self._telemetry.has_listener():
             return super().replies(parts, timeout_ms)
-        # One command for its caller, however many nodes have a part in it.
+        # The caller sees a single command, however many nodes it is split across.
         with self._telemetry.operation(command_name(parts[0].request.args)) as errors:
             replies = super().replies(parts, timeout_ms)
             errors += [reply for reply in replies if isinstance(reply, Exception)]
@@ -60,7 +60,7 @@ class ObservedExecutor(Executor):
 
 
 def make_executor(seeds: tuple[Address, ...], options: ClientOptions) -> Executor:
-    """Make an executor for the blocking client, which reports to OpenTelemetry if that is installed."""
+    """Create the executor for the blocking client, instrumented if OpenTelemetry is installed."""
     telemetry = Telemetry.find(seeds, options.database)
     if telemetry is None:
         return Executor(seeds, options)

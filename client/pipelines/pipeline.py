@@ -1,5 +1,5 @@
 # Made from async_pipeline.py by scripts/blocking: change that file instead.
-"""Pipelines of the blocking client."""
+"""Pipelines for the blocking client."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ R = TypeVar("R")
 
 
 class Pipeline(QueuedCommands[V], Target, Generic[V]):
-    """A queue of commands that are sent to all their nodes at once. Belongs to one thread.
+    """A queue of commands that are sent to all their nodes at once. Use it from one thread only.
 
-    It saves round trips, and promises no more: the commands of one slot are executed in their order, unless
-    the slot moves meanwhile, and other clients' commands may come between them.
+    A pipeline saves round trips but is not atomic: other clients' commands may be interleaved. Commands for
+    the same slot run in order, unless the slot migrates in the meantime.
 
-    Typed commands return a handle whose ``result()`` has the command's type once :meth:`execute` has run.
+    Typed commands return a handle whose ``result()`` returns the typed reply after :meth:`execute`.
     """
 
     def __init__(self, executor: Executor, *, raise_on_error: bool) -> None:
@@ -41,34 +41,35 @@ class Pipeline(QueuedCommands[V], Target, Generic[V]):
         self._unresolved: list[tuple[Queued[Any], tuple[Argument, ...]]] = []
 
     def run(self, operation: Operation[R]) -> Queued[R]:
-        """Queue an operation; raises PipelineFullError."""
+        """Queue an operation. Raises PipelineFullError."""
         return self._queue.add(operation)
 
     def queue(self, *args: Argument) -> Queued[Any]:
-        """Queue any command; its result is the reply as it comes.
+        """Queue an arbitrary command. Its result is the raw reply.
 
         Raises:
-            PipelineFullError: ``pipeline_depth_max`` commands are queued already.
-            UnsupportedCommandError: it would change the state of a pooled connection.
+            PipelineFullError: ``pipeline_depth_max`` commands are already queued.
+            UnsupportedCommandError: the command would change the state of a pooled connection.
         """
         request = self._executor.router.request_for(args)
         if request is not None:
             return self._queue.add_any(request)
-        # Only a server knows where its keys are. It is asked in `execute`, as queueing sends nothing.
+        # Only a server knows this command's key positions. Queueing does no I/O, so `execute` looks them up.
         queued = self._queue.add(Request[Any](args, None, Access.WRITE))
         self._unresolved.append((queued, args))
         return queued
 
     def execute_command(self, *args: Argument) -> Queued[Any]:
-        """The same as :meth:`queue`, by redis-py's name; ``"CONFIG GET"`` may be one argument, as there."""
+        """redis-py's name for :meth:`queue`. As in redis-py, ``"CONFIG GET"`` may be a single argument."""
         return self.queue(*one_by_one(args))
 
     def execute(self, *, raise_on_error: bool | None = None, timeout_s: float | None = None) -> list[Any]:
-        """Execute what is queued; the queue is empty afterwards.
+        """Execute the queued commands and clear the queue.
 
         Args:
-            raise_on_error: raise PipelineError if a command failed, rather than put its error in its place.
-            timeout_s: for all commands together; default: the client's.
+            raise_on_error: If True, raise PipelineError when a command fails. If False, return the error as
+                that command's result.
+            timeout_s: The timeout for the whole pipeline. Defaults to the client's timeout.
 
         Returns:
             The results, in the order of the commands.
@@ -91,7 +92,7 @@ class Pipeline(QueuedCommands[V], Target, Generic[V]):
         )
 
     def reset(self) -> None:
-        """Drop the queued commands."""
+        """Discard the queued commands."""
         self._queue.take()
         self._unresolved.clear()
 
@@ -102,6 +103,6 @@ class Pipeline(QueuedCommands[V], Target, Generic[V]):
         return self
 
     def __exit__(self, *exc_info: object) -> None:
-        """Drop the commands that were not executed."""
+        """Discard any commands that were not executed."""
         self._queue.take()
         self._unresolved.clear()

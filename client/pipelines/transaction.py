@@ -1,5 +1,5 @@
 # Made from async_transaction.py by scripts/blocking: change that file instead.
-"""Transactions of the blocking client."""
+"""Transactions for the blocking client."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from pycluster.client.protocol.request import V
 
 
 class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
-    """Commands on keys of one slot that are executed together, or not at all. Belongs to one thread.
+    """A MULTI/EXEC transaction on the keys of a single slot. Use it from one thread only.
 
-    It works like redis-py's pipelines with ``transaction=True``: commands are queued until :meth:`execute`;
-    between :meth:`watch` and :meth:`multi` they are executed at once and return their results.
+    It works like a redis-py pipeline with ``transaction=True``: commands are queued until :meth:`execute`.
+    Between :meth:`watch` and :meth:`multi`, they run immediately and return their results.
     """
 
     def __init__(self, executor: Executor, *, raise_on_error: bool) -> None:
@@ -27,7 +27,7 @@ class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
         self._borrowed: Borrowed = []
 
     def watch(self, *names: str | bytes) -> bool:
-        """Watch these keys: :meth:`execute` raises WatchError if one of them is changed before."""
+        """Watch keys, so that :meth:`execute` raises WatchError if any of them changes in the meantime."""
         self._drive(self._watching(names))
         return True
 
@@ -37,17 +37,17 @@ class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
         return True
 
     def execute(self) -> list[Any]:
-        """Execute what is queued; returns the results in their order.
+        """Execute the queued commands atomically and return their results in order.
 
         Raises:
-            WatchError: a watched key was changed; nothing was executed.
-            PipelineError: a command failed; the others were executed all the same.
+            WatchError: a watched key changed, and nothing was executed.
+            PipelineError: a command failed. The remaining commands were still executed.
         """
         results: list[Any] = self._drive(self._executing())
         return results
 
     def reset(self) -> None:
-        """Drop queued commands and watched keys."""
+        """Discard queued commands and stop watching keys."""
         self._queue, self._slot, self._watched_at = self._new_queue(), None, None
         if self._pool is not None:
             self._pool.discard(self._borrowed)

@@ -1,5 +1,5 @@
 # Made from async_pubsub.py by scripts/blocking: change that file instead.
-"""Subscriptions of the blocking client."""
+"""Pub/sub for the blocking client."""
 
 from __future__ import annotations
 
@@ -12,15 +12,17 @@ from pycluster.client.pubsub.subscriptions import Handler, Message, Steps
 
 
 class PubSub(Subscriber):
-    """Receives messages, even after nodes have failed. Belongs to one thread.
+    """A pub/sub subscriber that resubscribes after node failures. Use it from one thread only.
 
-    A message is a dict with ``type``, ``pattern``, ``channel`` and ``data``. The type ``missed`` says that
-    messages of a channel or pattern may have been missed, and that it is subscribed again.
+    A message is a dict with ``type``, ``pattern``, ``channel`` and ``data``. A message of type ``missed``
+    reports that a channel or pattern was resubscribed and that messages may have been lost.
     """
 
     def subscribe(self, *channels: Argument, **handlers: Handler) -> None:
-        """Subscribe to channels. If a channel has a handler, that gets its messages, and ``get_message`` does
-        not."""
+        """Subscribe to channels.
+
+        Messages for a channel with a handler go to that handler and are not returned by ``get_message``.
+        """
         self._drive(self._add("subscribe", channels, handlers))
 
     def psubscribe(self, *patterns: Argument, **handlers: Handler) -> None:
@@ -28,29 +30,29 @@ class PubSub(Subscriber):
         self._drive(self._add("psubscribe", patterns, handlers))
 
     def ssubscribe(self, *channels: Argument, **handlers: Handler) -> None:
-        """Subscribe to sharded channels, to which SPUBLISH sends."""
+        """Subscribe to sharded channels, which receive messages from SPUBLISH."""
         self._drive(self._add("ssubscribe", channels, handlers))
 
     def unsubscribe(self, *channels: Argument) -> None:
-        """Unsubscribe from these channels, or from all if none is named."""
+        """Unsubscribe from the given channels, or from all channels if none are given."""
         self._drive(self._remove("subscribe", channels))
 
     def punsubscribe(self, *patterns: Argument) -> None:
-        """Unsubscribe from these patterns, or from all if none is named."""
+        """Unsubscribe from the given patterns, or from all patterns if none are given."""
         self._drive(self._remove("psubscribe", patterns))
 
     def sunsubscribe(self, *channels: Argument) -> None:
-        """Unsubscribe from these sharded channels, or from all if none is named."""
+        """Unsubscribe from the given sharded channels, or from all of them if none are given."""
         self._drive(self._remove("ssubscribe", channels))
 
     def get_message(
         self, ignore_subscribe_messages: bool = False, timeout: float | None = 0.0
     ) -> Message | None:
-        """Wait for the next message.
+        """Return the next message, or None on timeout.
 
         Args:
-            ignore_subscribe_messages: Skip those that confirm the beginning or end of a subscription.
-            timeout: Seconds after which None is returned; None: wait without a limit.
+            ignore_subscribe_messages: Skip subscribe and unsubscribe confirmations.
+            timeout: The maximum wait in seconds, or None to wait indefinitely.
         """
         wait_ms = round((60 if timeout is None else timeout) * 1_000)
         while True:
@@ -59,13 +61,13 @@ class PubSub(Subscriber):
                 return message
 
     def listen(self) -> Iterator[Message]:
-        """Iterate over all messages as they come, until nothing is subscribed."""
+        """Yield messages as they arrive, until there are no subscriptions left."""
         while self.subscribed:
             if message := self.get_message(timeout=1):
                 yield message
 
     def close(self) -> None:
-        """End all subscriptions."""
+        """Close the connections and drop all subscriptions."""
         self._close_links()
 
     def _drive(self, steps: Steps[Any]) -> Any:

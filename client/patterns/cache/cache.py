@@ -41,7 +41,7 @@ K = TypeVar("K")
 
 
 class Cached(Decorated, Generic[P, R]):
-    """A function whose results are cached in the cluster. Made by :meth:`Cache.cached`."""
+    """A function whose results are cached in the cluster. Created by :meth:`Cache.cached`."""
 
     def __init__(self, cache: Cache, site: CachedFunction, bound: tuple[Any, ...] = ()) -> None:
         wrap(self, site.function)
@@ -49,7 +49,7 @@ class Cached(Decorated, Generic[P, R]):
         self._key, self._lookup = site.key, None if cache.near is None else cache.near.lookup
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
-        """The result, from the cache or from the function."""
+        """Return the cached result, or call the function on a miss."""
         given = self._bound + args if self._bound else args
         key, lookup = self._key(given, kwargs), self._lookup
         if lookup is not None and self._cache.enabled and (copy := lookup(key)) is not MISSING:
@@ -60,16 +60,18 @@ class Cached(Decorated, Generic[P, R]):
         return result
 
     def refresh(self, *args: P.args, **kwargs: P.kwargs) -> R:
-        """Call the function, whatever is in the cache, and store its result."""
+        """Invalidate the cached result, then call the function and cache its new result."""
         self.invalidate(*args, **kwargs)
         return self(*args, **kwargs)
 
     def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> None:
-        """Delete the result of this call; one that is being computed is not stored either."""
+        """Delete the cached result for these arguments. A result that is being computed is not stored
+        either.
+        """
         self._cache.forget(self.key(*args, **kwargs))
 
     def key(self, *args: P.args, **kwargs: P.kwargs) -> str:
-        """The full key of this call's result in the cluster."""
+        """Return the full cluster key for these arguments, including the prefix."""
         return self._cached.key(self._bound + args, kwargs)
 
     @overload
@@ -81,22 +83,24 @@ class Cached(Decorated, Generic[P, R]):
 
 
 class Cache:
-    """A cache for Python values in a cluster. Threads share it.
+    """A cache for Python values, stored in a cluster. Threads can share an instance.
 
-    In a ``with`` block, values that are still valid are refreshed in the background; otherwise by the
-    caller who notices that it is time.
+    Inside a ``with`` block, early and stale refreshes run in the background. Otherwise the caller that
+    triggers a refresh performs it.
 
     Args:
         cluster: The client to use.
-        prefix: Comes before all keys, so that several caches can share a cluster.
-        serializer: Turns values into bytes: JSON, MSGPACK, PICKLE, their names ("pickle"), or one of your
-            own.
-        compress_above: Larger values (in bytes) are compressed with zstd; None: none is.
-        near: Keeps copies of hot values in the process.
-        enabled: False: functions are called and nothing is cached, as in tests; can be changed later.
+        prefix: Prepended to every key, so that several caches can share a cluster.
+        serializer: Converts values to bytes: JSON, MSGPACK, PICKLE, the name of one of these (such as
+            "pickle"), or a custom serializer.
+        compress_above: Values larger than this many bytes are compressed with zstd. None disables
+            compression.
+        near: A near cache that keeps local copies of hot values in this process.
+        enabled: If False, functions are always called and nothing is cached, which is useful in tests. Can be
+            changed later.
 
     Attributes:
-        counts: Hits and misses of this process.
+        counts: Hit and miss counters for this process.
     """
 
     def __init__(
@@ -128,17 +132,17 @@ class Cache:
         tags: Sequence[str] = (),
         **policy: Unpack[PolicySettings],
     ) -> Callable[[Callable[P, R]], Cached[P, R]]:
-        """Cache a function's results, one for each combination of arguments.
+        """Return a decorator that caches a function's results, one per combination of arguments.
 
         Args:
-            ttl: How long a result is fresh: seconds, or a timedelta.
-            key: The key with parameters in braces, as in ``"user:{user_id}"``; by default made from the
-                function's name and all arguments.
-            tags: Templates of the same kind; see :meth:`invalidate`.
+            ttl: How long a result stays fresh, in seconds or as a timedelta.
+            key: A key template with parameter names in braces, such as ``"user:{user_id}"``. By default, the
+                key is derived from the function's name and all arguments.
+            tags: Tag templates in the same format. See :meth:`invalidate`.
             policy: See :class:`~pycluster.client.patterns.cache.policy.Policy`.
 
         Raises:
-            UsageError: the settings make no sense.
+            UsageError: the settings are invalid.
         """
         kept = Policy.of(ttl, **policy)
 
@@ -159,12 +163,12 @@ class Cache:
         tags: Iterable[str] = (),
         **policy: Unpack[PolicySettings],
     ) -> R:
-        """Get the value of a key. If there is none, ``loader`` is called, once for all who ask meanwhile.
+        """Return the cached value of ``key``. On a miss, call ``loader`` once for all concurrent callers.
 
         Raises:
-            LoadTimeoutError: another process loads it, and does not finish.
-            SerializationError: the loaded value cannot be stored.
-            Exception: what the loader raised.
+            LoadTimeoutError: timed out waiting for another caller to load the value.
+            SerializationError: the loaded value cannot be serialized.
+            Exception: any exception that the loader raises.
         """
         shaping = functools.partial(shape_of_loaded, loader, self._native)
         wanted = Wanted(self.prefix + key, Tags.of(self.prefix, tags), Policy.of(ttl, **policy), shaping)
@@ -181,20 +185,21 @@ class Cache:
         tags: Iterable[str] = (),
         **policy: Unpack[PolicySettings],
     ) -> dict[K, R]:
-        """Get the values of many keys, in their order; ``loader`` is called once, for all that are missing
-        and that nobody else is loading.
+        """Return the values of several keys, in the order of ``keys``.
+
+        ``loader`` is called once, with all missing keys that no other caller is already loading.
 
         Args:
-            keys: Anything that identifies the values, such as users' numbers.
-            loader: Gets the keys of missing values, and returns a mapping; keys that it leaves out do not
-                exist, which is remembered for ``absent_ttl``, if that is given.
-            ttl: How long values are fresh.
-            key: The key in the cluster, with braces for the identifier, as in ``"user:{}"``.
-            tags: Tags of all values.
+            keys: Identifiers of the values, such as user IDs.
+            loader: Takes the missing keys and returns a mapping of keys to values. Omitted keys are treated
+                as nonexistent, which is cached for ``absent_ttl`` if that is set.
+            ttl: How long the values stay fresh.
+            key: The template for cluster keys, with ``{}`` for the identifier, such as ``"user:{}"``.
+            tags: Tags applied to all the values.
             policy: See :class:`~pycluster.client.patterns.cache.policy.Policy`.
 
         Raises:
-            UsageError: the key does not tell the values apart.
+            UsageError: ``key`` has no placeholder for the identifier.
         """
         check_identified(key)
         names = list(dict.fromkeys(keys))
@@ -210,7 +215,7 @@ class Cache:
         return found
 
     def fetch(self, wanted: Wanted, loader: Callable[[], Any]) -> Any:
-        """The work of :meth:`cached` and :meth:`get_or_load`; takes full keys."""
+        """Read through the cache, given a full key. Implements :meth:`cached` and :meth:`get_or_load`."""
         if not self.enabled:
             return loader()
         near = self.near
@@ -225,11 +230,11 @@ class Cache:
         return value
 
     def run(self, steps: Steps[R], loader: Callable[[], Any] | None = None) -> R:
-        """Carry out the steps of a pattern that builds on this cache."""
+        """Run the steps of a pattern that is built on this cache."""
         return self._shell.run(steps, loader)
 
     def forget(self, full_key: str) -> None:
-        """Delete one key, given in full."""
+        """Delete one key, given with its prefix."""
         if not self.enabled:
             return
         self._shell.run(self.store.unlink([full_key]))
@@ -237,13 +242,14 @@ class Cache:
             self.near.drop([full_key])
 
     def get(self, key: str, default: Any = None) -> Any:
-        """Get the value of a key.
+        """Return the cached value of ``key``.
 
         Returns:
-            ``default`` if there is none, if one of its tags was invalidated, or while the cluster is away.
+            The value, or ``default`` if the key is missing, one of its tags was invalidated, or the cluster
+            is unavailable.
 
         Raises:
-            UnreadableValueError: the key has something else.
+            UnreadableValueError: the key holds data that this cache cannot read.
         """
         if not self.enabled:
             return default
@@ -251,15 +257,14 @@ class Cache:
         return self._shell.run(self._outage.survive(self.prefix + key, getting, lambda _: default))
 
     def set(self, key: str, value: Any, ttl: Duration, *, tags: Iterable[str] = ()) -> None:
-        """Set a key; raises SerializationError."""
+        """Store ``value`` under ``key``. Raises SerializationError if it cannot be serialized."""
         if not self.enabled:
             return
         self._shell.run(self.store.set(key, value, ttl, tags))
         self.drop_copies([key])
 
     def delete(self, *keys: str) -> int:
-        """Delete keys; values that are being loaded for them are not stored either. Returns how many
-        existed."""
+        """Delete keys and return how many existed. Values that are being loaded for them are not stored."""
         if not self.enabled:
             return 0
         deleted = self._shell.run(self.store.delete(keys))
@@ -267,15 +272,14 @@ class Cache:
         return deleted
 
     def invalidate(self, tag: str, *tags: str) -> None:
-        """Invalidate all values with one of these tags, in all processes: one write for each tag."""
+        """Invalidate all values that have any of these tags, in all processes. Costs one write per tag."""
         if not self.enabled:
             return
         self._shell.run(self.store.invalidate((tag, *tags)))
         self.drop_copies([f"tag:{one}" for one in (tag, *tags)])
 
     def drop_copies(self, keys: Iterable[str]) -> None:
-        """Drop the copies in this process, so that a caller who has changed something does not see the old
-        value."""
+        """Evict keys from the near cache, so that this process reads its own writes."""
         if self.near is not None:
             self.near.drop([self.prefix + key for key in keys])
 

@@ -1,5 +1,5 @@
 # Made from async_limits.py by scripts/blocking: change that file instead.
-"""Rate limits that all processes share; each check is one round trip."""
+"""Rate limiters shared by all processes. Each check is one round trip."""
 
 from __future__ import annotations
 
@@ -17,24 +17,31 @@ class _Limit:
         self._shell, self._limit = BlockingShell(cluster), limit
 
     def allow(self, key: str = "", cost: int = 1) -> Permit:
-        """Ask whether one more is allowed: ``if limit.allow(user): ...``; refused ones do not count."""
+        """Try to consume ``cost`` from the limit: ``if limit.allow(user): ...``.
+
+        Rejected attempts do not count against the limit.
+        """
         return self._shell.run(self._limit.take(key, cost))
 
     def require(self, key: str = "", cost: int = 1) -> Permit:
-        """Ask whether one more is allowed; raises RateLimitedError, which says when to try again."""
+        """Like :meth:`allow`, but raise RateLimitedError, which has the retry delay, if the limit is
+        exceeded.
+        """
         return self._shell.run(self._limit.require(key, cost))
 
 
 class SlidingWindow(_Limit):
-    """At most ``limit`` in any ``period``, exactly. Stores the time of each one: made for limits up to
-    thousands.
+    """An exact sliding window rate limiter: at most ``limit`` requests in any ``period``.
+
+    It stores a timestamp per request, so it suits limits of up to a few thousand.
 
     Args:
         cluster: The client to use.
-        name: The limit's name; each key of it has a window of its own.
-        limit: How many are allowed.
-        period: The length of the window: seconds, or a timedelta.
-        outage: What to do while the cluster is away: "allow" or "refuse" all, or "raise" the error.
+        name: The limit's name. Each key has its own window.
+        limit: The number of requests allowed per window.
+        period: The window length, in seconds or as a timedelta.
+        outage: The behaviour while the cluster is unavailable: "allow" or "refuse" all requests, or "raise"
+            the error.
     """
 
     def __init__(
@@ -50,15 +57,17 @@ class SlidingWindow(_Limit):
 
 
 class TokenBucket(_Limit):
-    """``rate`` a second in the long run, and up to ``size`` at once after a pause. Stores one number for each
-    key.
+    """A token bucket rate limiter: ``rate`` requests per second on average, with bursts of up to ``size``.
+
+    It stores one number per key.
 
     Args:
         cluster: The client to use.
-        name: The limit's name; each key of it has a bucket of its own.
-        rate: Tokens that are added in a second.
-        size: Tokens in a full bucket; it is full at the start.
-        outage: What to do while the cluster is away: "allow" or "refuse" all, or "raise" the error.
+        name: The limit's name. Each key has its own bucket.
+        rate: The number of tokens added per second.
+        size: The bucket's capacity. The bucket starts full.
+        outage: The behaviour while the cluster is unavailable: "allow" or "refuse" all requests, or "raise"
+            the error.
     """
 
     def __init__(

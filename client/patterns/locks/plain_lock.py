@@ -1,9 +1,7 @@
 # Made from async_plain_lock.py by scripts/blocking: change that file instead.
-"""The lock that ``cluster.lock("name", timeout=10)`` returns, which redis-py's programs respect, and the
-reverse.
+"""The lock returned by ``cluster.lock("name", timeout=10)``. It interoperates with redis-py's locks.
 
-:class:`~pycluster.client.patterns.locks.lock.Lock` is also renewed while it is held, and has fencing
-tokens.
+For automatic renewal and fencing tokens, use :class:`~pycluster.client.patterns.locks.lock.Lock`.
 """
 
 from __future__ import annotations
@@ -18,7 +16,7 @@ from pycluster.client.protocol.resp import Argument
 
 
 class PlainLock(PlainLocking):
-    """A lock with one owner at a time, until it is released or its ``timeout`` is over."""
+    """A mutual exclusion lock that is held until it is released or its ``timeout`` expires."""
 
     def __init__(
         self,
@@ -43,28 +41,32 @@ class PlainLock(PlainLocking):
         blocking_timeout: float | None = None,
         token: Argument | None = None,
     ) -> bool:
-        """Take the lock; False if another caller has it. The arguments replace the lock's own."""
+        """Acquire the lock. Return False if another caller holds it. Arguments override the lock's
+        defaults.
+        """
         return self._shell.run(self._acquiring(sleep, blocking, blocking_timeout, token))
 
     def release(self) -> None:
-        """Release the lock; raises LockLostError if it was lost meanwhile, LockError if it was never
-        taken."""
+        """Release the lock. Raises LockLostError if it was lost, or LockError if it was never acquired."""
         self._shell.run(self._releasing())
 
     def extend(self, additional_time: float, replace_ttl: bool = False) -> Literal[True]:
-        """Extend the lock by this many seconds, or set its time to them; raises as :meth:`release`."""
+        """Add ``additional_time`` seconds to the TTL, or replace the TTL if ``replace_ttl`` is set.
+
+        Raises the same errors as :meth:`release`.
+        """
         return self._shell.run(self._extending(additional_time, replace_ttl))
 
     def reacquire(self) -> Literal[True]:
-        """Start the lock's whole ``timeout`` again; raises as :meth:`release`."""
+        """Reset the lock's TTL to its full ``timeout``. Raises the same errors as :meth:`release`."""
         return self._shell.run(self._extending(None, replace=True))
 
     def locked(self) -> bool:
-        """Whether anybody has the lock."""
+        """Return whether any caller holds the lock."""
         return self._shell.run(self._holder()) is not None
 
     def owned(self) -> bool:
-        """Whether this object has the lock."""
+        """Return whether this object holds the lock."""
         return self._token is not None and self._shell.run(self._holder()) == self._token
 
     def __enter__(self) -> Self:

@@ -1,5 +1,5 @@
 # Made from async_spread_keys.py by scripts/blocking: change that file instead.
-"""Stores a value several times in the cluster, for keys that are read too often for one server."""
+"""Stores several copies of a value across the cluster, for keys that are read too often for one server."""
 
 from __future__ import annotations
 
@@ -23,18 +23,20 @@ log = logging.getLogger(__name__)
 
 COPIES_DEFAULT = 8
 COPY_MS: Final = 5_000
-"""How long a copy of a hot key lives: whoever made it may have read the value just before it was changed."""
+"""TTL of an on-demand copy of a hot key. It is short because the copy may have been made just before a
+write.
+"""
 ASK_INTERVAL_MS: Final = 1_000
 SILENCE_MS: Final = 60_000
-"""A server that does not say which keys are hot is asked again after so long: it may be another one then."""
+"""Delay before retrying a server that does not report hot keys. It may have been replaced by then."""
 
 
 class _Spread:
-    """The steps, and the names of the copies."""
+    """The steps of the pattern, and the key names of the copies."""
 
     def __init__(self, copies: int, hot_reads: int) -> None:
         if copies < 1 or hot_reads < 0:
-            raise UsageError("copies has to be 1 or more, and hot_reads 0 or more")
+            raise UsageError("copies must be at least 1, and hot_reads at least 0")
         self._copies = copies
         self._hot = HotKeys(hot_reads)
         self._asked_ms = -ASK_INTERVAL_MS
@@ -45,7 +47,7 @@ class _Spread:
         return SpreadCounts(told=self._hot.told_len(clock.monotonic_ms()), silent=self._silent)
 
     def key(self, key: str, copy: int) -> str:
-        """The key of a copy; its hash tag puts each copy into another slot."""
+        """Return the key of one copy. Its hash tag spreads the copies across slots."""
         tag = hashlib.blake2b(f"{copy}:{key}".encode("utf-8", "surrogateescape"), digest_size=6).hexdigest()
         return f"{{{tag}}}:{key}"
 
@@ -73,7 +75,7 @@ class _Spread:
     def delete(self, key: str) -> Steps[None]:
         names = self._names(key)
         if self._hot.reads:
-            # First where copies are made from.
+            # Delete the source key first, so that no new copies are made from it.
             yield from self._everywhere([write("UNLINK", names.pop(0), repeatable=True)])
         yield from self._everywhere([write("UNLINK", name, repeatable=True) for name in names])
 
@@ -83,13 +85,17 @@ class _Spread:
     def _everywhere(self, requests: list[Any]) -> Steps[None]:
         failed = [reply for reply in (yield AskAll(requests)) if isinstance(reply, Exception)]
         if failed:
-            failed[0].add_note(f"{len(failed)} of {len(requests)} copies were not reached, and may be old")
+            failed[0].add_note(
+                f"{len(failed)} of {len(requests)} copies could not be updated and may be stale"
+            )
             raise failed[0]
 
-    # Copies of hot keys only.
+    # On-demand copies, for hot keys only.
 
     def _is_hot(self, home: str) -> Steps[bool]:
-        """Count a read of a key; now and then its server is asked whether others read it, too."""
+        """Count a read and return whether the key is hot. Periodically queries the server for its hot
+        keys.
+        """
         now_ms = clock.monotonic_ms()
         if self._hot.count(home, now_ms):
             return True
@@ -101,11 +107,11 @@ class _Spread:
         except ResponseError as exc:
             self._silent += 1
             self._asked_ms = now_ms + SILENCE_MS
-            log.info("a server does not say which keys are hot: %s", exc)
+            log.info("failed to query a server for hot keys: %s", exc)
         return self._hot.is_told(home, now_ms)
 
     def _copy(self, home: str, name: str) -> Steps[bytes | None]:
-        """Make a copy that is not there yet, or not any more."""
+        """Create a missing or expired copy from the source key, and return the value."""
         value, left_ms = yield AskAll([read("GET", home), read("PTTL", home)])
         for reply in (value, left_ms):
             if isinstance(reply, Exception):
@@ -117,15 +123,15 @@ class _Spread:
 
 
 class SpreadKeys:
-    """Strings with copies on many servers, each of which answers a part of the reads.
+    """String values stored as several copies on different servers, to spread the read load.
 
-    While a value is being set, readers may alternately see the old and the new one.
+    While a value is being set, readers may alternate between the old and the new value.
 
     Args:
         cluster: The client to use.
-        copies: How often each value is stored.
-        hot_reads: If it is not 0, only keys with more reads a second get copies, whether this process reads
-            them so often or all clients together. Such a copy may be old for up to five seconds.
+        copies: The number of copies of each value.
+        hot_reads: If nonzero, only keys with more reads per second than this, from this process or from all
+            clients combined, are copied. Such a copy may be stale for up to five seconds.
     """
 
     def __init__(self, cluster: Cluster[Any], copies: int = COPIES_DEFAULT, *, hot_reads: int = 0) -> None:
@@ -133,15 +139,17 @@ class SpreadKeys:
 
     @property
     def counts(self) -> SpreadCounts:
-        """What servers have said about hot keys."""
+        """Statistics on the hot keys that servers have reported."""
         return self._steps.counts
 
     def get(self, key: str) -> bytes | None:
-        """The value, from one of the copies."""
+        """Return the value from a random copy."""
         return self._shell.run(self._steps.get(key))
 
     def set(self, key: str, value: Argument, ttl: Duration) -> None:
-        """Set all copies; a note on an error says how many may be old until they expire."""
+        """Set all copies. On failure, a note on the exception states how many may be stale until they
+        expire.
+        """
         self._shell.run(self._steps.set(key, value, ttl))
 
     def delete(self, key: str) -> None:

@@ -1,8 +1,9 @@
 # Made from async_changes.py by scripts/blocking: change that file instead.
-"""Cache-aside with a database: changed values are removed from the cache after the commit, and only then.
+"""Cache-aside invalidation: removes changed values from the cache only after the database commit.
 
-Before the commit, a reader could put the old row back at once. After it, a value that was read before and is
-still on its way into the cache is refused (see :mod:`~pycluster.client.patterns.cache.read_through`).
+If they were removed before the commit, a reader could immediately cache the old row again. After the commit,
+an in-progress load that read the old row is not stored (see
+:mod:`~pycluster.client.patterns.cache.read_through`).
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from pycluster.client.patterns.errors import StaleCacheError
 
 
 class _Noted:
-    """The keys and tags of values that a transaction changes."""
+    """The keys and tags that a transaction affects."""
 
     def __init__(self) -> None:
         self._keys: Final[dict[str, None]] = {}
@@ -30,25 +31,25 @@ class _Noted:
         self._tags.update(dict.fromkeys(tags))
 
     def forget(self) -> None:
-        """The transaction was rolled back, so the cache is right as it is."""
+        """Discard the recorded keys and tags, for example after a rollback."""
         self._keys.clear()
         self._tags.clear()
 
 
 class Changes(_Noted):
-    """Collects the changes of a database transaction, and applies them to the cache after the commit.
+    """Records the keys and tags that a database transaction affects, and invalidates them after the commit.
 
-    Put the transaction into the ``with`` block; an exception, which rolls it back, leaves the cache
-    alone::
+    Run the transaction inside the ``with`` block. If an exception rolls it back, the cache is left
+    unchanged::
 
         with Changes(cache) as changes, database.begin() as transaction:
             transaction.execute(...)
             changes.delete("user:7")
 
-    Or hand :meth:`apply` to what runs after a commit: ``transaction.on_commit(changes.apply)``.
+    Or pass :meth:`apply` to a hook that runs after a commit: ``transaction.on_commit(changes.apply)``.
 
     Args:
-        cache: The cache with the values.
+        cache: The cache that holds the values.
     """
 
     def __init__(self, cache: Cache) -> None:
@@ -56,10 +57,10 @@ class Changes(_Noted):
         self._cache = cache
 
     def apply(self, *_: Any) -> None:
-        """Apply the changes, after the transaction was committed.
+        """Delete the recorded keys and invalidate the recorded tags. Call this after the commit.
 
         Raises:
-            StaleCacheError: the cache could not be changed. It may return old values until they expire.
+            StaleCacheError: the cache could not be updated and may serve stale values until they expire.
         """
         keys, tags = list(self._keys), list(self._tags)
         try:

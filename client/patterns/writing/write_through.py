@@ -1,5 +1,5 @@
 # Made from async_write_through.py by scripts/blocking: change that file instead.
-"""Writes to a database and to the cache, so that both have the same value in the end."""
+"""Write-through caching: writes to a database and to the cache so that both end up with the same value."""
 
 from __future__ import annotations
 
@@ -27,16 +27,16 @@ def _times(ttl: Duration, save_timeout: Duration) -> _Times:
 
 
 class WriteThrough(Generic[V]):
-    """Saves values, and puts them into the cache.
+    """Saves values to a database and then stores them in the cache.
 
-    While a value is being saved, readers of its key wait. If two writers save one key at the same time, it is
-    unknown whose value is the later one: it is removed from the cache, and the next reader loads it.
+    Readers of a key wait while its value is being saved. If two writers save the same key concurrently, their
+    order is unknown, so the key is deleted from the cache and the next reader reloads it.
 
     Args:
-        cache: The cache for readers.
-        save: Writes a value to the database, by its key.
-        ttl: How long it stays in the cache.
-        save_timeout: How long readers wait for it.
+        cache: The cache that readers use.
+        save: Takes a key and a value, and writes the value to the database.
+        ttl: How long values stay in the cache.
+        save_timeout: How long readers wait for a save.
     """
 
     def __init__(
@@ -52,12 +52,13 @@ class WriteThrough(Generic[V]):
         self._comparing = Comparing()
 
     def set(self, key: str, value: V, *, tags: Iterable[str] = ()) -> None:
-        """Save a value.
+        """Save a value to the database and cache it.
 
         Raises:
-            Exception: what ``save`` raised. The cache has no value then, as it may have been saved or not.
-            StaleCacheError: it was saved, and the cache could not be changed.
-            SerializationError: it cannot be cached; it was not saved either.
+            Exception: any exception from ``save``. The key is then deleted from the cache, because the value
+                may or may not have been saved.
+            StaleCacheError: the value was saved, but the cache could not be updated.
+            SerializationError: the value cannot be cached, and was not saved either.
         """
         steps = write_through(self._cache.store, self._comparing, key, value, tags, **self._times)
         self._cache.run(steps, functools.partial(self._save, key, value))
