@@ -3,13 +3,61 @@
 
 use super::Topology;
 use super::open_slots::{Commands, OpenSlotRequest};
-use super::topology::Redirect;
 use crate::clients::{Session, SessionFlags, Transaction};
 use crate::clock::Now;
 use crate::command_table::{CommandError, CommandSpec, FirstKey, Flags, InvalidKeys, for_each_key};
 use crate::keyspace::Keyspace;
 use crate::resp::Args;
 use crate::slot::{SlotIndex, key_slot};
+
+/// The reply to a command whose slot this node does not serve.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Redirect {
+    Moved {
+        slot: SlotIndex,
+        host: Option<String>,
+        port: u16,
+    },
+    /// A redirect that applies to this request only.
+    Ask {
+        slot: SlotIndex,
+        host: Option<String>,
+        port: u16,
+    },
+    Down(String),
+    Unassigned,
+}
+
+impl Redirect {
+    /// Replaces an empty host by `local_host`, the address that the client connected to. Such an endpoint
+    /// listens on all addresses of the same machine.
+    pub fn seen_from(self, local_host: &str) -> Self {
+        match self {
+            Self::Moved { slot, host: Some(host), port } if host.is_empty() => {
+                Self::Moved { slot, host: Some(local_host.to_owned()), port }
+            }
+            Self::Ask { slot, host: Some(host), port } if host.is_empty() => {
+                Self::Ask { slot, host: Some(local_host.to_owned()), port }
+            }
+            other => other,
+        }
+    }
+}
+
+impl From<Redirect> for CommandError {
+    fn from(redirect: Redirect) -> Self {
+        match redirect {
+            Redirect::Moved { slot, host, port } => {
+                Self::new(format!("MOVED {} {}:{port}", slot.get(), host.unwrap_or_default()))
+            }
+            Redirect::Ask { slot, host, port } => {
+                Self::new(format!("ASK {} {}:{port}", slot.get(), host.unwrap_or_default()))
+            }
+            Redirect::Down(reason) => Self::new(format!("CLUSTERDOWN {reason}")),
+            Redirect::Unassigned => Self::text("CLUSTERDOWN Hash slot not served"),
+        }
+    }
+}
 
 /// Returns the slot shared by all keys of the command, or an error if this node does not serve it.
 #[inline]

@@ -1,6 +1,6 @@
-//! The slot-to-node table last set by Python, and the MOVED, ASK and CLUSTERDOWN errors derived from it.
+//! The slot-to-node table last set by Python.
 
-use crate::command_table::CommandError;
+use super::redirection::Redirect;
 use crate::slot::{SLOT_COUNT, SlotIndex, SlotSet};
 
 /// The owner value of an unassigned slot.
@@ -41,55 +41,6 @@ pub struct Topology {
     /// Slots being imported from other shards. `None` while this shard's slots are unknown, in which case no
     /// keys are hidden or deleted.
     importing: Option<SlotSet>,
-}
-
-/// The reply to a command whose slot this node does not serve.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Redirect {
-    Moved {
-        slot: SlotIndex,
-        host: Option<String>,
-        port: u16,
-    },
-    /// A redirect that applies to this request only.
-    Ask {
-        slot: SlotIndex,
-        host: Option<String>,
-        port: u16,
-    },
-    Down(String),
-    Unassigned,
-}
-
-impl Redirect {
-    /// Replaces an empty host by `local_host`, the address that the client connected to. Such an endpoint
-    /// listens on all addresses of the same machine.
-    pub fn seen_from(self, local_host: &str) -> Self {
-        match self {
-            Self::Moved { slot, host: Some(host), port } if host.is_empty() => {
-                Self::Moved { slot, host: Some(local_host.to_owned()), port }
-            }
-            Self::Ask { slot, host: Some(host), port } if host.is_empty() => {
-                Self::Ask { slot, host: Some(local_host.to_owned()), port }
-            }
-            other => other,
-        }
-    }
-}
-
-impl From<Redirect> for CommandError {
-    fn from(redirect: Redirect) -> Self {
-        match redirect {
-            Redirect::Moved { slot, host, port } => {
-                Self::new(format!("MOVED {} {}:{port}", slot.get(), host.unwrap_or_default()))
-            }
-            Redirect::Ask { slot, host, port } => {
-                Self::new(format!("ASK {} {}:{port}", slot.get(), host.unwrap_or_default()))
-            }
-            Redirect::Down(reason) => Self::new(format!("CLUSTERDOWN {reason}")),
-            Redirect::Unassigned => Self::text("CLUSTERDOWN Hash slot not served"),
-        }
-    }
 }
 
 impl Topology {
@@ -270,6 +221,7 @@ impl Topology {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::command_table::CommandError;
 
     fn topology(replica: bool) -> Topology {
         let mut owners = Vec::new();
