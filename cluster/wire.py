@@ -5,6 +5,8 @@ A field may be `bool`, `int` (signed, 64 bits), `str`, `bytes`, an enum (its val
 `Mapping[str, X]`. A value of the wrong type, a missing field, or a value that a validator rejects raises
 :class:`MessageError`, which names the field. Unknown fields are ignored for forward compatibility: they come
 from a later release, which must work without them.
+
+A field is encoded under its attribute name, unless :func:`wire_names` pins another name.
 """
 
 import enum
@@ -26,6 +28,9 @@ default value, so that processes of the previous release can still decode the me
 INT_MIN, INT_MAX = -(2**63), 2**63 - 1
 
 T = TypeVar("T")
+C = TypeVar("C", bound=type)
+
+_pinned_names: dict[type, dict[str, str]] = {}
 
 
 class MessageError(ValueError):
@@ -50,6 +55,22 @@ class Codec:
 
     encode: Callable[[Any], Any]
     decode: Callable[[Any], Any]
+
+
+def wire_names(**names: str) -> Callable[[C], C]:
+    """Class decorator that encodes fields under other names, given as `attribute="wire_name"`.
+
+    Wire names appear in messages between releases, in `bus.state` and in cluster map digests, so they must
+    not change when an attribute is renamed.
+    """
+
+    def pin(kind: C) -> C:
+        if unknown := names.keys() - attrs.fields_dict(kind).keys():
+            raise TypeError(f"{kind.__name__} has no field {min(unknown)!r}")
+        _pinned_names[kind] = names
+        return kind
+
+    return pin
 
 
 def to_plain(record: object) -> dict[str, Any]:
@@ -170,15 +191,17 @@ def _enumeration(kind: type[enum.Enum]) -> Codec:
 
 def _record(kind: type[attrs.AttrsInstance]) -> Codec:
     hints = typing.get_type_hints(kind)
-    codecs = {field.name: codec_of(hints[field.name]) for field in attrs.fields(kind) if field.init}
-    required = {field.name for field in attrs.fields(kind) if field.init and field.default is attrs.NOTHING}
-
-    later = {field.name: field.default for field in attrs.fields(kind) if LATER in field.metadata}
+    pinned = {name: wire for base in kind.__mro__ for name, wire in _pinned_names.get(base, {}).items()}
+    fields = {pinned.get(field.name, field.name): field for field in attrs.fields(kind) if field.init}
+    attributes = {name: field.name for name, field in fields.items()}
+    codecs = {name: codec_of(hints[field.name]) for name, field in fields.items()}
+    required = {name for name, field in fields.items() if field.default is attrs.NOTHING}
+    later = {name: field.default for name, field in fields.items() if LATER in field.metadata}
 
     def encode(record: object) -> dict[str, Any]:
-        plain = {name: codec.encode(getattr(record, name)) for name, codec in codecs.items()}
+        plain = {name: codec.encode(getattr(record, attributes[name])) for name, codec in codecs.items()}
         for name, default in later.items():
-            if getattr(record, name) == default:
+            if getattr(record, attributes[name]) == default:
                 del plain[name]
         return plain
 
@@ -190,6 +213,8 @@ def _record(kind: type[attrs.AttrsInstance]) -> Codec:
         if not required <= plain.keys():
             raise _MismatchError(f"is missing the field {min(required - plain.keys())!r}")
         values = _decode_items(plain, codecs, ".{}")
+        if pinned:
+            values = {attributes[name]: value for name, value in values.items()}
         try:
             return kind(**values)
         except (ValueError, TypeError) as exc:

@@ -17,7 +17,6 @@ from typing import Any, Protocol, TypeVar, cast
 import attrs
 from attrs.validators import and_, instance_of, max_len, min_len, optional
 
-from pycluster.cluster.charter.charter import HostId
 from pycluster.cluster.messages.local import MessageError, decode, encode, message_class
 from pycluster.cluster.view import is_counter, is_hex_id, is_host, is_port
 from pycluster.cluster.wire import LATER
@@ -58,7 +57,7 @@ class PeerIdentity:
     true if the host can decrypt the output of :meth:`_Side.hide`.
     """
 
-    host_id: HostId = attrs.field(validator=is_hex_id)
+    host_id: str = attrs.field(validator=is_hex_id)
     cluster_id: str | None = attrs.field(default=None, validator=optional(is_hex_id))
     incarnation: int = attrs.field(default=0, validator=is_counter)
     token: str = attrs.field(default="", validator=max_len(40))
@@ -77,6 +76,8 @@ _is_nonce = and_(instance_of(bytes), min_len(NONCE_BYTES), max_len(NONCE_BYTES))
 class GuestCall:
     """The first message from a client that authenticates by password."""
 
+    wire_name = "GuestCall"
+
     share: bytes = attrs.field(validator=max_len(SHARE_BYTES_MAX))
 
 
@@ -85,6 +86,8 @@ class GuestCall:
 class GuestAnswer:
     """The reply to `GuestCall`. The normal handshake follows, starting with `PeerCall`."""
 
+    wire_name = "GuestAnswer"
+
     share: bytes = attrs.field(validator=max_len(SHARE_BYTES_MAX))
 
 
@@ -92,6 +95,8 @@ class GuestAnswer:
 @attrs.frozen(kw_only=True)
 class PeerCall:
     """The client's hello: its identity and nonce."""
+
+    wire_name = "PeerCall"
 
     me: PeerIdentity
     nonce: bytes = attrs.field(validator=_is_nonce)
@@ -102,6 +107,8 @@ class PeerCall:
 class PeerChallenge:
     """The reply to `PeerCall`, sent before any authentication."""
 
+    wire_name = "PeerChallenge"
+
     nonce: bytes = attrs.field(validator=_is_nonce)
 
 
@@ -109,6 +116,8 @@ class PeerChallenge:
 @attrs.frozen(kw_only=True)
 class PeerProof:
     """An HMAC of the transcript so far, proving that the sender knows the secret."""
+
+    wire_name = "PeerProof"
 
     proof: bytes
 
@@ -118,6 +127,8 @@ class PeerProof:
 class PeerWelcome:
     """The reply to an authenticated client, followed by the server's own proof."""
 
+    wire_name = "PeerWelcome"
+
     me: PeerIdentity
 
 
@@ -125,6 +136,8 @@ class PeerWelcome:
 @attrs.frozen(kw_only=True)
 class PeerRefused:
     """The reply to a rejected client. The connection is then closed."""
+
+    wire_name = "PeerRefused"
 
     reason: str = attrs.field(validator=max_len(500))
 

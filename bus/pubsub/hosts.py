@@ -45,6 +45,8 @@ class SubscriptionsWanted:
     The sender then sends `PublishedMessages` on the same connection.
     """
 
+    wire_name = "SubscriptionsWanted"
+
 
 @message_class
 @attrs.frozen(kw_only=True)
@@ -53,6 +55,8 @@ class PublishedMessages:
 
     A large batch is split into consecutive parts. Only the last part has ``whole`` set.
     """
+
+    wire_name = "PublishedMessages"
 
     node_ids: tuple[NodeId, ...]
     data: bytes

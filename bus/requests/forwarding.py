@@ -32,6 +32,8 @@ class AskedFor:
     host, or its supervisor if None.
     """
 
+    wire_name = "AskedFor"
+
     run: Run | None = None
 
 

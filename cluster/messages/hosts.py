@@ -24,6 +24,8 @@ NO_SETTINGS: Mapping[str, Mapping[str, str]] = MappingProxyType({})
 class ClusterQuestion:
     """Requests the cluster's configuration. Any host that knows the cluster secret may send it."""
 
+    wire_name = "ClusterQuestion"
+
 
 @message_class
 @attrs.frozen(kw_only=True)
@@ -44,6 +46,8 @@ class ClusterAnswer:
         memcached_ports: The memcached ports, in the format of `cluster.json`.
         makes_certificates: Each host generates its own certificate, which also covers `tls_names`.
     """
+
+    wire_name = "ClusterAnswer"
 
     charter: Charter
     coordinator: HostId = attrs.field(validator=is_hex_id)
@@ -103,6 +107,8 @@ class JoinRequest:
     `found_at` is the address at which the sender reached the receiver, which may not know its own address.
     """
 
+    wire_name = "JoinRequest"
+
     nodes: tuple[PlannedNode, ...]
     slots: tuple[NodeSlots, ...] = ()
     found_at: str = attrs.field(default="", validator=is_host)
@@ -115,6 +121,8 @@ class JoinAnswer:
 
     A host that authenticated by password also receives the cluster's secrets, encrypted in `hidden`.
     """
+
+    wire_name = "JoinAnswer"
 
     problem: str = attrs.field(default="", validator=instance_of(str))
     charter: Charter | None = None

@@ -34,6 +34,7 @@ VERSIONS_UNDERSTOOD = (PROTOCOL_VERSION, PROTOCOL_VERSION + 1, VERSION_WITH_SETT
 """Each version interoperates with the next, because hosts are upgraded one at a time."""
 
 _classes: dict[str, type] = {}
+_wire_names: dict[type, str] = {}
 
 C = TypeVar("C", bound=type)
 
@@ -47,24 +48,29 @@ class UnknownMessageError(MessageError):
 
 
 def message_class(kind: C) -> C:
-    """Class decorator that registers an attrs class as a message type."""
-    _classes[kind.__name__] = kind
+    """Class decorator that registers an attrs class as a message type.
+
+    The class must define `wire_name`, its type on the wire. That name never changes, so the class can be
+    renamed without affecting other releases.
+    """
+    name = vars(kind)["wire_name"]
+    _classes[name], _wire_names[kind] = kind, name
     return kind
 
 
 def is_message_class(kind: type) -> bool:
     """Whether `kind` is a registered message type."""
-    return _classes.get(kind.__name__) is kind
+    return kind in _wire_names
 
 
 def encode(message: object) -> dict[str, Any]:
-    """Encode a message as the map that a frame carries: `{"v": 1, "t": "ClassName", ...fields}`.
+    """Encode a message as the map that a frame carries: `{"v": 1, "t": wire_name, ...fields}`.
 
     A message class that may need a later protocol version defines a `protocol_version` property.
     """
-    name = type(message).__name__
-    if not is_message_class(type(message)):
-        raise TypeError(f"{name} is not a registered message type")
+    name = _wire_names.get(type(message))
+    if name is None:
+        raise TypeError(f"{type(message).__name__} is not a registered message type")
     version = getattr(message, "protocol_version", PROTOCOL_VERSION)
     return {"v": version, "t": name, **to_plain(message)}
 
@@ -83,7 +89,7 @@ def decode(frame: dict[str, Any]) -> object:
     kind = _classes.get(name) if type(name) is str else None
     if kind is None:
         raise UnknownMessageError(name, fields)
-    message: object = from_plain(kind, fields, kind.__name__)
+    message: object = from_plain(kind, fields, _wire_names[kind])
     return message
 
 
@@ -99,6 +105,8 @@ class NodeHello:
     page in the node's process.
     """
 
+    wire_name = "NodeHello"
+
     node_id: NodeId = attrs.field(validator=is_hex_id)
     run_id: str = attrs.field(validator=is_hex_id)
     pid: int = attrs.field(validator=is_counter)
@@ -113,6 +121,8 @@ class NodeHello:
 class NodeStatus:
     """A node's stats, sent every few seconds. They are informational; no decision depends on them."""
 
+    wire_name = "NodeStatus"
+
     keys_count: int = attrs.field(validator=is_counter)
     memory_used_bytes: int = attrs.field(validator=is_counter)
     clients_count: int = attrs.field(validator=is_counter)
@@ -126,6 +136,8 @@ class NodeStatus:
 class ViewPart:
     """A chunk of the nodes of a large view. The final chunk is sent in `NodeWelcome`."""
 
+    wire_name = "ViewPart"
+
     nodes: tuple[NodeRecord, ...]
 
 
@@ -134,6 +146,8 @@ class ViewPart:
 class NodeWelcome:
     """The reply to an accepted `NodeHello`, with the current view."""
 
+    wire_name = "NodeWelcome"
+
     view: ClusterView
 
 
@@ -141,6 +155,8 @@ class NodeWelcome:
 @attrs.frozen(kw_only=True)
 class HelloRefused:
     """The reply to a rejected `NodeHello`. The bus then closes the connection."""
+
+    wire_name = "HelloRefused"
 
     reason: str = attrs.field(validator=instance_of(str))
 
@@ -153,6 +169,8 @@ class TopologyUpdate:
     The records in `nodes` are added or replace those with the same ids, and `gone` lists the removed nodes.
     Updates for a node that reads slowly are coalesced into one message.
     """
+
+    wire_name = "TopologyUpdate"
 
     since_version: int = attrs.field(validator=is_counter)
     version: int = attrs.field(validator=is_counter)
@@ -171,6 +189,8 @@ class NodeStarted:
     yet.
     """
 
+    wire_name = "NodeStarted"
+
     node_id: NodeId = attrs.field(validator=is_hex_id)
     run_id: str = attrs.field(validator=is_hex_id)
     pid: int = attrs.field(validator=is_counter)
@@ -180,6 +200,8 @@ class NodeStarted:
 @attrs.frozen(kw_only=True)
 class NodeExited:
     """The supervisor has seen this incarnation of a node exit."""
+
+    wire_name = "NodeExited"
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
     run_id: str = attrs.field(validator=is_hex_id)
@@ -193,6 +215,8 @@ class NodeExited:
 @attrs.frozen(kw_only=True)
 class BusStatusRequest:
     """Requests a `BusStatus`. The reply is very cheap if `with_nodes` is false."""
+
+    wire_name = "BusStatusRequest"
 
     with_nodes: bool = attrs.field(default=True, metadata={LATER: True})
 
@@ -235,6 +259,8 @@ class NodeReport:
 @attrs.frozen(kw_only=True)
 class BusStatus:
     """The reply to `BusStatusRequest`."""
+
+    wire_name = "BusStatus"
 
     cluster_id: str = attrs.field(validator=is_hex_id)
     pid: int = attrs.field(validator=is_counter)

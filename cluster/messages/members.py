@@ -15,6 +15,8 @@ from pycluster.cluster.wire import LATER
 class AdmitNodes:
     """Requests that these nodes be added to the cluster. Existing members are left unchanged."""
 
+    wire_name = "AdmitNodes"
+
     nodes: tuple[PlannedNode, ...]
 
 
@@ -27,6 +29,8 @@ class ReleaseNodes:
     plain port unless `drops_data` is set.
     """
 
+    wire_name = "ReleaseNodes"
+
     nodes: tuple[NodeId, ...]
     drops_data: bool = attrs.field(default=False, metadata={LATER: True})
 
@@ -38,6 +42,8 @@ class MoveReplica:
     returns.
     """
 
+    wire_name = "MoveReplica"
+
     node_id: NodeId = attrs.field(validator=is_hex_id)
     shard_id: ShardId = attrs.field(validator=is_hex_id)
 
@@ -47,6 +53,8 @@ class MoveReplica:
 class ReleaseHost:
     """Requests that a permanently lost host and its nodes be removed."""
 
+    wire_name = "ReleaseHost"
+
     host_id: HostId = attrs.field(validator=is_hex_id)
 
 
@@ -54,6 +62,8 @@ class ReleaseHost:
 @attrs.frozen(kw_only=True)
 class MembersChanged:
     """The reply to every membership request. `problem` is empty on success."""
+
+    wire_name = "MembersChanged"
 
     problem: str = attrs.field(validator=instance_of(str))
 

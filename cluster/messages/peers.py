@@ -44,6 +44,8 @@ class Canvass:
     coordinator.
     """
 
+    wire_name = "Canvass"
+
     round: int = attrs.field(validator=is_counter)
 
 
@@ -51,6 +53,8 @@ class Canvass:
 @attrs.frozen(kw_only=True)
 class CanvassAnswer:
     """The reply to `Canvass`. `is_silent` grants the pre-vote: this voter has no recent heartbeat either."""
+
+    wire_name = "CanvassAnswer"
 
     round: int = attrs.field(validator=is_counter)
     is_silent: bool
@@ -61,6 +65,8 @@ class CanvassAnswer:
 class Prepare:
     """Paxos phase 1a: requests a promise to reject lower ballots, and the acceptor's last accepted map."""
 
+    wire_name = "Prepare"
+
     ballot: Ballot
 
 
@@ -70,6 +76,8 @@ class Promise:
     """Paxos phase 1b: promises `ballot`, and returns the last accepted map with the ballot that it was
     accepted in.
     """
+
+    wire_name = "Promise"
 
     ballot: Ballot
     accepted_ballot: Ballot
@@ -86,6 +94,8 @@ class Promise:
 class Accept:
     """Paxos phase 2a: requests that an acceptor accept a version of the cluster map."""
 
+    wire_name = "Accept"
+
     ballot: Ballot
     charter: Charter
 
@@ -99,6 +109,8 @@ class Accept:
 @attrs.frozen(kw_only=True)
 class AcceptAmended:
     """An `Accept` that carries only a delta, for an acceptor that has accepted the previous version."""
+
+    wire_name = "AcceptAmended"
 
     ballot: Ballot
     amendment: Amendment
@@ -124,6 +136,8 @@ class VoterReport:
 class Accepted:
     """Paxos phase 2b: the acceptor has persisted this version. Its voter report is piggybacked."""
 
+    wire_name = "Accepted"
+
     ballot: Ballot
     version: int = attrs.field(validator=is_counter)
     report: VoterReport
@@ -136,6 +150,8 @@ class Outvoted:
     promised.
     """
 
+    wire_name = "Outvoted"
+
     ballot: Ballot
     promised: Ballot
 
@@ -144,6 +160,8 @@ class Outvoted:
 @attrs.frozen(kw_only=True)
 class Beat:
     """The coordinator's heartbeat. `version` is the latest committed map version."""
+
+    wire_name = "Beat"
 
     ballot: Ballot
     version: int = attrs.field(validator=is_counter)
@@ -154,6 +172,8 @@ class Beat:
 class BeatAnswer:
     """The reply to `Beat`, with the sender's voter report."""
 
+    wire_name = "BeatAnswer"
+
     ballot: Ballot
     report: VoterReport
 
@@ -163,11 +183,15 @@ class BeatAnswer:
 class Recall:
     """Sent by a restarted voter: requests the highest ballot that the receiver has seen it promise."""
 
+    wire_name = "Recall"
+
 
 @message_class
 @attrs.frozen(kw_only=True)
 class Recalled:
     """The reply to `Recall`: the highest ballot that the requester was seen to promise, or None."""
+
+    wire_name = "Recalled"
 
     promised: Ballot | None = None
 
@@ -186,6 +210,8 @@ class LeaseRequest:
         ballot: The fingerprint of the ballot of the coordinator that the host follows; 0 if not reported.
     """
 
+    wire_name = "LeaseRequest"
+
     round: int = attrs.field(validator=is_counter)
     version: int = attrs.field(validator=is_counter)
     is_answered: bool = attrs.field(default=True, metadata={LATER: True})
@@ -200,6 +226,8 @@ class LeaseAnswer:
     `voters_version` identifies the latest set of voters that the sender knows. A host that sent its request
     to an older set must request the lease again.
     """
+
+    wire_name = "LeaseAnswer"
 
     round: int = attrs.field(validator=is_counter)
     is_granted: bool
@@ -221,6 +249,8 @@ class HostReport:
         ends: The final stream positions of the exited incarnations, where known.
     """
 
+    wire_name = "HostReport"
+
     number: int = attrs.field(validator=is_counter)
     runs: tuple[RunReport, ...]
     ended: tuple[Run, ...]
@@ -236,6 +266,8 @@ class HostReportHeard:
     it.
     """
 
+    wire_name = "HostReportHeard"
+
     number: int = attrs.field(validator=is_counter)
 
 
@@ -243,6 +275,8 @@ class HostReportHeard:
 @attrs.frozen(kw_only=True)
 class CharterNews:
     """A complete committed cluster map."""
+
+    wire_name = "CharterNews"
 
     charter: Charter
 
@@ -257,6 +291,8 @@ class CharterNews:
 class CharterAmended:
     """A committed cluster map, as a delta from an earlier version that the receiver has."""
 
+    wire_name = "CharterAmended"
+
     amendment: Amendment
 
 
@@ -267,6 +303,8 @@ class CharterMissing:
 
     `version` is the version that the sender has, or 0 to request the complete map.
     """
+
+    wire_name = "CharterMissing"
 
     version: int = attrs.field(validator=is_counter)
 
@@ -312,6 +350,8 @@ class NodeNews:
 class News:
     """A gossip update: the nodes of one host that changed after sequence number `since`, up to `number`."""
 
+    wire_name = "News"
+
     host_id: HostId = attrs.field(validator=is_hex_id)
     since: int = attrs.field(validator=is_counter)
     number: int = attrs.field(validator=is_counter)
@@ -334,6 +374,8 @@ class NewsVersions:
     A receiver that lacks updates replies with its own vector and sets `is_answer`, which ends the exchange.
     """
 
+    wire_name = "NewsVersions"
+
     versions: tuple[NewsVersion, ...]
     is_answer: bool = False
 
@@ -342,5 +384,7 @@ class NewsVersions:
 @attrs.frozen(kw_only=True)
 class NewsDigest:
     """A digest of the sender's version vector. A host whose digest differs replies with `NewsVersions`."""
+
+    wire_name = "NewsDigest"
 
     digest: bytes

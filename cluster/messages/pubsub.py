@@ -32,6 +32,8 @@ class SubscriptionsBegin:
     `link` is the socket in the cluster directory at which other nodes reach this node.
     """
 
+    wire_name = "SubscriptionsBegin"
+
     link: str = attrs.field(validator=is_link_name)
 
 
@@ -39,6 +41,8 @@ class SubscriptionsBegin:
 @attrs.frozen(kw_only=True)
 class NodeSubscriptions:
     """The channels or patterns that gained their first subscriber or lost their last one on the node."""
+
+    wire_name = "NodeSubscriptions"
 
     topic: Topic
     added: tuple[bytes, ...] = ()
@@ -50,6 +54,8 @@ class NodeSubscriptions:
 class SubscriptionsComplete:
     """Ends the listing of the node's subscriptions. Incremental changes follow."""
 
+    wire_name = "SubscriptionsComplete"
+
 
 # Bus to node
 
@@ -59,6 +65,8 @@ class SubscriptionsComplete:
 class PeerBegins:
     """Forwards another node's `SubscriptionsBegin`. Its previous listing stays valid until `PeerComplete`."""
 
+    wire_name = "PeerBegins"
+
     node_id: NodeId = attrs.field(validator=is_hex_id)
     link: str = attrs.field(validator=is_link_name)
 
@@ -67,6 +75,8 @@ class PeerBegins:
 @attrs.frozen(kw_only=True)
 class PeerSubscriptions:
     """Forwards another node's `NodeSubscriptions`."""
+
+    wire_name = "PeerSubscriptions"
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
     topic: Topic
@@ -79,6 +89,8 @@ class PeerSubscriptions:
 class PeerComplete:
     """Forwards another node's `SubscriptionsComplete`."""
 
+    wire_name = "PeerComplete"
+
     node_id: NodeId = attrs.field(validator=is_hex_id)
 
 
@@ -86,6 +98,8 @@ class PeerComplete:
 @attrs.frozen(kw_only=True)
 class PeerGone:
     """Another node has disconnected from the bus, so its subscriptions are dropped."""
+
+    wire_name = "PeerGone"
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
 
@@ -101,6 +115,8 @@ class SubscriptionsCheck:
     Sent by the bus, it covers the receiving node. Sent by a node, it covers all other connected nodes.
     """
 
+    wire_name = "SubscriptionsCheck"
+
     number: int = attrs.field(validator=is_counter)
 
 
@@ -108,6 +124,8 @@ class SubscriptionsCheck:
 @attrs.frozen(kw_only=True)
 class SubscriptionsHeard:
     """Acknowledges the `SubscriptionsCheck` with this number and all earlier ones."""
+
+    wire_name = "SubscriptionsHeard"
 
     number: int = attrs.field(validator=is_counter)
 

@@ -18,6 +18,8 @@ class HistoryQuestion:
     If `with_restarts` is set, the lines about process restarts are appended.
     """
 
+    wire_name = "HistoryQuestion"
+
     host_id: HostId = attrs.field(validator=is_hex_id)
     bytes_max: int = attrs.field(validator=is_counter)
     with_restarts: bool = attrs.field(default=False, metadata={LATER: True})
@@ -27,6 +29,8 @@ class HistoryQuestion:
 @attrs.frozen(kw_only=True)
 class HistoryAnswer:
     """The reply to `HistoryQuestion`: the last lines of the host's `history.jsonl`, or an error."""
+
+    wire_name = "HistoryAnswer"
 
     lines: tuple[str, ...] = ()
     problem: str = attrs.field(default="", validator=instance_of(str))
@@ -40,6 +44,8 @@ class RestartHost:
     If a rolling restart is already in progress, the request joins it.
     """
 
+    wire_name = "RestartHost"
+
     host_id: HostId = attrs.field(validator=is_hex_id)
 
 
@@ -47,6 +53,8 @@ class RestartHost:
 @attrs.frozen(kw_only=True)
 class RestartQuestion:
     """Requests the progress of a host's rolling restart."""
+
+    wire_name = "RestartQuestion"
 
     host_id: HostId = attrs.field(validator=is_hex_id)
 
@@ -59,6 +67,8 @@ class HostRestart:
 
     `problem` explains why the restart was aborted, or why the host is not responding, which may be temporary.
     """
+
+    wire_name = "HostRestart"
 
     lines: tuple[str, ...] = ()
     is_over: bool = False
@@ -74,6 +84,8 @@ class GiveWay:
         words: The interpreter and its arguments.
         search_path: The module search path to try first. If empty, only the default path is used.
     """
+
+    wire_name = "GiveWay"
 
     words: tuple[str, ...]
     search_path: str = attrs.field(default="", validator=instance_of(str))

@@ -23,6 +23,8 @@ class RequestEnded:
     `version` is the cluster map version at that point, which the requesting host may not have received yet.
     """
 
+    wire_name = "RequestEnded"
+
     number: int = attrs.field(validator=is_counter)
     problem: str = attrs.field(default="", validator=instance_of(str))
     version: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
@@ -34,6 +36,8 @@ class ChangeSlots:
     """Requests that slots be unassigned, assigned, closed and opened, in that order and in one map
     version.
     """
+
+    wire_name = "ChangeSlots"
 
     number: int = attrs.field(validator=is_counter)
     unassign: tuple[UnassignSlots, ...] = ()
@@ -52,6 +56,8 @@ class ChangeSlots:
 class JoinShard:
     """Requests that a primary without data become a replica in another shard."""
 
+    wire_name = "JoinShard"
+
     number: int = attrs.field(validator=is_counter)
     node_id: NodeId = attrs.field(validator=is_hex_id)
     shard_id: ShardId = attrs.field(validator=is_hex_id)
@@ -67,6 +73,8 @@ class JoinShard:
 class ForgetNode:
     """Requests that a node be removed from the cluster. Its process continues as a standalone node."""
 
+    wire_name = "ForgetNode"
+
     number: int = attrs.field(validator=is_counter)
     node_id: NodeId = attrs.field(validator=is_hex_id)
 
@@ -80,6 +88,8 @@ class TransferSlots:
     before `RequestEnded`, slots that have not moved yet stay with their source.
     """
 
+    wire_name = "TransferSlots"
+
     number: int = attrs.field(validator=is_counter)
     transfers: tuple[Transfer, ...]
 
@@ -90,6 +100,8 @@ class CancelTransfer:
     """Cancels the `TransferSlots` request with this id. That request's `RequestEnded` confirms the
     cancellation.
     """
+
+    wire_name = "CancelTransfer"
 
     number: int = attrs.field(validator=is_counter)
 
@@ -108,6 +120,8 @@ class TransferState:
 @attrs.frozen(kw_only=True)
 class TransferProgress:
     """The progress of the transfers of a `TransferSlots` request, in request order."""
+
+    wire_name = "TransferProgress"
 
     number: int = attrs.field(validator=is_counter)
     states: tuple[TransferState, ...]

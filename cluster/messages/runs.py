@@ -136,6 +136,8 @@ class RunReport:
 class NodeData:
     """A node's report of its current replication state to its bus."""
 
+    wire_name = "NodeData"
+
     data: RunData
 
 
@@ -146,6 +148,8 @@ class EndsInOrder:
 
     `is_kept` means that all its data is saved in a file, so a failover should wait for its next incarnation.
     """
+
+    wire_name = "EndsInOrder"
 
     offset: int = attrs.field(validator=is_counter)
     is_kept: bool
@@ -159,6 +163,8 @@ class HandoverRequest:
     `is_forced` accepts the loss of acknowledged writes if there is no other way.
     """
 
+    wire_name = "HandoverRequest"
+
     number: int = attrs.field(validator=is_counter)
     to_me: bool
     is_forced: bool = False
@@ -169,6 +175,8 @@ class HandoverRequest:
 class MoveRequest:
     """A replica's request to move to another shard or, if `begins` is set, to a new shard without slots."""
 
+    wire_name = "MoveRequest"
+
     number: int = attrs.field(validator=is_counter)
     shard_id: ShardId = attrs.field(validator=is_hex_id)
     begins: bool = attrs.field(default=False, metadata={LATER: True})
@@ -178,6 +186,8 @@ class MoveRequest:
 @attrs.frozen(kw_only=True)
 class HandoverEnded:
     """The reply to `HandoverRequest` and `MoveRequest`. `problem` is empty on success."""
+
+    wire_name = "HandoverEnded"
 
     number: int = attrs.field(validator=is_counter)
     problem: str
@@ -198,6 +208,8 @@ class Errand:
         probe: Try to connect to the shard's other nodes, and report the result under this round number; 0 for
             no probe. A probe directive has no other field set.
     """
+
+    wire_name = "Errand"
 
     run: Run
     seal: int = attrs.field(default=0, validator=is_counter)
@@ -220,6 +232,8 @@ class ExportErrand:
         target: The node that receives them.
         pause: Pause writes to these slots. The value is the import's `since` version; 0 for no pause yet.
     """
+
+    wire_name = "ExportErrand"
 
     run: Run
     number: int = attrs.field(validator=is_counter)

@@ -17,6 +17,8 @@ from pycluster.cluster.wire import LATER
 class ChangeCommon:
     """Requests a change of the cluster-wide settings. The reply is :class:`RequestEnded`."""
 
+    wire_name = "ChangeCommon"
+
     number: int = attrs.field(validator=is_counter)
     change: ChangeSettings
 
@@ -38,6 +40,8 @@ class ChangeCommon:
 class TrySettings:
     """A dry run: requests that a host check whether its nodes could apply this change."""
 
+    wire_name = "TrySettings"
+
     host_id: HostId = attrs.field(validator=is_hex_id)
     change: ChangeSettings
 
@@ -48,6 +52,8 @@ class AwaitSettings:
     """A long poll: the host replies when its nodes have applied settings newer than `since`, or on a
     timeout.
     """
+
+    wire_name = "AwaitSettings"
 
     host_id: HostId = attrs.field(validator=is_hex_id)
     since: int = attrs.field(validator=is_counter)
@@ -63,6 +69,8 @@ class SettingsAnswer:
         is_failure: The error is operational and not due to an invalid change, or nodes have rejected settings
             that were already committed.
     """
+
+    wire_name = "SettingsAnswer"
 
     problem: str = attrs.field(default="", validator=instance_of(str))
     is_silent: bool = attrs.field(default=False, metadata={LATER: True})
@@ -80,6 +88,8 @@ class FollowSettings:
     The bus sends `SettingsNews` immediately and after every change, until the connection closes.
     """
 
+    wire_name = "FollowSettings"
+
     number: int = attrs.field(validator=is_counter)
 
 
@@ -87,6 +97,8 @@ class FollowSettings:
 @attrs.frozen(kw_only=True)
 class SettingsNews:
     """The current cluster-wide settings."""
+
+    wire_name = "SettingsNews"
 
     common: CommonSettings
 
@@ -100,6 +112,8 @@ class UserNews:
         is_late: The host or the node was down or unreachable when the users changed.
         has_absent_copy: Another node of the shard is on a fenced host, and so does not receive the change.
     """
+
+    wire_name = "UserNews"
 
     users: tuple[CommonSetting, ...]
     is_late: bool = attrs.field(validator=instance_of(bool))

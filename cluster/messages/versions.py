@@ -14,6 +14,8 @@ from pycluster.cluster.wire import LATER
 class VersionsQuestion:
     """The command line's request to a bus for :class:`Versions`."""
 
+    wire_name = "VersionsQuestion"
+
 
 @message_class
 @attrs.frozen(kw_only=True)
@@ -26,6 +28,8 @@ class Versions:
         is_led: This bus knows of a coordinator, so switchovers are possible.
         problems: The reason why this bus cannot communicate with a host, by host id.
     """
+
+    wire_name = "Versions"
 
     hosts: Mapping[str, str]
     is_led: bool

@@ -13,6 +13,8 @@ MESSAGE = """
 @message_class
 @attrs.frozen(kw_only=True)
 class Greeting:
+    wire_name = "Greeting"
+
     text: str = "hello"
 """
 
