@@ -1,4 +1,4 @@
-//! From a parsed request to a finished reply: every check a command passes before and after it runs.
+//! The command dispatcher: takes a parsed request through all checks, runs it and finishes its reply.
 
 mod counted;
 mod held_keys;
@@ -39,7 +39,7 @@ use refusal::{redirect, refuse, refuse_cut, refuse_unresolved};
 use resolve::{resolve, well_formed};
 use room::make_room;
 
-/// Run one request of a client.
+/// Runs one client request.
 #[inline]
 pub fn run(
     core: &mut Core,
@@ -73,7 +73,7 @@ pub fn run(
     outcome
 }
 
-/// Go on with a request that was left while it ran. It has passed the checks.
+/// Resumes a request that was suspended while running. It has already passed the checks.
 #[cold]
 pub fn go_on(
     core: &mut Core,
@@ -90,12 +90,12 @@ pub fn go_on(
     outcome
 }
 
-/// Where the reply to a request begins in the client's output.
+/// The position in the client's output at which a request's reply starts.
 #[derive(Clone, Copy)]
 struct ReplyStart {
     mark: Mark,
     bytes: usize,
-    /// The client learns something even from an empty reply, as in the quiet mode of memcached's meta commands.
+    /// An empty reply also conveys a result, as in the quiet mode of memcached's meta commands.
     is_silence_an_answer: bool,
 }
 
@@ -106,7 +106,8 @@ impl ReplyStart {
     }
 }
 
-/// See to what follows a request.
+/// Finishes a request: handles ASKING and CLIENT REPLY, defers the reply if necessary, and appends pending
+/// push messages.
 #[inline]
 fn finish(
     core: &mut Core,
@@ -123,7 +124,7 @@ fn finish(
             silence(session, reply, start.mark, outcome);
         }
     }
-    // Before pushes are appended: they must survive if an error replaces the reply.
+    // Do this before pushes are appended, because they must survive if an error replaces the reply.
     if session.reveals > 0 {
         if outcome == Outcome::Done {
             let range = start.bytes..reply.queue.len();
@@ -137,7 +138,7 @@ fn finish(
     session.written_to = core.server.stream.log.end();
 }
 
-/// ASKING is for the command after it, or for the whole transaction that begins there.
+/// Clears the ASKING flag, which applies only to the next command or to the transaction that it starts.
 #[cold]
 fn end_asking(session: &mut Session, outcome: Outcome, prepared: &Prepared) {
     let is_it = prepared.entry.is_some_and(|entry| entry.spec.name == "asking");
@@ -146,7 +147,7 @@ fn end_asking(session: &mut Session, outcome: Outcome, prepared: &Prepared) {
     }
 }
 
-/// Leave a command's reply out.
+/// Suppresses a command's reply (CLIENT REPLY OFF or SKIP).
 #[cold]
 fn silence(session: &mut Session, reply: &mut Reply, mark: Mark, outcome: Outcome) {
     let skip = session.flags.contains(SessionFlags::REPLY_SKIP);
@@ -161,17 +162,17 @@ fn silence(session: &mut Session, reply: &mut Reply, mark: Mark, outcome: Outcom
     }
 }
 
-/// A command that a client wants to be run.
+/// A resolved command with its arguments, ready to be checked and run.
 #[derive(Clone, Copy)]
 struct Asking<'a> {
     args: Args<'a>,
     entry: Entry,
     first_key: Option<FirstKey>,
-    /// What it may do.
+    /// The command's effective flags.
     flags: Flags,
 }
 
-/// Run a command of a client that is in a transaction, or has waited.
+/// Runs a command on the slow path, for a client that has any of the `SessionFlags::SPECIAL` flags.
 #[inline(never)]
 fn special(
     core: &mut Core,
@@ -208,7 +209,7 @@ fn special(
     outcome
 }
 
-/// Run a command of the primary's: whether it may run is not for us to say.
+/// Runs a command from the primary's replication stream, without any checks.
 fn from_primary(
     core: &mut Core,
     session: &mut Session,
@@ -228,7 +229,7 @@ fn from_primary(
     outcome
 }
 
-/// The slot of all keys that a client's transaction uses and watches, if the command is EXEC and there is one such slot.
+/// For EXEC, returns the slot shared by all keys that the transaction uses and watches, if there is one.
 #[cold]
 fn slot_of_exec(spec: &CommandSpec, session: &Session) -> Option<SlotIndex> {
     let transaction = session.transaction.as_deref().filter(|_| spec.name == "exec")?;
@@ -236,10 +237,10 @@ fn slot_of_exec(spec: &CommandSpec, session: &Session) -> Option<SlotIndex> {
     transaction.watches().all(|watch| watch.name.slot == slot).then_some(slot)
 }
 
-/// Check that the command may run now and here, and run it. Without `SPECIAL` the client has none of the flags of that
-/// name, and what they ask for is left out.
+/// Checks that the command may run on this node now, and runs it. If `SPECIAL` is false, the client has none
+/// of the `SessionFlags::SPECIAL` flags and their checks are compiled out.
 ///
-/// What refuses a write here, or keeps it waiting, has to keep GETORLOCK from storing its lock as well.
+/// Any condition that rejects or postpones a write here must also prevent GETORLOCK from storing its lock.
 #[inline]
 fn checked<const SPECIAL: bool>(
     core: &mut Core,
@@ -275,7 +276,7 @@ fn checked<const SPECIAL: bool>(
         if transaction.watches_len() > 0 {
             flags |= Flags::READS_DATA;
         }
-        // EXEC itself is served where data is too old, but not for the sake of a command that is not.
+        // EXEC itself is allowed on stale data, but only if all of its queued commands are.
         if is_guarded(&core.server) && !transaction.may_be_stale() {
             flags.remove(Flags::STALE);
         }

@@ -1,4 +1,4 @@
-//! Who the clients are, and what they are refused.
+//! Access control: authenticates clients, applies ACL changes to their sessions and records denials.
 
 use std::sync::Arc;
 
@@ -8,27 +8,29 @@ use crate::clients::{ClientLine, Session, SessionFlags, Topic, Waiting, relay_to
 use crate::clock::Now;
 use crate::config::Config;
 
-/// The users, and what was refused.
+/// The ACL users, the ACL log and the denial counters.
 #[derive(Debug, Default)]
 pub struct AccessControl {
     pub users: Users,
     pub log: AclLog,
     pub denied: DeniedCounts,
-    /// By which the cluster's own processes are let in, whatever the users are. While the cluster changes it there are two
-    /// lines: that of now, and the one before, which others may still have.
+    /// The secret that authenticates the cluster's own processes, independently of the ACL users. During a
+    /// rotation it has two lines: the current secret, then the previous one, which other processes may still
+    /// use.
     pub internal_secret: Vec<u8>,
-    /// The `requirepass` that the default user has followed last.
+    /// The `requirepass` value that was last applied to the default user.
     password: Vec<u8>,
 }
 
-/// The name that nodes and supervisor of a cluster log in by. No user can have it, as there is a blank in it.
+/// The user name with which a cluster's nodes and supervisor log in. It contains a space, so no ACL user can
+/// have it.
 pub const INTERNAL_USER: &[u8] = b"internal connection";
 
-/// How often something was refused, as INFO shows it.
+/// The ACL denial counters that INFO reports.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DeniedCounts {
     pub logins: u64,
-    /// Certificates that name no user who may log in.
+    /// Client certificates that name no enabled user.
     pub certificates: u64,
     pub commands: u64,
     pub keys: u64,
@@ -37,8 +39,8 @@ pub struct DeniedCounts {
 }
 
 impl AccessControl {
-    /// Take a client for the user whom its certificate names; if there is none, for the default user, who may have to log
-    /// in. Returns whether there is.
+    /// Authenticates a new client as the first enabled user named by its certificate, and returns whether
+    /// there is such a user. Otherwise the client becomes the default user and may have to log in.
     pub fn greet(&self, session: &mut Session) -> bool {
         let mut named = session.certified_users.iter().filter_map(|name| self.users.get(name.as_bytes()));
         if let Some(user) = named.find(|user| user.is_enabled()) {
@@ -50,12 +52,12 @@ impl AccessControl {
         false
     }
 
-    /// The secrets that count, that of now first.
+    /// Returns the accepted cluster secrets, the current one first.
     fn secrets(&self) -> impl Iterator<Item = &[u8]> {
         self.internal_secret.split(|&byte| byte == b'\n')
     }
 
-    /// Have the default user follow `requirepass`, if that has changed.
+    /// Applies `requirepass` to the default user if the setting has changed.
     pub fn follow_password(&mut self, clients: &mut Clients, password: &[u8]) {
         if self.password != password {
             self.password = password.to_vec();
@@ -65,7 +67,7 @@ impl AccessControl {
         }
     }
 
-    /// Note what was refused.
+    /// Records a denial in the ACL log.
     pub fn note(&mut self, note: LogNote, line: &ClientLine<'_>, now: Now, config: &Config) {
         let mut client = Vec::new();
         line.write(now, &mut client);
@@ -73,15 +75,17 @@ impl AccessControl {
         self.log.push(note, client, now.unix_ms(), config.acllog_max_len as usize);
     }
 
-    /// True while a client has yet to log in: one that connected when there was no need to need not.
+    /// Returns whether the client still has to log in. A client that connected while no password was required
+    /// never has to.
     #[inline]
     pub fn is_unauthenticated(&self, session: &Session) -> bool {
         session.flags.contains(SessionFlags::UNAUTHENTICATED) && !self.users.are_open()
     }
 
-    /// Take the client for this user if the password is right; otherwise it stays who it is.
+    /// Authenticates the client as user `name` and returns whether that succeeded. On failure the client
+    /// keeps its current user.
     pub fn log_in(&self, session: &mut Session, name: &[u8], password: &[u8]) -> bool {
-        // Who has the secret could as well prove that it does.
+        // Accept the secret as a password too: a client that has it could also pass the challenge.
         let is_internal =
             name == INTERNAL_USER && self.secrets().next().is_some_and(|secret| is_same(secret, password));
         if is_internal {
@@ -94,8 +98,9 @@ impl AccessControl {
         true
     }
 
-    /// Take the client for one of the cluster's own processes if this answers the challenge that it has been given; returns
-    /// what proves to it that we are of the cluster as well. A challenge can be answered once.
+    /// Authenticates the client as one of the cluster's own processes if `proof` answers its pending
+    /// challenge. Returns this node's proof for mutual authentication. Each challenge allows only one
+    /// attempt.
     pub fn prove_member(&self, session: &mut Session, proof: &[u8]) -> Option<String> {
         let challenge = session.challenge.take()?;
         let answer = self.secrets().find_map(|secret| challenge.answer(secret, proof))?;
@@ -103,13 +108,15 @@ impl AccessControl {
         Some(answer)
     }
 
-    /// Whether a relay was told by the cluster's bus to bring clients to this run.
+    /// Returns whether `token` shows that the cluster's bus authorised a relay to forward clients to the
+    /// incarnation `run_id`.
     pub fn knows_relay(&self, run_id: &str, token: &[u8]) -> bool {
         self.secrets().any(|secret| is_same(relay_token(secret, run_id).as_bytes(), token))
     }
 
-    /// Put a user in the place of the one of its name. Clients that are this user go on as it is now; those that hear what
-    /// it may hear no more are closed. `asking` is the client whose command is running.
+    /// Adds a user or replaces the user of the same name. Connected clients get the new permissions, and are
+    /// disconnected if they are subscribed to a channel that is now forbidden. `asking` is the client whose
+    /// command is running.
     pub fn put_user(&mut self, clients: &mut Clients, asking: Option<&mut Session>, user: User) {
         let user = Arc::new(user);
         if let Some(old) = self.users.put(user.clone()) {
@@ -117,15 +124,15 @@ impl AccessControl {
         }
     }
 
-    /// Delete a user and close its clients; false if there is none of that name.
+    /// Deletes a user and disconnects its clients. Returns false if the user does not exist.
     pub fn delete_user(&mut self, clients: &mut Clients, asking: &mut Session, name: &[u8]) -> bool {
         let Some(old) = self.users.remove(name) else { return false };
         self.replace_user(clients, Some(asking), &old, None);
         true
     }
 
-    /// Have these users and no others. If the default user is not said to be otherwise, `password` guards it, unless that is
-    /// empty.
+    /// Replaces all users. If `users` has no explicit rules for the default user, a non-empty `password`
+    /// becomes its password.
     pub fn load_users(&mut self, clients: &mut Clients, users: Users, password: &[u8]) {
         let old = std::mem::replace(&mut self.users, users);
         if !self.users.is_default_given() && !password.is_empty() {
@@ -170,7 +177,8 @@ impl AccessControl {
             if !replace(&mut client.session) {
                 continue;
             }
-            // Who waits for the answer to what has done this to it is to have that.
+            // This client may be waiting for the reply to the command that caused the change, so deliver that
+            // reply first.
             match client.session.waiting {
                 Waiting::Control(_) => client.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY),
                 _ => lost.push(client.key),
@@ -188,13 +196,13 @@ fn let_in(session: &mut Session, user: &Arc<User>, is_internal: bool) {
     session.flags.remove(SessionFlags::UNAUTHENTICATED);
 }
 
-/// Whether a secret is there and this is it, in a time that does not depend on how much of it is.
+/// Compares `given` with `secret` in constant time. An empty secret never matches.
 fn is_same(secret: &[u8], given: &[u8]) -> bool {
     let differing = secret.iter().zip(given).fold(0, |bits, (a, b)| bits | (a ^ b));
     !secret.is_empty() && secret.len() == given.len() && differing == 0
 }
 
-/// Whether a client has subscribed only to what this user may hear.
+/// Returns whether `user` is allowed all of the client's subscriptions.
 fn hears_only_allowed(session: &Session, user: &User) -> bool {
     let Some(subscriptions) = &session.subscriptions else { return true };
     [Topic::Channel, Topic::Pattern, Topic::Shard].into_iter().all(|topic| {
@@ -203,25 +211,25 @@ fn hears_only_allowed(session: &Session, user: &User) -> bool {
     })
 }
 
-/// Where a command comes from that is refused.
+/// The context in which a denied command was issued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// From the client itself.
+    /// Sent directly by the client.
     TopLevel,
-    /// From its transaction.
+    /// Part of a transaction.
     Multi,
-    /// From a script that it runs.
+    /// Called by a script.
     Script,
 }
 
 impl Origin {
-    /// Where a client's next command comes from.
+    /// Returns the context of the client's next command.
     pub fn of(session: &Session) -> Self {
         let is_queued = session.flags.intersects(SessionFlags::MULTI | SessionFlags::IN_EXEC);
         if is_queued { Self::Multi } else { Self::TopLevel }
     }
 
-    /// What ACL LOG calls it.
+    /// Returns the `context` field of ACL LOG.
     pub fn name(self) -> &'static str {
         match self {
             Self::TopLevel => "toplevel",

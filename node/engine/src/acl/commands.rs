@@ -1,4 +1,4 @@
-//! The commands that a selector allows, and the rules that say so.
+//! The commands that a selector allows, and the rules that define them.
 
 use super::error::RuleError;
 use super::rules::is_name;
@@ -7,31 +7,32 @@ use crate::resp::Args;
 
 const WORD_BITS: usize = u64::BITS as usize;
 
-/// Which commands may be run.
+/// The command permissions of a selector.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct AllowedCommands {
-    /// It began with `+@all`: what nothing else is said of is allowed.
+    /// The rules start with `+@all`, so commands are allowed by default.
     begins_with_all: bool,
-    /// A bit for every command, by its number; those behind the end are as they were at the beginning.
+    /// One bit per command id. Commands beyond the end of the vector have the default permission.
     bits: Vec<u64>,
-    /// Commands that are not allowed unless their first argument is this one, in lower case.
+    /// Pairs of command id and lowercase first argument. The command is allowed with that argument even if
+    /// its bit is clear.
     first_args: Vec<(usize, Vec<u8>)>,
-    /// What was said since `+@all` or `-@all`, each as `+name` or `-name`, without what is outdated.
+    /// The rules applied since `+@all` or `-@all`, each as `+name` or `-name`. Superseded rules are removed.
     rules: Vec<String>,
 }
 
 impl AllowedCommands {
-    /// All commands, or none.
+    /// Creates a set that allows either all commands or none.
     pub(super) fn new(all: bool) -> Self {
         Self { begins_with_all: all, bits: Vec::new(), first_args: Vec::new(), rules: Vec::new() }
     }
 
-    /// Whether no command is refused.
+    /// Returns whether every command is allowed.
     pub(super) fn are_all(&self) -> bool {
         self.begins_with_all && self.bits.iter().all(|bits| *bits == u64::MAX)
     }
 
-    /// Whether a command may be run with these arguments.
+    /// Returns whether the command may run with these arguments.
     #[inline]
     pub(super) fn allow(&self, spec: &CommandSpec, id: usize, args: Args<'_>) -> bool {
         let bits = self.bits.get(id / WORD_BITS).copied().unwrap_or_else(|| self.untouched());
@@ -43,12 +44,12 @@ impl AllowedCommands {
                 .any(|(command, arg)| *command == id && args.get(1).eq_ignore_ascii_case(arg))
     }
 
-    /// The bits of commands of which nothing was said.
+    /// Returns the bits for commands that no rule has mentioned.
     fn untouched(&self) -> u64 {
         if self.begins_with_all { u64::MAX } else { 0 }
     }
 
-    /// Follow `+name`, `-name`, `+@category` or `-@category`.
+    /// Applies `+name`, `-name`, `+@category` or `-@category`.
     pub(super) fn apply(&mut self, known: &Registry, allow: bool, name: &[u8]) -> Result<(), RuleError> {
         if let Some(category) = name.strip_prefix(b"@") {
             let category = category_of(category).ok_or(RuleError::UnknownCommand)?;
@@ -64,7 +65,7 @@ impl AllowedCommands {
         Ok(())
     }
 
-    /// The rules that make it.
+    /// Formats the permissions as ACL rules.
     pub(super) fn to_rules(&self) -> String {
         let mut text = if self.begins_with_all { "+@all" } else { "-@all" }.to_owned();
         for rule in &self.rules {
@@ -87,7 +88,7 @@ impl AllowedCommands {
         }
     }
 
-    /// Allow a command with all its subcommands, or refuse them.
+    /// Allows or denies a command together with all its subcommands.
     fn set(&mut self, entry: Entry, allow: bool) {
         self.first_args.retain(|(command, _)| *command != entry.id);
         for id in entry.id..=entry.id + entry.spec.subcommands_count {
@@ -104,7 +105,7 @@ impl AllowedCommands {
         *bits = if allow { *bits | bit } else { *bits & !bit };
     }
 
-    /// Follow `+command|argument`, where the command has no subcommands of its own.
+    /// Applies `+command|argument` for a command that has no subcommands.
     fn allow_first_arg(&mut self, known: &Registry, name: &[u8]) -> Result<(), RuleError> {
         let end = name.iter().rposition(|byte| *byte == b'|').unwrap_or(name.len());
         let (command, arg) = (&name[..end], &name[(end + 1).min(name.len())..]);
@@ -125,7 +126,8 @@ impl AllowedCommands {
         Ok(())
     }
 
-    /// Keep a rule in mind, and forget those that it replaces: of the same name, and of subcommands of that name.
+    /// Records a rule and drops the rules that it supersedes: those for the same name and for its
+    /// subcommands.
     fn note(&mut self, allow: bool, name: &str) {
         self.rules.retain(|rule| {
             let rest = rule[1..].strip_prefix(name);
@@ -135,7 +137,7 @@ impl AllowedCommands {
     }
 }
 
-/// The row of a command, or of a subcommand as `container|name`.
+/// Looks up the command table entry of a command, or of a subcommand given as `container|name`.
 fn find(known: &Registry, name: &[u8]) -> Option<Entry> {
     let mut parts = name.splitn(2, |byte| *byte == b'|');
     let entry = known.find(parts.next()?)?;
@@ -145,7 +147,7 @@ fn find(known: &Registry, name: &[u8]) -> Option<Entry> {
     }
 }
 
-/// The category of a name without its `@`.
+/// Looks up a category by its name, given without the `@`.
 pub fn category_of(name: &[u8]) -> Option<Category> {
     let found = CATEGORY_NAMES.iter().find(|(_, known)| known.as_bytes().eq_ignore_ascii_case(name));
     found.map(|(category, _)| *category)

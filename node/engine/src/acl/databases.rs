@@ -1,17 +1,17 @@
-//! The databases that a selector is for.
+//! The databases that a selector allows.
 
 use super::error::RuleError;
 
-/// All databases, or some.
+/// Either all databases or an explicit list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Databases {
     All,
-    /// In ascending order.
+    /// Database numbers in ascending order.
     Only(Vec<i32>),
 }
 
 impl Databases {
-    /// Read the numbers behind `db=`.
+    /// Parses the comma-separated numbers after `db=`.
     pub(super) fn parse(numbers: &[u8]) -> Result<Self, RuleError> {
         let mut found =
             numbers.split(|byte| *byte == b',').map(parse_number).collect::<Result<Vec<_>, _>>()?;
@@ -32,7 +32,7 @@ impl Databases {
         }
     }
 
-    /// The rule that makes them.
+    /// Formats the permission as an ACL rule.
     pub(super) fn to_rule(&self) -> String {
         match self {
             Self::All => "alldbs".to_owned(),
@@ -44,7 +44,7 @@ impl Databases {
     }
 }
 
-/// A number as C's `strtol` reads it: behind white space, with a sign.
+/// Parses a number like C's `strtol`, accepting leading whitespace and a sign.
 fn parse_number(text: &[u8]) -> Result<i32, RuleError> {
     let text = std::str::from_utf8(text).map_err(|_| RuleError::Syntax)?.trim_start();
     let digits = text.strip_prefix(['+', '-']).unwrap_or(text);

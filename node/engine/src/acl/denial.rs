@@ -1,12 +1,12 @@
-//! What a user may not do, and how that is said.
+//! ACL denials and their error messages.
 
 use super::user::User;
 use crate::command_table::CommandSpec;
 use crate::resp::Args;
 
-/// What is not allowed; of those that several selectors refuse, the greatest is the one to be named.
+/// The reason why a request is denied. If several selectors deny it, the greatest variant is reported.
 ///
-/// Each but the command itself has the argument that it is about, or 0 for the database that is selected.
+/// Every variant except `Command` holds the index of the offending argument; 0 means the selected database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Denial {
     Database(usize),
@@ -16,7 +16,7 @@ pub enum Denial {
 }
 
 impl Denial {
-    /// The argument that it is about.
+    /// Returns the index of the offending argument.
     fn index(self) -> usize {
         match self {
             Self::Command => 0,
@@ -24,7 +24,7 @@ impl Denial {
         }
     }
 
-    /// What ACL LOG calls it.
+    /// Returns the `reason` field of ACL LOG.
     pub fn reason(self) -> &'static str {
         match self {
             Self::Database(_) => "database",
@@ -34,7 +34,7 @@ impl Denial {
         }
     }
 
-    /// What was asked for: the name of a key, channel, database or command.
+    /// Returns the name of the denied key, channel, database or command.
     pub fn object<'a>(self, spec: &CommandSpec, args: Args<'a>) -> &'a [u8] {
         match self {
             Self::Command | Self::Database(0) => spec.name.as_bytes(),
@@ -42,7 +42,7 @@ impl Denial {
         }
     }
 
-    /// What the client is told, which has no names of keys.
+    /// Returns the error message for the client. It does not include key names.
     pub fn text(self, user: &User, spec: &CommandSpec) -> Vec<u8> {
         match self {
             Self::Database(_) => b"No permissions to access database".to_vec(),
@@ -52,7 +52,8 @@ impl Denial {
         }
     }
 
-    /// The same for who asks about another user.
+    /// Returns the detailed error message, which names the denied object, for a client that checks another
+    /// user's permissions.
     pub fn full_text(self, user: &User, spec: &CommandSpec, args: Args<'_>) -> Vec<u8> {
         let object = args.get(self.index());
         let cannot = |what: &str, end: &str| {
@@ -74,7 +75,7 @@ impl Denial {
         }
     }
 
-    /// Why a queued command is not run that was allowed when it was queued.
+    /// Returns the reason that EXEC reports for a command that was allowed when queued but is now denied.
     pub fn text_in_exec(self) -> &'static str {
         match self {
             Self::Database(_) => "no permission",

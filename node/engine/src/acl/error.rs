@@ -1,14 +1,14 @@
-//! Why a rule is refused.
+//! Errors for invalid ACL rules.
 
 use std::fmt;
 
-/// What is wrong with a rule.
+/// The reason why an ACL rule is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RuleError {
-    /// It is no rule, or has characters that may not be in it.
+    /// The rule is unknown or contains forbidden characters.
     Syntax,
     UnknownCommand,
-    /// A first argument is allowed for whole commands only.
+    /// A first-argument rule was given for a subcommand; only top-level commands support one.
     FirstArgOfSubcommand,
     KeysAfterAllKeys,
     ChannelsAfterAllChannels,

@@ -1,4 +1,4 @@
-//! Users as text: one line each, `user <name> <rule> ...`, as ACL files have them.
+//! Parses and formats ACL files, which have one `user <name> <rule> ...` line per user.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,15 +11,16 @@ use super::users::Users;
 use crate::resp::split_words;
 
 const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
-/// Errors are listed up to this length: a file of another kind is all errors.
+/// Stop collecting errors at this length, because a file in the wrong format has an error on every line.
 const ERRORS_BYTES_MAX: usize = 4_096;
 
 impl Users {
-    /// The users in a file's text. A byte-order mark and line ends of Windows make no difference, and lines that begin with
-    /// `#` are comments, as in Redis 8. Rules about commands that are left out here are passed over.
+    /// Parses the text of an ACL file. A byte-order mark and Windows line endings are accepted, and lines
+    /// that start with `#` are comments, as in Redis 8. Rules for unsupported commands are ignored.
     ///
     /// # Errors
-    /// One text with all that is wrong, each with `path` and the number of its line. Passwords are not in it.
+    /// Returns one message that lists the errors, each with `path` and its line number. It contains no
+    /// passwords.
     pub fn parse(text: &[u8], path: &str, basis: Basis) -> Result<Self, Vec<u8>> {
         let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
         let mut users = BTreeMap::new();
@@ -41,11 +42,11 @@ impl Users {
         Err(errors)
     }
 
-    /// The users of configuration lines, each without its `user`: words as configuration files have them, in quotes where
-    /// there are blanks in them.
+    /// Parses the `user` lines of a configuration, given without the `user` keyword. Arguments are split as
+    /// in configuration files, so those that contain spaces must be quoted.
     ///
     /// # Errors
-    /// The first thing that is wrong.
+    /// Returns the first error found.
     pub fn from_settings(lines: &[u8], basis: Basis) -> Result<Self, String> {
         let mut users = BTreeMap::new();
         let mut passed_over = PassedOver::default();
@@ -78,13 +79,13 @@ impl Users {
         Ok(Self::new(users, passed_over))
     }
 
-    /// The text of a file with all users.
+    /// Formats all users as an ACL file.
     pub fn to_text(&self) -> Vec<u8> {
         self.iter().flat_map(|user| [line_of(user), b"\n".to_vec()].concat()).collect()
     }
 }
 
-/// A user as ACL LIST shows it, and as it is in a file.
+/// Formats a user as a line of ACL LIST or of an ACL file.
 pub fn line_of(user: &User) -> Vec<u8> {
     [b"user ", user.name(), b" ", &user.rules()].concat()
 }
@@ -123,13 +124,13 @@ fn read_line(
     for rule in &rules {
         match user.apply(rule.trim_ascii(), basis) {
             Ok(()) => {}
-            // Names of commands are no secrets.
+            // Command names are not secret, so the rule can be quoted.
             Err(error @ RuleError::UnknownCommand) => {
                 let rule = String::from_utf8_lossy(rule);
                 errors.extend(format!("{place}: Error in applying operation '{rule}': {error}. ").bytes());
             }
             Err(error) => {
-                // Others may follow from the first.
+                // Report only the first error, as later ones may be its consequences.
                 if !std::mem::replace(&mut said, true) {
                     let hint = if is_quoted(rule) { " (rules are not put in quotes)" } else { "" };
                     errors.extend(format!("{place}: {error}{hint}. ").bytes());
@@ -140,7 +141,7 @@ fn read_line(
     users.insert(name.to_vec(), Arc::new(user));
 }
 
-/// Whether a rule begins with a quotation mark, straight or as text programs make them.
+/// Returns whether a rule starts with a straight or typographic quotation mark.
 fn is_quoted(rule: &[u8]) -> bool {
     ["\"", "'", "\u{201C}", "\u{201D}", "\u{201E}", "\u{2018}", "\u{2019}", "\u{AB}"]
         .iter()

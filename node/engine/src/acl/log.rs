@@ -1,39 +1,39 @@
-//! What was refused lately, for ACL LOG.
+//! The log of recent ACL denials, shown by ACL LOG.
 
 use std::collections::VecDeque;
 
-/// Entries that are looked at for one that is alike.
+/// Number of recent entries that are searched for an identical denial.
 const COMPARED_MAX: usize = 10;
-/// What is refused again within this time makes no entry of its own.
+/// A denial that repeats within this interval is counted in the existing entry.
 const GROUPING_MS: i64 = 60_000;
-/// Bytes of a name that are kept.
+/// Object and user names are truncated to this length.
 const NAME_BYTES_MAX: usize = 1_024;
 
-/// Something that was refused.
+/// The details of one denial.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogNote {
     /// `auth`, `tls-cert`, `command`, `key`, `channel` or `database`.
     pub reason: &'static str,
     /// `toplevel`, `multi` or `lua`.
     pub context: &'static str,
-    /// What was asked for.
+    /// The name of the denied command, key, channel or database.
     pub object: Vec<u8>,
     pub username: Vec<u8>,
 }
 
-/// An entry, which stands for all alike in a row.
+/// A log entry, which groups repeats of the same denial.
 #[derive(Clone, Debug)]
 pub struct LogEntry {
     pub id: u64,
     pub count: u64,
     pub note: LogNote,
-    /// The last client, as CLIENT LIST shows it.
+    /// The most recently denied client, in CLIENT LIST format.
     pub client: String,
     pub created_ms: i64,
     pub updated_ms: i64,
 }
 
-/// The log, newest entry first.
+/// The ACL log, newest entry first.
 #[derive(Debug, Default)]
 pub struct AclLog {
     entries: VecDeque<LogEntry>,
@@ -41,7 +41,7 @@ pub struct AclLog {
 }
 
 impl AclLog {
-    /// Note what was refused, and forget the oldest entries beyond `max_len`.
+    /// Records a denial and drops the oldest entries beyond `max_len`.
     pub fn push(&mut self, mut note: LogNote, client: String, unix_ms: i64, max_len: usize) {
         note.object.truncate(NAME_BYTES_MAX);
         note.username.truncate(NAME_BYTES_MAX);
@@ -62,12 +62,12 @@ impl AclLog {
         self.entries.truncate(max_len);
     }
 
-    /// The entries, newest first.
+    /// Returns the entries, newest first.
     pub fn entries(&self) -> impl ExactSizeIterator<Item = &LogEntry> {
         self.entries.iter()
     }
 
-    /// Forget all entries; ids go on.
+    /// Removes all entries without resetting the id counter.
     pub fn clear(&mut self) {
         self.entries.clear();
     }

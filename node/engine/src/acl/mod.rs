@@ -1,8 +1,8 @@
-//! Who may do what: users, the rules that describe them, and the texts in which rules are given and kept.
+//! Access control lists: users, their rules, and the text formats in which rules are given and stored.
 //!
-//! Nothing here reads a file, a clock or a client: a rule is a word, a request is a command with its arguments. What a
-//! user may do is the union of its *selectors*; each has commands, key patterns, channel patterns and databases of its
-//! own. The words and errors are Valkey's.
+//! This module does no I/O and has no access to the clock or to clients. A user's permissions are the union
+//! of its *selectors*, each of which has its own commands, key patterns, channel patterns and databases. The
+//! rule syntax and the error messages match Valkey's.
 
 mod commands;
 mod databases;

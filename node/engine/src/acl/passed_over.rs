@@ -1,13 +1,14 @@
-//! Rules about commands that are left out here: files of other servers have them, and they change nothing.
+//! Filters out ACL rules for unsupported commands. Files written by other servers contain such rules, which
+//! have no effect here.
 
 use std::collections::BTreeSet;
 
 use crate::command_table::{is_category_left_out, left_out};
 
-/// Different rules that are kept in mind.
+/// Maximum number of distinct ignored rules to record.
 const RULES_MAX: usize = 100;
 
-/// The rules that were passed over, each once.
+/// The distinct rules that were ignored.
 #[derive(Clone, Debug, Default)]
 pub struct PassedOver(BTreeSet<String>);
 
@@ -16,7 +17,8 @@ impl PassedOver {
         self.0.iter().map(String::as_str)
     }
 
-    /// The words of a user's line without such rules; a selector may be one word or several.
+    /// Returns the rules of a user's line without those for unsupported commands. A selector may span one or
+    /// several arguments.
     pub(super) fn filter(&mut self, words: &[impl AsRef<[u8]>]) -> Vec<Vec<u8>> {
         let filtered = |word: &[u8]| match word {
             [b'+' | b'-' | b'(', ..] => {
@@ -28,7 +30,7 @@ impl PassedOver {
         words.iter().map(AsRef::as_ref).map(filtered).collect()
     }
 
-    /// A rule, or what is left of it: the parentheses that may be around it.
+    /// Returns the rule unchanged or, if it is ignored, only the selector parentheses around it.
     fn filter_rule(&mut self, word: &[u8]) -> Vec<u8> {
         let rule = word.strip_prefix(b"(").unwrap_or(word);
         let begin = word.len() - rule.len();

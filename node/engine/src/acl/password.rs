@@ -1,4 +1,4 @@
-//! Passwords, of which only hashes are kept.
+//! Password hashes. Plaintext passwords are not stored.
 
 use sha2::{Digest, Sha256};
 
@@ -12,15 +12,15 @@ const DIGITS: &[u8; 16] = b"0123456789abcdef";
 pub(super) struct PasswordHash([u8; HASH_BYTES]);
 
 impl PasswordHash {
-    /// The hash of a password as a client sends it.
+    /// Hashes a plaintext password.
     pub(super) fn of(password: &[u8]) -> Self {
         Self(Sha256::digest(password).into())
     }
 
-    /// The hash that these digits are, as rules have it behind `#` and `!`.
+    /// Parses the hexadecimal hash that follows `#` or `!` in a rule.
     ///
     /// # Errors
-    /// They are not 64 hexadecimal digits in lower case.
+    /// Fails unless `digits` is exactly 64 lowercase hexadecimal digits.
     pub(super) fn parse(digits: &[u8]) -> Result<Self, RuleError> {
         let value = |digit: u8| DIGITS.iter().position(|known| *known == digit);
         let mut hash = [0; HASH_BYTES];
@@ -34,12 +34,12 @@ impl PasswordHash {
         Ok(Self(hash))
     }
 
-    /// Whether both are the same, in a time that does not depend on how much of them is.
+    /// Compares two hashes in constant time.
     pub(super) fn is(&self, other: &Self) -> bool {
         self.0.iter().zip(&other.0).fold(0, |bits, (a, b)| bits | (a ^ b)) == 0
     }
 
-    /// As 64 hexadecimal digits.
+    /// Formats the hash as 64 hexadecimal digits.
     pub(super) fn to_digits(self) -> String {
         let digit = |value: u8| char::from(DIGITS[usize::from(value)]);
         self.0.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 0xF)]).collect()

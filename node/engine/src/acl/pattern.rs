@@ -1,4 +1,4 @@
-//! Patterns of keys and channels.
+//! Key and channel patterns.
 
 use bitflags::bitflags;
 
@@ -6,7 +6,7 @@ use crate::command_table::KeyFlags;
 use crate::glob::Pattern;
 
 bitflags! {
-    /// What may be done with a key, or is asked to be.
+    /// The kinds of key access that a pattern grants or a command requires.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub struct Access: u8 {
         const READ = 1 << 0;
@@ -15,7 +15,8 @@ bitflags! {
 }
 
 impl Access {
-    /// What a command asks for that does this with a key. Nothing: it learns no more than whether there is one.
+    /// Returns the access required for a key with these flags. It is empty if the command only learns whether
+    /// the key exists.
     #[inline]
     pub fn asked_by(flags: KeyFlags) -> Self {
         let mut access = Self::empty();
@@ -28,7 +29,7 @@ impl Access {
     }
 }
 
-/// A pattern of keys, with what may be done with them.
+/// A key pattern and the access that it grants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct KeyPattern {
     pub(super) access: Access,
@@ -36,7 +37,7 @@ pub(super) struct KeyPattern {
 }
 
 impl KeyPattern {
-    /// The rule that makes it.
+    /// Appends the pattern to `text` as an ACL rule.
     pub(super) fn write(&self, text: &mut Vec<u8>) {
         let kind: &[u8] = match (self.access.contains(Access::READ), self.access.contains(Access::WRITE)) {
             (true, false) => b"%R~",
@@ -48,7 +49,7 @@ impl KeyPattern {
     }
 }
 
-/// All names, or those that match one of some patterns.
+/// The allowed keys or channels: all of them, or those that match one of the patterns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Names<P> {
     All,
@@ -63,7 +64,7 @@ impl<P> Names<P> {
         matches!(self, Self::All)
     }
 
-    /// The patterns; none where all names are allowed.
+    /// Returns the patterns, or an empty slice if all names are allowed.
     pub(super) fn patterns(&self) -> &[P] {
         match self {
             Self::All => &[],

@@ -1,4 +1,4 @@
-//! What a command asks for: databases, keys and channels among its arguments.
+//! Finds the databases, keys and channels that a command accesses, for ACL checks.
 
 use std::ops::ControlFlow;
 
@@ -10,10 +10,10 @@ use crate::command_table::{
 };
 use crate::resp::{Args, parse_i64};
 
-/// Commands that concern every database.
+/// Commands that access every database.
 const IN_ALL_DATABASES: [&str; 2] = ["flushall", "cluster|flushslot"];
 
-/// A command that somebody wants to run.
+/// A command invocation to be checked against the ACL.
 #[derive(Clone, Copy)]
 pub struct Request<'a> {
     pub(super) spec: &'static CommandSpec,
@@ -24,17 +24,17 @@ pub struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    /// A command with its arguments, to be run in a database, of which there are `db_count`.
+    /// Creates a request for a command that runs in database `db`, on a server with `db_count` databases.
     #[inline]
     pub fn new(entry: Entry, args: Args<'a>, db: usize, db_count: usize) -> Self {
         Self { spec: entry.spec, id: entry.id, args, db, db_count }
     }
 
-    /// See that all databases that the command is about are allowed.
+    /// Checks that every database that the command accesses is allowed.
     pub(super) fn check_databases(&self, allows: impl Fn(usize) -> bool) -> Result<(), Denial> {
         let spec = self.spec;
         for index in self.database_args().unwrap_or_default() {
-            // What is no number is refused by the command itself.
+            // The command itself rejects an invalid database number.
             let Some(db) = self.database(index) else { break };
             if !allows(db) {
                 return Err(Denial::Database(index));
@@ -44,7 +44,7 @@ impl<'a> Request<'a> {
             !(0..self.db_count).all(allows)
         } else {
             let about_keys = Category::KEYSPACE.union(Category::READ).union(Category::WRITE);
-            // A shard's channels are placed as keys are, and are in no database.
+            // Shard channels are routed like keys but belong to no database.
             let has_keys = spec.key_specs.iter().any(|keys| !keys.flags.contains(KeyFlags::NOT_KEY));
             let is_about_one = !matches!(spec.name, "select" | "swapdb")
                 && (has_keys || spec.categories().intersects(about_keys));
@@ -53,7 +53,8 @@ impl<'a> Request<'a> {
         if refused { Err(Denial::Database(0)) } else { Ok(()) }
     }
 
-    /// The arguments that are numbers of databases; `None` if they are not well formed.
+    /// Returns the indexes of the arguments that are database numbers, or `None` if there are none or they
+    /// are malformed.
     fn database_args(&self) -> Option<Vec<usize>> {
         let found = match self.spec.name {
             "select" => vec![1],
@@ -87,7 +88,8 @@ impl<'a> Request<'a> {
             .filter(|db| *db < self.db_count)
     }
 
-    /// See that all keys of the command are allowed. Where they can't be found, the command itself refuses to run.
+    /// Checks that all of the command's keys are allowed. If the keys cannot be extracted, the check passes
+    /// and the command itself fails.
     #[inline]
     pub(super) fn check_keys(&self, allows: impl Fn(&[u8], Access) -> bool) -> Result<(), Denial> {
         let check = |flags: KeyFlags, index: usize| {
@@ -96,7 +98,7 @@ impl<'a> Request<'a> {
         };
         match self.spec.key_specs {
             [] => Ok(()),
-            // Nearly all commands: one key at a fixed place.
+            // Fast path for nearly all commands: a single key at a fixed index.
             [
                 KeySpec {
                     begin: BeginSearch::Index(index),
@@ -131,8 +133,8 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// See that all channels that the command publishes or subscribes to are allowed; `allows` is told whether one is a
-    /// pattern.
+    /// Checks that every channel that the command publishes or subscribes to is allowed. The second argument
+    /// of `allows` is true for a pattern.
     #[inline]
     pub(super) fn check_channels(&self, allows: impl Fn(&[u8], bool) -> bool) -> Result<(), Denial> {
         if !self.spec.flags.contains(Flags::PUBSUB) {

@@ -1,28 +1,29 @@
-//! Rules as words: those of a selector may have been split at their blanks.
+//! Helpers for parsing ACL rules, including selectors that were split at spaces.
 
 use std::borrow::Cow;
 
 use crate::command_table::Registry;
 
-/// What rules are read against.
+/// The context needed to interpret ACL rules.
 #[derive(Clone, Copy, Debug)]
 pub struct Basis {
-    /// The commands that there are.
+    /// The command table.
     pub commands: &'static Registry,
-    /// New users may listen to all channels, as `acl-pubsub-default` says.
+    /// New users may access all channels (`acl-pubsub-default`).
     pub all_channels: bool,
 }
 
-/// Whether a text may be the name of a user or a pattern: blanks and NUL would end it where rules are read again.
+/// Returns whether `text` is a valid user name or pattern. Whitespace and NUL are forbidden because they
+/// would split it when the rules are parsed again.
 pub(super) fn is_name(text: &[u8]) -> bool {
     !text.iter().any(|byte| matches!(byte, b' ' | b'\t' | b'\n' | 0x0B | 0x0C | b'\r' | 0))
 }
 
-/// Put selectors together that were split into several words, from the one that begins with `(` to the next that ends
-/// with `)`.
+/// Rejoins selectors that were split into several arguments, from one that starts with `(` to the next that
+/// ends with `)`.
 ///
 /// # Errors
-/// The word that begins a selector without an end.
+/// Returns the first argument of an unterminated selector.
 pub(super) fn merge_selectors<'a>(words: &[&'a [u8]]) -> Result<Vec<Cow<'a, [u8]>>, &'a [u8]> {
     let mut merged = Vec::with_capacity(words.len());
     let mut open: Option<(&[u8], Vec<u8>)> = None;

@@ -1,4 +1,4 @@
-//! One set of permissions.
+//! An ACL selector: one self-contained set of permissions.
 
 use super::commands::AllowedCommands;
 use super::databases::Databases;
@@ -10,7 +10,8 @@ use super::rules::is_name;
 use crate::command_table::Registry;
 use crate::glob::Pattern;
 
-/// Commands, keys, channels and databases that go together: a request needs one selector that allows all of it.
+/// A set of allowed commands, keys, channels and databases. A request is allowed only if a single selector
+/// allows all of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Selector {
     commands: AllowedCommands,
@@ -20,7 +21,7 @@ pub struct Selector {
 }
 
 impl Selector {
-    /// One that allows nothing, but for what `acl-pubsub-default` says of channels.
+    /// Creates a selector that allows no commands or keys. Channels follow `acl-pubsub-default`.
     pub(super) fn new(all_channels: bool) -> Self {
         Self {
             commands: AllowedCommands::new(false),
@@ -30,7 +31,7 @@ impl Selector {
         }
     }
 
-    /// One that allows everything.
+    /// Creates a selector that allows everything.
     pub(super) fn unrestricted() -> Self {
         Self {
             commands: AllowedCommands::new(true),
@@ -40,12 +41,12 @@ impl Selector {
         }
     }
 
-    /// Whether it refuses nothing.
+    /// Returns whether the selector allows everything.
     pub(super) fn is_unrestricted(&self) -> bool {
         self.commands.are_all() && self.keys.are_all() && self.channels.are_all() && self.databases.are_all()
     }
 
-    /// Follow a rule about what may be done.
+    /// Applies a command, key, channel or database rule.
     pub(super) fn apply(&mut self, rule: &[u8], known: &Registry) -> Result<(), RuleError> {
         match rule.to_ascii_lowercase().as_slice() {
             b"allkeys" | b"~*" => self.keys = Names::All,
@@ -94,7 +95,7 @@ impl Selector {
         Ok(())
     }
 
-    /// See that all of a request is allowed here.
+    /// Checks that this selector allows the entire request.
     #[inline]
     pub(super) fn check(&self, request: &Request<'_>) -> Result<(), Denial> {
         if !self.databases.are_all() {
@@ -112,34 +113,34 @@ impl Selector {
         Ok(())
     }
 
-    /// Whether any key may be accessed in this way.
+    /// Returns whether `access` is granted for every key.
     pub(super) fn covers_all_keys(&self, access: Access) -> bool {
         let is_all = |known: &KeyPattern| known.access.contains(access) && known.pattern.text() == b"*";
         self.keys.are_all() || self.keys.patterns().iter().any(is_all)
     }
 
-    /// Whether the values of a key may be read.
+    /// Returns whether the value of `key` in database `db` may be read.
     pub(super) fn covers_read(&self, db: usize, key: &[u8]) -> bool {
         (self.databases.are_all() || self.databases.contain(db))
             && (self.keys.are_all() || matches_key(self.keys.patterns(), key, Access::READ))
     }
 
-    /// Whether all channels are allowed.
+    /// Returns whether all channels are allowed.
     pub(super) fn has_all_channels(&self) -> bool {
         self.channels.are_all()
     }
 
-    /// The patterns of channels; none where all are allowed.
+    /// Returns the channel patterns, or an empty slice if all channels are allowed.
     pub(super) fn channel_patterns(&self) -> &[Pattern] {
         self.channels.patterns()
     }
 
-    /// The commands, as rules.
+    /// Formats the command permissions as rules.
     pub fn command_rules(&self) -> String {
         self.commands.to_rules()
     }
 
-    /// The keys, as rules.
+    /// Formats the key permissions as rules.
     pub fn key_rules(&self) -> Vec<u8> {
         if self.keys.are_all() {
             return b"~*".to_vec();
@@ -147,7 +148,7 @@ impl Selector {
         joined(self.keys.patterns(), KeyPattern::write)
     }
 
-    /// The channels, as rules.
+    /// Formats the channel permissions as rules.
     pub fn channel_rules(&self) -> Vec<u8> {
         if self.channels.are_all() {
             return b"&*".to_vec();
@@ -158,7 +159,7 @@ impl Selector {
         })
     }
 
-    /// The databases, as a rule; nothing where none is allowed.
+    /// Formats the database permissions as a rule, or returns an empty string if no database is allowed.
     pub fn database_rule(&self) -> String {
         match &self.databases {
             Databases::Only(numbers) if numbers.is_empty() => String::new(),
@@ -166,7 +167,7 @@ impl Selector {
         }
     }
 
-    /// All rules that make it from a new one, each followed by a blank but for the last.
+    /// Appends the space-separated rules that recreate this selector.
     pub(super) fn write(&self, text: &mut Vec<u8>) {
         let mut add = |rules: &[u8]| {
             if !rules.is_empty() {
@@ -186,18 +187,19 @@ impl Selector {
     }
 }
 
-/// Whether one of the patterns allows this with a key.
+/// Returns whether any of the patterns grants `access` to `key`.
 #[inline]
 fn matches_key(patterns: &[KeyPattern], key: &[u8], access: Access) -> bool {
     patterns.iter().any(|known| known.access.contains(access) && known.pattern.matches(key))
 }
 
-/// Whether one of the patterns allows a channel; a pattern of a client's has to be one of them literally.
+/// Returns whether any of the patterns allows `channel`. A PSUBSCRIBE pattern must equal one of them
+/// literally.
 pub(super) fn matches_channel(patterns: &[Pattern], channel: &[u8], is_pattern: bool) -> bool {
     patterns.iter().any(|known| if is_pattern { known.text() == channel } else { known.matches(channel) })
 }
 
-/// What `~`, `%R~`, `%W~` or `%RW~` allow, and the pattern behind.
+/// Splits a `~`, `%R~`, `%W~` or `%RW~` rule into the granted access and the pattern.
 fn split_access(rule: &[u8]) -> Result<(Access, &[u8]), RuleError> {
     if let Some(pattern) = rule.strip_prefix(b"~") {
         return Ok((Access::all(), pattern));
@@ -215,7 +217,7 @@ fn split_access(rule: &[u8]) -> Result<(Access, &[u8]), RuleError> {
         }
         access |= letter;
     }
-    // As in Valkey, which takes the pattern to be empty.
+    // Like Valkey, treat a rule without `~` as having an empty pattern.
     if access.is_empty() { Err(RuleError::Syntax) } else { Ok((access, &[])) }
 }
 

@@ -1,4 +1,4 @@
-//! One user.
+//! An ACL user.
 
 use super::denial::Denial;
 use super::error::RuleError;
@@ -10,22 +10,22 @@ use super::selector::{Selector, matches_channel};
 use crate::glob::Pattern;
 use crate::resp::split_words;
 
-/// A user: who it is and what it may do.
+/// A user's name, credentials and permissions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
     name: Vec<u8>,
     is_enabled: bool,
-    /// Any password will do.
+    /// `nopass`: any password is accepted.
     needs_no_password: bool,
     passwords: Vec<PasswordHash>,
-    /// What rules outside of parentheses are about.
+    /// The root selector, which holds the rules outside parentheses.
     root: Selector,
     selectors: Vec<Selector>,
     is_unrestricted: bool,
 }
 
 impl User {
-    /// A new user, who is off and may do nothing; `all_channels` is what `acl-pubsub-default` says.
+    /// Creates a disabled user without permissions. `all_channels` is the value of `acl-pubsub-default`.
     pub fn new(name: &[u8], all_channels: bool) -> Self {
         Self {
             name: name.to_vec(),
@@ -38,7 +38,7 @@ impl User {
         }
     }
 
-    /// A user who may do everything, and needs no password.
+    /// Creates an enabled user with all permissions and no password.
     pub fn unrestricted(name: &[u8]) -> Self {
         Self {
             is_enabled: true,
@@ -53,40 +53,40 @@ impl User {
         &self.name
     }
 
-    /// Whether clients may log in as this user.
+    /// Returns whether clients may log in as this user.
     pub fn is_enabled(&self) -> bool {
         self.is_enabled
     }
 
-    /// Whether any password will do.
+    /// Returns whether any password is accepted (`nopass`).
     pub fn needs_no_password(&self) -> bool {
         self.needs_no_password
     }
 
-    /// The hashes of its passwords, in hexadecimal digits.
+    /// Returns the password hashes in hexadecimal.
     pub fn passwords(&self) -> impl ExactSizeIterator<Item = String> {
         self.passwords.iter().map(|hash| hash.to_digits())
     }
 
-    /// What rules outside of parentheses say.
+    /// Returns the root selector, which holds the rules outside parentheses.
     pub fn root(&self) -> &Selector {
         &self.root
     }
 
-    /// What those in parentheses say.
+    /// Returns the additional selectors, which are given in parentheses.
     pub fn selectors(&self) -> &[Selector] {
         &self.selectors
     }
 
-    /// Whether nothing is refused to it, so that its requests need no look.
+    /// Returns whether the user is allowed everything, so that ACL checks can be skipped.
     #[inline]
     pub fn is_unrestricted(&self) -> bool {
         self.is_unrestricted
     }
 
-    /// Whether a client that says this password is this user.
+    /// Returns whether `password` authenticates this user.
     ///
-    /// Takes the same time however much of the password is right.
+    /// The hashes are compared in constant time.
     pub fn accepts(&self, password: &[u8]) -> bool {
         if !self.is_enabled || self.needs_no_password {
             return self.is_enabled;
@@ -95,10 +95,10 @@ impl User {
         self.passwords.iter().fold(false, |found, known| found | known.is(&hash))
     }
 
-    /// See that it may run a command with these arguments.
+    /// Checks that the user may run the request.
     ///
     /// # Errors
-    /// What no selector allows.
+    /// Returns the denial if no selector allows the request.
     #[inline]
     pub fn check(&self, request: &Request<'_>) -> Result<(), Denial> {
         match self.root.check(request) {
@@ -118,18 +118,18 @@ impl User {
         Err(denial)
     }
 
-    /// Whether it may run a command, and besides access all keys in this way.
+    /// Returns whether a single selector both allows the request and grants `access` to every key.
     pub fn may_with_all_keys(&self, request: &Request<'_>, access: Access) -> bool {
         let may = |selector: &Selector| selector.covers_all_keys(access) && selector.check(request).is_ok();
         self.is_unrestricted || self.all_selectors().any(may)
     }
 
-    /// Whether it may read a key, by whatever command.
+    /// Returns whether the user may read `key`, regardless of command permissions.
     pub fn may_read(&self, db: usize, key: &[u8]) -> bool {
         self.is_unrestricted || self.all_selectors().any(|selector| selector.covers_read(db, key))
     }
 
-    /// Whether it may listen to a channel, or to a pattern of channels.
+    /// Returns whether the user may subscribe to a channel or channel pattern.
     pub fn may_listen(&self, channel: &[u8], is_pattern: bool) -> bool {
         let allows = |selector: &Selector| {
             selector.has_all_channels() || matches_channel(selector.channel_patterns(), channel, is_pattern)
@@ -137,7 +137,7 @@ impl User {
         self.all_selectors().any(allows)
     }
 
-    /// Whether it may listen to all that `other` may, as far as the patterns show.
+    /// Returns whether this user is allowed every channel that `other` is, comparing the patterns literally.
     pub fn hears_all_of(&self, other: &Self) -> bool {
         let knows = |pattern: &Pattern| {
             self.all_selectors().any(|selector| selector.channel_patterns().contains(pattern))
@@ -148,13 +148,13 @@ impl User {
                 .all(|selector| !selector.has_all_channels() && selector.channel_patterns().iter().all(knows))
     }
 
-    /// Follow one rule; a selector has to be one word.
+    /// Applies one rule. A selector must be passed as a single rule.
     ///
     /// # Errors
-    /// It is not valid; the user is as it was.
+    /// Fails if the rule is invalid, leaving the user unchanged.
     pub fn apply(&mut self, rule: &[u8], basis: Basis) -> Result<(), RuleError> {
         match rule.to_ascii_lowercase().as_slice() {
-            // Accepted for the sake of files that have them: what is restored is always checked.
+            // Accepted for compatibility with existing files. RESTORE payloads are always validated.
             b"" | b"sanitize-payload" | b"skip-sanitize-payload" => {}
             b"on" => self.is_enabled = true,
             b"off" => self.is_enabled = false,
@@ -169,7 +169,7 @@ impl User {
             [b'(', .., b')'] => {
                 let mut selector = Selector::new(basis.all_channels);
                 for rule in split_words(&rule[1..rule.len() - 1]).ok_or(RuleError::Syntax)? {
-                    // It could not be read again where it is written.
+                    // A rule that contains quotes could not be parsed again after it is saved.
                     if rule.iter().any(|byte| matches!(byte, b'"' | b'\'')) {
                         return Err(RuleError::Syntax);
                     }
@@ -184,13 +184,13 @@ impl User {
         Ok(())
     }
 
-    /// Have this password and no other, or need none if it is empty.
+    /// Replaces all passwords with `password`, or sets `nopass` if it is empty.
     pub fn set_password(&mut self, password: &[u8]) {
         self.needs_no_password = password.is_empty();
         self.passwords = if password.is_empty() { Vec::new() } else { vec![PasswordHash::of(password)] };
     }
 
-    /// The rules that make it from a new user.
+    /// Returns the rules that recreate this user.
     pub fn rules(&self) -> Vec<u8> {
         let mut text = if self.is_enabled { "on " } else { "off " }.to_owned();
         if self.needs_no_password {
@@ -244,7 +244,7 @@ mod tests {
         Basis { commands: registry(), all_channels: false }
     }
 
-    /// Follow rules, of which a `;` ends each.
+    /// Applies rules separated by `;`.
     fn change(user: &mut User, rules: &str) -> Result<(), String> {
         let apply = |rule: &str| user.apply(rule.trim().as_bytes(), basis());
         rules.split(';').try_for_each(apply).map_err(|error| error.to_string())
@@ -314,7 +314,7 @@ mod tests {
         assert_eq!(check(&user, "GET w1"), Err(Denial::Key(1)));
         assert_eq!(check(&user, "COPY r1 r2"), Err(Denial::Key(2)));
         assert_eq!(check(&user, "MSET w1 x r1 x"), Err(Denial::Key(3)));
-        // It reads what was there.
+        // The GET option reads the old value.
         assert_eq!(check(&user, "SET w1 x GET"), Err(Denial::Key(1)));
     }
 

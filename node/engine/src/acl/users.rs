@@ -1,4 +1,4 @@
-//! All users of a node.
+//! The node's table of ACL users.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -7,23 +7,24 @@ use super::passed_over::PassedOver;
 use super::rules::{Basis, is_name, merge_selectors};
 use super::user::User;
 
-/// Who clients are until they log in. There is always such a user.
+/// The user that clients have until they log in. It always exists.
 pub const DEFAULT_USER: &[u8] = b"default";
 
-/// Who the node itself is, and those that belong to it: no user of the table, and nothing is refused.
+/// Returns the unrestricted user for the node itself and the cluster's own processes. It is not in the user
+/// table.
 pub fn superuser() -> &'static Arc<User> {
     static SUPERUSER: OnceLock<Arc<User>> = OnceLock::new();
     SUPERUSER.get_or_init(|| Arc::new(User::unrestricted(b"(superuser)")))
 }
 
-/// The users by their names.
+/// The ACL users, indexed by name.
 ///
-/// A user that is changed is another value afterwards; whoever holds the old one has to be given the new.
+/// Users are immutable: a change creates a new value, which must be passed to every holder of the old one.
 #[derive(Clone, Debug)]
 pub struct Users {
     by_name: BTreeMap<Vec<u8>, Arc<User>>,
     default: Arc<User>,
-    /// Whether rules were given for the default user.
+    /// Whether the default user was configured explicitly.
     is_default_given: bool,
     passed_over: PassedOver,
 }
@@ -35,7 +36,7 @@ impl Default for Users {
 }
 
 impl Users {
-    /// These users, and a default one that may do everything if it is not among them.
+    /// Creates the table, adding an unrestricted default user if `by_name` has none.
     pub(super) fn new(mut by_name: BTreeMap<Vec<u8>, Arc<User>>, passed_over: PassedOver) -> Self {
         let is_default_given = by_name.contains_key(DEFAULT_USER);
         let default = by_name.entry(DEFAULT_USER.to_vec());
@@ -43,47 +44,48 @@ impl Users {
         Self { by_name, default, is_default_given, passed_over }
     }
 
-    /// The user of a name.
+    /// Looks up a user by name.
     pub fn get(&self, name: &[u8]) -> Option<&Arc<User>> {
         self.by_name.get(name)
     }
 
-    /// Who clients are until they log in.
+    /// Returns the user that clients have until they log in.
     #[inline]
     pub fn default_user(&self) -> &Arc<User> {
         &self.default
     }
 
-    /// Whether clients need not log in.
+    /// Returns whether clients can run commands without logging in.
     #[inline]
     pub fn are_open(&self) -> bool {
         self.default.is_enabled() && self.default.needs_no_password()
     }
 
-    /// Whether the text that they are from says who the default user is.
+    /// Returns whether the ACL file or configuration defined the default user explicitly.
     pub fn is_default_given(&self) -> bool {
         self.is_default_given
     }
 
-    /// The rules of that text which change nothing, as they are about commands that are left out here.
+    /// Returns the rules that were ignored during parsing because they refer to unsupported commands.
     pub fn passed_over(&self) -> &PassedOver {
         &self.passed_over
     }
 
-    /// All users in the order of their names.
+    /// Returns all users, sorted by name.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Arc<User>> {
         self.by_name.values()
     }
 
-    /// The user that a client is who says this name and password.
+    /// Returns the user that these credentials authenticate, if any.
     pub fn log_in(&self, name: &[u8], password: &[u8]) -> Option<&Arc<User>> {
         self.get(name).filter(|user| user.accepts(password))
     }
 
-    /// What a user would be after these rules, a new one if there is none of that name; nothing is changed yet.
+    /// Returns a copy of user `name` with `rules` applied, starting from a new user if none exists. The table
+    /// is not modified.
     ///
     /// # Errors
-    /// The name or a rule is not valid; the text says which.
+    /// Returns a message that identifies the invalid name or rule.
     pub fn changed(&self, name: &[u8], rules: &[&[u8]], basis: Basis) -> Result<User, Vec<u8>> {
         if !is_name(name) {
             return Err(b"Usernames can't contain spaces or null characters".to_vec());
@@ -103,7 +105,7 @@ impl Users {
         Ok(user)
     }
 
-    /// Put a user in the place of the one of the same name, which is returned.
+    /// Inserts a user and returns the previous user of the same name, if any.
     pub fn put(&mut self, user: Arc<User>) -> Option<Arc<User>> {
         if user.name() == DEFAULT_USER {
             self.default = user.clone();
@@ -111,7 +113,7 @@ impl Users {
         self.by_name.insert(user.name().to_vec(), user)
     }
 
-    /// Delete a user; the default one stays.
+    /// Removes and returns a user. The default user cannot be removed.
     pub fn remove(&mut self, name: &[u8]) -> Option<Arc<User>> {
         if name == DEFAULT_USER { None } else { self.by_name.remove(name) }
     }

@@ -1,12 +1,13 @@
-//! What a client has sent while it could not be served, in the order in which it came.
+//! A FIFO buffer for input that arrives while a client cannot be served.
 
 use std::collections::VecDeque;
 
-/// Room of a piece: what is run of it before others are served again, and given back when it has been run.
+/// Capacity of one chunk. Other clients are served between chunks, and each chunk is freed once it has been
+/// processed.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// Received bytes that wait behind a client's input. In pieces, so that nothing is moved when the first have been run,
-/// however many there are.
+/// Received bytes that are queued after a client's input buffer. They are stored in chunks, so consuming the
+/// front never moves the rest.
 #[derive(Debug, Default)]
 pub struct Backlog {
     pieces: VecDeque<Vec<u8>>,
@@ -14,28 +15,29 @@ pub struct Backlog {
 }
 
 impl Backlog {
-    /// True when nothing waits.
+    /// Returns whether no input is queued.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.pieces.is_empty()
     }
 
-    /// Bytes that wait.
+    /// Returns the number of queued bytes.
     pub fn len_bytes(&self) -> usize {
         self.len_bytes
     }
 
-    /// Number of pieces that they are in.
+    /// Returns the number of chunks.
     pub fn pieces_len(&self) -> usize {
         self.pieces.len()
     }
 
-    /// Memory allocated for them, in bytes.
+    /// Returns the allocated size in bytes.
     pub fn memory_bytes(&self) -> usize {
         self.pieces.len() * PIECE_BYTES
     }
 
-    /// Have `receive` add bytes to a piece that has room; it says how many it has added.
+    /// Calls `receive` with a chunk that has spare capacity. `receive` appends to it and returns the number
+    /// of bytes added.
     pub fn receive<E>(&mut self, receive: impl FnOnce(&mut Vec<u8>) -> Result<usize, E>) -> Result<usize, E> {
         if self.pieces.back().is_none_or(|last| last.capacity() - last.len() < PIECE_BYTES / 4) {
             self.pieces.push_back(Vec::with_capacity(PIECE_BYTES));
@@ -49,7 +51,7 @@ impl Backlog {
         result
     }
 
-    /// Take the first piece.
+    /// Removes and returns the first chunk.
     pub fn pop(&mut self) -> Option<Vec<u8>> {
         let piece = self.pieces.pop_front()?;
         self.len_bytes -= piece.len();

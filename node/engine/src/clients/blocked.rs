@@ -1,30 +1,31 @@
-//! What a client keeps that waits for keys.
+//! The state of a client that is blocked on keys.
 
 use crate::keyspace::ValueType;
 use crate::segmented::KeyName;
 
-/// Which state of a changed key is worth running a waiting command again.
+/// The condition on a changed key under which a blocked command is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WaitedFor {
-    /// The key holds a value of this type.
+    /// Retry when the key holds a value of this type.
     pub value_type: ValueType,
-    /// Also when the key is gone, or holds something else: the command has an error to answer then.
+    /// Also retry when the key is deleted or has another type, because the command must then return an error.
     pub or_gone: bool,
 }
 
-/// What a waiting client keeps until its command has been answered.
+/// The state of a blocked client, kept until its command is answered.
 #[derive(Debug)]
 pub struct Blocked {
-    /// Its place in the order of arrival.
+    /// The client's sequence number in order of arrival.
     pub ticket: u64,
     pub keys: Vec<KeyName>,
-    /// On the monotonic clock, in microseconds; `None`: it waits for ever.
+    /// The timeout on the monotonic clock, in microseconds. `None` blocks indefinitely.
     pub deadline_us: Option<u64>,
-    /// When its command is run again though no key was changed, on the same clock.
+    /// When to retry the command even if no key has changed, on the monotonic clock.
     pub look_again_us: Option<u64>,
-    /// Numbers that the command found when it ran first and needs again, such as the ends of streams.
+    /// Values that the command computed on its first attempt and needs on retries, such as the last ids of
+    /// streams.
     pub memo: Box<[u64]>,
     pub waited_for: WaitedFor,
-    /// CLIENT UNBLOCK has ended the wait, and the client has yet to be answered.
+    /// CLIENT UNBLOCK has unblocked the client, but the reply has not been written yet.
     pub released: bool,
 }

@@ -1,7 +1,8 @@
-//! Memory in client buffers, which does not count towards `maxmemory`.
+//! Accounts for memory in client buffers, which does not count towards `maxmemory`.
 //!
-//! Evicting keys does not shrink a buffer, and a buffer is freed as soon as its client has read it. Only input that is about to
-//! become data is left to `maxmemory`: writes that are being received, and queued transactions that write.
+//! Evicting keys does not shrink a buffer, and a buffer is freed as soon as its client has read it. Only
+//! input that is about to be stored counts towards `maxmemory`: writes that are being received, and queued
+//! transactions that write.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -31,13 +32,13 @@ pub struct BufferTotal {
 }
 
 impl BufferTotal {
-    /// Bytes that do not count towards `maxmemory`.
+    /// Returns the number of bytes that do not count towards `maxmemory`.
     #[inline]
     pub fn bytes(&self) -> u64 {
         self.owned_bytes + self.orphan_bytes
     }
 
-    /// Start or stop counting, and recount `clients` if that is a change.
+    /// Enables or disables the accounting, and recounts `clients` if the state changes.
     pub(super) fn enable<'a>(&mut self, is_enabled: bool, clients: impl Iterator<Item = &'a mut Client>) {
         if std::mem::replace(&mut self.is_enabled, is_enabled) == is_enabled {
             return;
@@ -48,7 +49,7 @@ impl BufferTotal {
         }
     }
 
-    /// Update the total with all of a client's buffers.
+    /// Updates the total with all of a client's buffers.
     #[inline]
     pub fn count(&mut self, client: &mut Client) {
         if self.is_enabled {
@@ -64,7 +65,8 @@ impl BufferTotal {
         }
     }
 
-    /// Update the total with the buffers that commands fill. `extra_bytes` are held for the running command.
+    /// Updates the total with the buffers that commands fill. `extra_bytes` is additional memory held for the
+    /// running command.
     #[inline]
     pub fn count_request(&mut self, session: &mut Session, reply: &Reply, extra_bytes: usize) {
         if !self.is_enabled {
@@ -82,18 +84,18 @@ impl BufferTotal {
         );
     }
 
-    /// Remove a client from the total.
+    /// Removes a client's buffers from the total.
     pub fn discount(&mut self, session: &mut Session) {
         let BufferCount { request_bytes, connection_bytes } = std::mem::take(&mut session.buffers);
         self.owned_bytes -= request_bytes + connection_bytes;
     }
 
-    /// Whether [`BufferTotal::measure_orphans`] could change the total.
+    /// Returns whether [`BufferTotal::measure_orphans`] could change the total.
     pub fn may_have_orphans(&self) -> bool {
         self.may_have_orphans
     }
 
-    /// Find the large values that `replies` refer to and that have left the keyspace since.
+    /// Measures the large values that have left the keyspace and are kept alive only by `replies`.
     pub(super) fn measure_orphans<'a>(&mut self, replies: impl Iterator<Item = &'a Reply>) {
         let mut references: HashMap<*const Vec<u8>, usize> = HashMap::new();
         self.orphan_bytes = 0;

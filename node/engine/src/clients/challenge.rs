@@ -1,7 +1,8 @@
-//! How a process of the cluster proves that it knows the cluster's secret, without sending it.
+//! Challenge-response authentication for the cluster's own processes, which never sends the cluster secret.
 //!
-//! It names a number, and is told another that was never used before. The proof is over both, and so is the node's answer,
-//! so what was recorded is of no use, whoever it was that was recorded. `runtime/member_login.py` is the other end.
+//! The caller sends a nonce and receives a fresh one from the node. Both the caller's proof and the node's
+//! answer are HMACs over the two nonces, so neither side's messages can be replayed.
+//! `runtime/member_login.py` implements the caller.
 
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
@@ -11,19 +12,20 @@ use crate::clock::random_bytes;
 const NONCE_BYTES: usize = 32;
 const DIGITS: usize = 2 * NONCE_BYTES;
 
-/// Who shows that it knows the secret: one's proof is none of the other's.
+/// The side that computes a proof. One side's proof is not valid for the other.
 #[derive(Clone, Copy, Debug)]
 enum End {
     Caller,
     Node,
 }
 
-/// The two numbers, in hexadecimal digits: that of who wants to be let in, and ours.
+/// The caller's nonce followed by the node's nonce, both in hexadecimal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Challenge(String);
 
 impl Challenge {
-    /// The answer to this number; `None` if it is not one of 64 hexadecimal digits in lower case.
+    /// Creates a challenge for the caller's nonce. Returns `None` unless the nonce is 64 lowercase
+    /// hexadecimal digits.
     pub fn to(number: &[u8]) -> Option<Self> {
         let is_digit = |byte: &u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
         if number.len() != DIGITS || !number.iter().all(is_digit) {
@@ -35,19 +37,19 @@ impl Challenge {
         Some(Self(theirs.chain(to_digits(&ours).chars()).collect()))
     }
 
-    /// Our number, which the other end has to be told.
+    /// Returns the node's nonce, which is sent to the caller.
     pub fn number(&self) -> &str {
         &self.0[DIGITS..]
     }
 
-    /// What the node shows in return, if the other end has shown that it knows the secret.
+    /// Verifies the caller's proof and, if it is valid, returns the node's proof.
     pub fn answer(&self, secret: &[u8], proof: &[u8]) -> Option<String> {
         let proof = from_digits(proof)?;
         self.mac(secret, End::Caller)?.verify_slice(&proof).ok()?;
         Some(to_digits(&self.mac(secret, End::Node)?.finalize().into_bytes()))
     }
 
-    /// `None` without a secret: then nobody can prove anything.
+    /// Returns the HMAC for one side, or `None` if the secret is empty, in which case no proof is valid.
     fn mac(&self, secret: &[u8], end: End) -> Option<Hmac<Sha256>> {
         if secret.is_empty() {
             return None;
@@ -61,9 +63,11 @@ impl Challenge {
     }
 }
 
-/// What a relay says to the run that it brings clients to; `bus/plain/relay.py` makes it as well. Empty without a secret.
+/// Returns the token that a relay presents to the incarnation to which it forwards clients, or an empty
+/// string if there is no secret. `bus/plain/relay.py` computes the same token.
 ///
-/// Who has read it on the way can only do what any client can, under an address of his choice.
+/// An eavesdropper who learns the token gains only an ordinary client's rights, plus the ability to choose
+/// the reported address.
 pub fn relay_token(secret: &[u8], run_id: &str) -> String {
     if secret.is_empty() {
         return String::new();
@@ -89,7 +93,7 @@ mod tests {
     fn a_proof_is_good_for_one_challenge_one_secret_and_one_end() {
         let challenge = Challenge("0".repeat(DIGITS) + &"1".repeat(DIGITS));
         let proof = to_digits(&challenge.mac(b"secret", End::Caller).unwrap().finalize().into_bytes());
-        // As in tests/unit/runtime/test_member_login.py.
+        // Same test vector as in tests/unit/runtime/test_member_login.py.
         assert_eq!(proof, "462241a452403d165086d20c14a78dd236eba471d519923da73fac3a71c096d4");
         let answer = challenge.answer(b"secret", proof.as_bytes()).unwrap();
         assert_eq!(answer, "6789a7d511ac8555634eb6b38ccd84f392144ff1a76c8b9d3667857793ddad5f");
@@ -102,7 +106,7 @@ mod tests {
 
     #[test]
     fn a_relay_says_to_each_run_what_only_the_cluster_knows() {
-        // As in tests/unit/cluster/test_plain_relay.py.
+        // Same test vector as in tests/unit/cluster/test_plain_relay.py.
         let expected = "db92b269731f6e3cba5b571194274fef9ba098b66809092b8ed1e7fe821eb746";
         assert_eq!(relay_token(b"secret", &"f".repeat(40)), expected);
         assert_eq!(relay_token(b"", &"f".repeat(40)), "");

@@ -1,4 +1,4 @@
-//! A connection of a client.
+//! A client connection.
 
 use std::os::fd::OwnedFd;
 
@@ -8,16 +8,16 @@ use crate::command_table::Flags;
 use crate::resp::{Parser, Protocol, Reply};
 use crate::tls::Transport;
 
-/// A client's place among the others, and which client it was when that was noted.
+/// A generational index that identifies a client in the client table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ClientKey {
     pub index: u32,
-    /// Low half of the session's id, so that a place that was given to another client is recognised.
+    /// The low 32 bits of the session id, used to detect that the index has been reused for another client.
     pub stamp: u32,
 }
 
 impl ClientKey {
-    /// As one number, for epoll.
+    /// Packs the key into a `u64` for use as an epoll token.
     pub fn to_u64(self) -> u64 {
         u64::from(self.stamp) << 32 | u64::from(self.index)
     }
@@ -28,37 +28,38 @@ impl ClientKey {
     }
 }
 
-/// Giving back the memory of a piece of input takes as long as forgetting so many names.
+/// The cost of freeing one input chunk, relative to removing one subscription or watched key.
 pub const PIECE_WORK: usize = 8;
 
-/// A connection: its socket, what it sent, what it gets, who it is.
+/// A client connection: its socket, input and output buffers, and session.
 #[derive(Debug)]
 pub struct Client {
     pub key: ClientKey,
     pub socket: OwnedFd,
     pub transport: Transport,
-    /// Bytes that were received and not yet used.
+    /// Received bytes that have not been consumed yet.
     pub input: Vec<u8>,
-    /// What came in behind them while the client had to wait.
+    /// Further input that arrived while the client was waiting.
     pub backlog: Backlog,
     pub parser: Parser,
-    /// The command in `input` is whole and waits to be run; it takes this many bytes.
+    /// The length of the command in `input`, if it is complete and waiting to run.
     pub ready: Option<usize>,
-    /// For an incomplete request that is long: whether it may store its arguments.
+    /// For a long, incomplete request: whether its command may store its arguments.
     pub long_request_stores: Option<bool>,
     pub reply: Reply,
     pub session: Session,
-    /// What epoll watches for.
+    /// The events for which the socket is registered with epoll.
     pub watched: Watched,
     /// True while this client is in [`super::Clients::touched`] or [`super::Clients::dying`].
     pub touched: bool,
-    /// On the monotonic clock; `None` while it has read enough.
+    /// When the output first exceeded the soft limit, on the monotonic clock. `None` while it is within the
+    /// limit.
     pub over_soft_limit_since_us: Option<u64>,
-    /// What it takes, as it counts towards `maxmemory-clients`, in bytes.
+    /// The bytes that this client currently counts towards `maxmemory-clients`.
     pub counted_bytes: u64,
 }
 
-/// What epoll watches a socket for.
+/// The epoll interest set of a socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Watched {
     pub read: bool,
@@ -66,15 +67,15 @@ pub struct Watched {
 }
 
 impl Watched {
-    /// Whether the socket is watched at all. One that is not is taken out of epoll, which would otherwise tell again and
-    /// again that the peer has gone.
+    /// Returns whether any event is of interest. If none is, the socket is removed from epoll, which would
+    /// otherwise report a hangup repeatedly.
     pub fn is_any(self) -> bool {
         self.read || self.write
     }
 }
 
 impl Client {
-    /// A client that has just connected.
+    /// Creates the client for a new connection.
     pub fn new(socket: OwnedFd, session: Session) -> Self {
         Self {
             key: session.key,
@@ -94,18 +95,19 @@ impl Client {
         }
     }
 
-    /// Take what it sends from now on for memcached's protocol, spoken to this database.
+    /// Switches the connection to the memcached protocol, using database `db`.
     pub fn speak_memcached(&mut self, db: usize) {
         self.session.speak_memcached(&mut self.reply, db);
     }
 
-    /// Bytes that were received and not yet used.
+    /// Returns the number of received bytes that have not been consumed yet.
     #[inline]
     pub fn input_bytes(&self) -> usize {
         self.input.len() + self.backlog.len_bytes()
     }
 
-    /// Whether the client's input is about to become data. Short requests are assumed to be like the previous one.
+    /// Returns whether the client's input is about to be stored in the keyspace. A short request is assumed
+    /// to be like the previous one.
     #[inline]
     pub fn is_sending_data(&self) -> bool {
         self.long_request_stores.unwrap_or_else(|| {
@@ -113,36 +115,37 @@ impl Client {
         })
     }
 
-    /// Whether all replies have left, as far as this process can know. A deferred empty reply may still become an error.
+    /// Returns whether all replies have been written to the socket. A deferred empty reply counts as unsent,
+    /// because it may still become an error.
     #[inline]
     pub fn has_sent_all(&self) -> bool {
         self.reply.queue.is_empty() && self.session.deferred.is_empty() && !self.transport.has_unsent()
     }
 
-    /// Bytes of output that may be sent now.
+    /// Returns the number of output bytes that may be sent now.
     #[inline]
     pub fn sendable_bytes(&self) -> usize {
         self.session.deferred.sendable(self.session.bytes_out, self.reply.queue.len())
     }
 
-    /// Whether there may be something to run, or to be done for a client that sends no more.
+    /// Returns whether there is input to process or an end of input to handle.
     pub fn is_to_go_on(&self) -> bool {
         !self.input.is_empty() || !self.backlog.is_empty() || self.session.flags.contains(SessionFlags::ENDED)
     }
 
-    /// The work of forgetting what the client leaves behind, in names of channels and keys.
+    /// Returns the cost of closing this client, in units of one subscription or watched key.
     pub fn closing_work(&self) -> usize {
         self.session.kept_names() + self.backlog.pieces_len() * PIECE_WORK
     }
 
-    /// Forget what was received and not yet run.
+    /// Discards all input that has not been executed.
     pub fn drop_input(&mut self) {
         self.ready = None;
         self.parser.reset();
         (self.input, self.backlog) = Default::default();
     }
 
-    /// Memory this client takes beside its entry among the clients, in bytes.
+    /// Returns the client's memory usage in bytes, excluding its entry in the client table.
     pub fn memory_bytes(&self) -> usize {
         size_of::<Self>()
             + self.input.capacity()

@@ -1,13 +1,14 @@
-//! Commands that Python answers.
+//! The queue of control requests: commands that are handled in Python.
 
 use super::ClientKey;
 use crate::command_table::CommandError;
 use crate::resp::{Protocol, Reply};
 
-/// Requests that wait for Python at the same time; each holds its connection, so this bounds memory, not work.
+/// Maximum number of pending control requests. Each one blocks its connection, so this bounds memory rather
+/// than work.
 const CONTROL_REQUESTS_MAX: usize = 10_000;
 
-/// A command that Python answers.
+/// A command that is handled in Python.
 #[derive(Clone, Debug)]
 pub struct ControlRequest {
     pub id: u64,
@@ -17,11 +18,11 @@ pub struct ControlRequest {
     pub argv: Vec<Vec<u8>>,
     pub protocol: Protocol,
     pub local_address: String,
-    /// A script waits for the answer, and everybody else meanwhile.
+    /// The request comes from a script, so all other clients wait until it is answered.
     pub is_from_script: bool,
 }
 
-/// Requests on their way to Python, and who waits for which.
+/// Control requests that Python has not fetched yet, and the requester of each unanswered one.
 #[derive(Debug, Default)]
 pub struct ControlQueue {
     last_id: u64,
@@ -29,19 +30,19 @@ pub struct ControlQueue {
     waiting: std::collections::HashMap<u64, Asker>,
 }
 
-/// Who waits for an answer.
+/// The recipient of a control request's reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Asker {
     Client(ClientKey),
-    /// The script that runs.
+    /// The running script.
     Script,
 }
 
 impl ControlQueue {
-    /// Queue a request; returns its id.
+    /// Queues a request and returns its id.
     ///
     /// # Errors
-    /// Too many are waiting already.
+    /// Fails if too many requests are already pending.
     pub fn push(&mut self, mut request: ControlRequest) -> Result<u64, CommandError> {
         if self.waiting.len() >= CONTROL_REQUESTS_MAX {
             return Err(CommandError::text(
@@ -55,24 +56,24 @@ impl ControlQueue {
         Ok(self.last_id)
     }
 
-    /// True when Python has something to fetch.
+    /// Returns whether there are requests for Python to fetch.
     #[inline]
     pub fn has_outgoing(&self) -> bool {
         !self.outgoing.is_empty()
     }
 
-    /// The requests Python has not seen yet.
+    /// Takes the requests that Python has not fetched yet.
     pub fn take_outgoing(&mut self) -> Vec<ControlRequest> {
         std::mem::take(&mut self.outgoing)
     }
 
-    /// Take back a request that Python has not seen yet.
+    /// Cancels a request that Python has not fetched yet.
     pub fn withdraw(&mut self, id: u64) {
         self.outgoing.retain(|request| request.id != id);
         self.waiting.remove(&id);
     }
 
-    /// It is a script that has just asked this, of a client that came in at `local_address`.
+    /// Marks the request just queued as coming from a script whose client connected to `local_address`.
     pub fn ask_for_script(&mut self, id: u64, local_address: &str) {
         self.waiting.insert(id, Asker::Script);
         if let Some(request) = self.outgoing.last_mut().filter(|request| request.id == id) {
@@ -81,13 +82,13 @@ impl ControlQueue {
         }
     }
 
-    /// Who waits for the answer to a request; each can be answered once.
+    /// Removes a pending request and returns its requester. Each request can be answered only once.
     pub fn answer(&mut self, id: u64) -> Option<Asker> {
         self.waiting.remove(&id)
     }
 }
 
-/// A RESP value made by Python.
+/// A RESP value produced by Python.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ReplyValue {
     Null,
@@ -105,7 +106,7 @@ pub enum ReplyValue {
 }
 
 impl ReplyValue {
-    /// Write the value in the connection's protocol version.
+    /// Writes the value in the connection's protocol version.
     pub fn write(&self, reply: &mut Reply) {
         match self {
             Self::Null => reply.null(),

@@ -1,19 +1,21 @@
-//! What deferred replies wait for, and how far that has come.
+//! The conditions that deferred replies wait for, and the progress towards them.
 
-/// What a reply waits for.
+/// The condition that releases a deferred reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Until {
-    /// The stream is durable; when its time is over, it is answered with an error.
+    /// The write has the requested durability. On timeout the reply becomes an error.
     Durable(Durability),
-    /// Other nodes have heard of subscriptions; when its time is over, it is sent all the same.
+    /// The other nodes have acknowledged the subscriptions. On timeout the reply is sent anyway.
     Heard,
-    /// The save of this number has ended, whatever came of it; as before when its time is over.
+    /// The save with this sequence number has finished, successfully or not. On timeout the reply is sent
+    /// anyway.
     Saved,
-    /// Nothing can confirm the offset any more, because its replication history has ended. The reply becomes an error.
+    /// The offset can never be confirmed, because its replication history has ended. The reply becomes an
+    /// error.
     Never,
 }
 
-/// A connection's writes that no replica is known to have.
+/// Whether a connection has writes that no replica is known to have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnwaitedWrites {
     None,
@@ -23,7 +25,7 @@ pub enum UnwaitedWrites {
 }
 
 impl UnwaitedWrites {
-    /// Count another write.
+    /// Records a new write.
     #[inline]
     pub fn add(&mut self) {
         if *self == Self::None {
@@ -32,27 +34,28 @@ impl UnwaitedWrites {
     }
 }
 
-/// When a write is durable.
+/// The requirements for a write to count as durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Durability {
-    /// So many replicas have acknowledged it.
+    /// The number of replicas that must acknowledge the write.
     pub replicas: u8,
-    /// The append-only file has it on the disk.
+    /// The write must be fsynced to the AOF.
     pub on_disk: bool,
 }
 
 impl Durability {
-    /// Whether nothing is asked for.
+    /// Returns whether there is no requirement.
     #[inline]
     pub fn is_none(self) -> bool {
         self.replicas == 0 && !self.on_disk
     }
 }
 
-/// Up to where the stream is durable in which way, and other nodes have heard of subscriptions.
+/// The progress that deferred replies wait for: replica acknowledgements, fsyncs, subscription announcements
+/// and saves.
 #[derive(Clone, Debug, Default)]
 pub struct ReachedOffsets {
-    /// What replicas have acknowledged, the highest offset first.
+    /// The offsets acknowledged by the replicas, highest first.
     acknowledged: Vec<u64>,
     on_disk: u64,
     heard: u64,
@@ -60,18 +63,19 @@ pub struct ReachedOffsets {
 }
 
 impl ReachedOffsets {
-    /// From what replicas have acknowledged, in any order, what is on the disk, and what other nodes have heard.
+    /// Creates the value from the replicas' acknowledged offsets (in any order), the fsynced offset, and the
+    /// last announcement that the other nodes acknowledged.
     pub fn new(mut acknowledged: Vec<u64>, on_disk: u64, heard: u64) -> Self {
         acknowledged.sort_unstable_by(|one, other| other.cmp(one));
         Self { acknowledged, on_disk, heard, saved: 0 }
     }
 
-    /// The same, and the number of the last save that has ended.
+    /// Sets the sequence number of the last finished save.
     pub fn with_saved(self, saved: u64) -> Self {
         Self { saved, ..self }
     }
 
-    /// Whether what is waited for has been reached up to `offset`.
+    /// Returns whether the condition `until` is met up to `offset`.
     pub fn cover(&self, offset: u64, until: Until) -> bool {
         match until {
             Until::Durable(durability) => self.durable(durability).is_some_and(|durable| durable >= offset),
@@ -81,7 +85,8 @@ impl ReachedOffsets {
         }
     }
 
-    /// The offset up to which the stream has this durability; `None` if there are too few replicas.
+    /// Returns the offset up to which the stream has this durability, or `None` if there are too few
+    /// replicas.
     pub fn durable(&self, durability: Durability) -> Option<u64> {
         let replicated = match usize::from(durability.replicas).checked_sub(1) {
             Some(last) => *self.acknowledged.get(last)?,
@@ -90,7 +95,7 @@ impl ReachedOffsets {
         Some(if durability.on_disk { replicated.min(self.on_disk) } else { replicated })
     }
 
-    /// Number of replicas that have acknowledged the stream up to `offset`.
+    /// Returns the number of replicas that have acknowledged the stream up to `offset`.
     pub fn replicas_at(&self, offset: u64) -> usize {
         self.acknowledged.iter().filter(|acknowledged| **acknowledged >= offset).count()
     }

@@ -1,4 +1,4 @@
-//! A client as CLIENT LIST shows it.
+//! Formats a client as a line of CLIENT LIST.
 
 use std::io::Write;
 
@@ -7,7 +7,7 @@ use crate::clock::Now;
 use crate::command_table::CommandSpec;
 use crate::resp::{Args, Protocol, Reply, until_nul};
 
-/// What a line shows of a client beside its session.
+/// The data for one line of CLIENT LIST: the session plus buffer and socket state.
 pub struct ClientLine<'a> {
     pub session: &'a Session,
     command: Option<&'static CommandSpec>,
@@ -21,7 +21,7 @@ pub struct ClientLine<'a> {
 }
 
 impl<'a> ClientLine<'a> {
-    /// The client whose command is running.
+    /// Describes the client whose command is running.
     pub fn running(
         session: &'a Session,
         spec: &'static CommandSpec,
@@ -42,7 +42,7 @@ impl<'a> ClientLine<'a> {
         }
     }
 
-    /// Another client.
+    /// Describes a client other than the running one.
     pub fn other(client: &'a Client) -> Self {
         Self {
             session: &client.session,
@@ -57,7 +57,7 @@ impl<'a> ClientLine<'a> {
         }
     }
 
-    /// The line, in the order of Valkey's fields.
+    /// Appends the line to `out`, with the fields in Valkey's order.
     pub fn write(&self, now: Now, out: &mut Vec<u8>) {
         let session = self.session;
         let seconds_since = |then_us: u64| now.monotonic_us.saturating_sub(then_us) / 1_000_000;
@@ -89,7 +89,7 @@ impl<'a> ClientLine<'a> {
         field("multi-mem", &transaction.map_or(0, |transaction| transaction.len_bytes()));
         field("rbs", &queue.tail_capacity());
         field("rbp", &queue.tail_capacity());
-        // A part of the chunks may have been sent.
+        // Saturate, because some of the chunks may already have been sent.
         field("obl", &queue.len().saturating_sub(queue.chunk_bytes()));
         field("oll", &queue.chunk_count());
         field("omem", &queue.chunk_bytes());
@@ -118,7 +118,7 @@ impl<'a> ClientLine<'a> {
     }
 }
 
-/// What a client said about itself; it was checked to be printable up to its first NUL.
+/// Converts a client-supplied name for display. It has been validated as printable up to its first NUL.
 fn shown_text(text: &[u8]) -> std::borrow::Cow<'_, str> {
     String::from_utf8_lossy(until_nul(text))
 }

@@ -1,14 +1,14 @@
-//! What the clients take together (`maxmemory-clients`), and closing the largest of them when that is too much.
+//! Enforces `maxmemory-clients` by evicting the clients that use the most memory.
 
 use super::{Client, ClientKey, ClientKind, Clients, SessionFlags};
 
-/// The least that a limit means, as in Valkey: below it no client could be served.
+/// Smaller limits are raised to this value, as in Valkey, because no client could be served below it.
 const LIMIT_BYTES_MIN: u64 = 128 << 10;
 
-/// The sum of what the clients that may be closed for it were counted with. It follows them while there is a limit.
+/// The total memory usage of evictable clients. It is updated only while a limit is set.
 #[derive(Debug, Default)]
 pub struct ClientMemory {
-    /// `None`: no limit, and no client is counted anew.
+    /// `None` means no limit, and clients are not recounted.
     limit_bytes: Option<u64>,
     total_bytes: u64,
 }
@@ -25,7 +25,7 @@ impl ClientMemory {
         client.counted_bytes = bytes;
     }
 
-    /// Note what a client takes by now.
+    /// Updates the total with a client's current memory usage.
     #[inline]
     pub fn count(&mut self, client: &mut Client) {
         if self.limit_bytes.is_some() {
@@ -33,13 +33,12 @@ impl ClientMemory {
         }
     }
 
-    /// A client goes.
+    /// Removes a closing client from the total.
     pub fn discount(&mut self, client: &Client) {
         self.total_bytes = self.total_bytes.saturating_sub(client.counted_bytes);
     }
 
-    /// Close the clients that take most, one after the other, until all others together take no more than they may; how many
-    /// these were.
+    /// Evicts clients, largest first, until the total is within the limit. Returns the number evicted.
     #[inline]
     pub fn evict(&mut self, clients: &mut Clients) -> u64 {
         if self.is_exceeded() { self.evict_largest(clients) } else { 0 }
@@ -56,7 +55,7 @@ impl ClientMemory {
             && let Some((bytes, key)) = found.pop()
         {
             let Some(client) = clients.get_mut(key) else { continue };
-            // It is not discounted again when it is closed.
+            // Avoid subtracting its usage again when the client is closed.
             client.counted_bytes = 0;
             self.total_bytes -= bytes;
             count += 1;
@@ -65,11 +64,11 @@ impl ClientMemory {
         count
     }
 
-    /// Have another limit.
+    /// Sets the limit.
     pub fn limit(&mut self, clients: &mut Clients, limit_bytes: Option<u64>) {
         let limit_bytes = limit_bytes.map(|limit_bytes| limit_bytes.max(LIMIT_BYTES_MIN));
         if limit_bytes.is_some() && self.limit_bytes.is_none() {
-            // The client that asks for the limit is counted behind its command.
+            // The client that sets the limit is counted after its command finishes.
             clients.others_mut().for_each(|client| self.recount(client));
         }
         self.limit_bytes = limit_bytes;
@@ -77,7 +76,8 @@ impl ClientMemory {
 }
 
 impl Client {
-    /// Replicas have limits of their own, our primary is not a client that anybody could do without.
+    /// Returns whether the client can be evicted. Replicas have their own limits, and the link to the primary
+    /// is essential.
     pub fn may_be_evicted(&self) -> bool {
         matches!(self.session.kind(), ClientKind::Normal | ClientKind::PubSub)
             && !self.session.flags.intersects(SessionFlags::NO_EVICT | SessionFlags::KILLED)
@@ -88,7 +88,7 @@ impl Client {
 mod tests {
     use crate::testing::{Host, Wire};
 
-    /// Send the beginning of a request: so many bytes of its only argument, which says that it is longer.
+    /// Sends an incomplete request: the first `len` bytes of a much longer argument.
     fn send_part(host: &mut Host, wire: &mut Wire, len: usize) {
         wire.send_bytes(b"*1\r\n$9000000\r\n");
         for _ in 0..len / 50_000 {
@@ -150,7 +150,7 @@ mod tests {
         let set = format!("SET k {}", "x".repeat(50_000));
         let closed = (0..30).any(|_| {
             let received = host.run(&mut writer, &set);
-            // It goes with the turn after the one in which it was found to be too large.
+            // An oversized client is closed in the next event-loop iteration.
             host.turn();
             (received + &writer.received()).ends_with("<closed>")
         });

@@ -1,7 +1,7 @@
-//! Clients: the connection of each, and what is kept for it.
+//! Client connections and their per-client state.
 //!
-//! A [`Session`] has a part of each mechanism that a client can use: what it has subscribed to, queued, read and cached, waits
-//! for. What all clients together have of these lies above, with the mechanisms.
+//! A [`Session`] holds the client's part of each feature: its subscriptions, queued commands, tracking
+//! options and blocking state. State shared by all clients lives in the higher-level module of each feature.
 
 mod backlog;
 mod blocked;

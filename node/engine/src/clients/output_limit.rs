@@ -1,14 +1,14 @@
-//! How much a client may leave unread before it is closed.
+//! Output buffer limits: how much unread output a client may have before it is disconnected.
 
 use super::{Client, ClientKind, Session, SessionFlags};
 use crate::config::{Config, OutputLimit};
 
-/// A client that has not said the password gets few and short replies, and may not leave many unread.
+/// An unauthenticated client receives only a few short replies, so its limit is small.
 const UNAUTHENTICATED: OutputLimit = OutputLimit { hard_bytes: 1 << 10, soft_bytes: 0, soft_seconds: 0 };
 
 impl Session {
-    /// The limit of this client's class. A monitor is sent what it did not ask for, as a subscriber is, and so is who wants
-    /// to hear of changes to keys that it has not read.
+    /// Returns the limit for this client's class. Monitors and the recipients of redirected or broadcast
+    /// invalidations receive unsolicited output, so they use the pub/sub limit.
     fn output_limit(&self, config: &Config) -> OutputLimit {
         let limits = &config.output_limits;
         if self.flags.contains(SessionFlags::UNAUTHENTICATED) {
@@ -20,7 +20,7 @@ impl Session {
                 limits.pubsub
             }
             _ if self.hears_broadcasts() => limits.pubsub,
-            // Who comes back is sent the backlog at once.
+            // A reconnecting replica may be sent the entire backlog at once.
             ClientKind::Replica if limits.replica.hard_bytes > 0 => OutputLimit {
                 hard_bytes: limits.replica.hard_bytes.max(config.backlog_bytes()),
                 ..limits.replica
@@ -32,13 +32,15 @@ impl Session {
 }
 
 impl Client {
-    /// True when what waits to be sent has passed the hard limit, or the soft one for too long. The longest command that a
-    /// replica has yet to be sent does not count: however often it came back, it could not do without.
+    /// Returns whether the pending output exceeds the hard limit, or has exceeded the soft limit for too
+    /// long. The longest command pending for a replica is not counted, because the replica would need it
+    /// again after every reconnect.
     pub fn is_over_output_limit(&mut self, config: &Config, now_us: u64) -> bool {
         let limit = self.session.output_limit(config);
         let queued_bytes = self.reply.queue.len() as u64;
         let waiting_bytes = match &self.session.replica {
-            // An image is made no faster than it is taken. Counted, one that is larger than the limit could never be sent.
+            // A snapshot is produced only as fast as the replica reads it. If it counted, a snapshot larger
+            // than the limit could never be sent.
             Some(link) if link.takes_image() => link.excess_bytes,
             Some(link) => queued_bytes + link.excess_bytes,
             None => queued_bytes,

@@ -1,25 +1,27 @@
-//! EXEC's reply while Python has yet to answer some of the commands that were queued.
+//! Assembles the reply to an EXEC that includes commands handled in Python.
 
-/// A reply with gaps in it. What was run after the first such command has been run, but its reply can't be sent before.
+/// A reply with gaps for pending control requests. The commands after the first gap have already run, but
+/// their replies must wait for it.
 #[derive(Debug)]
 pub struct PartialReply(Vec<Gap>);
 
 #[derive(Debug)]
 struct Gap {
-    /// The control request whose answer belongs here.
+    /// The id of the control request whose reply fills this gap.
     id: u64,
     answer: Option<Vec<u8>>,
-    /// What comes behind it, up to the next gap.
+    /// The output that follows this gap, up to the next one.
     rest: Vec<u8>,
 }
 
 impl PartialReply {
-    /// A reply that begins with its first gap; `gaps` are ids of control requests and what follows them.
+    /// Creates a reply that starts with a gap. Each item of `gaps` is a control request id and the output
+    /// that follows its reply.
     pub fn new(gaps: impl IntoIterator<Item = (u64, Vec<u8>)>) -> Self {
         Self(gaps.into_iter().map(|(id, rest)| Gap { id, answer: None, rest }).collect())
     }
 
-    /// Fill a gap; the whole reply if it was the last one.
+    /// Fills a gap, and returns the complete reply once all gaps are filled.
     pub fn fill(&mut self, id: u64, answer: Vec<u8>) -> Option<Vec<u8>> {
         if let Some(gap) = self.0.iter_mut().find(|gap| gap.id == id) {
             gap.answer = Some(answer);

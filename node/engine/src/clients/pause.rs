@@ -1,6 +1,7 @@
-//! Why commands of clients wait: CLIENT PAUSE, and what the node itself pauses writes for.
+//! Client pauses: CLIENT PAUSE, and the write pauses that the node imposes itself.
 //!
-//! Each reason begins and ends by itself: a client's UNPAUSE lets no write through in the middle of a hand-over.
+//! Each pause starts and ends independently, so CLIENT UNPAUSE cannot let a write through during a
+//! switchover.
 
 use bitflags::bitflags;
 
@@ -8,30 +9,30 @@ use super::{Clients, Waiting};
 use crate::keyspace::Keyspace;
 
 bitflags! {
-    /// What the node pauses writes for, until it says otherwise.
+    /// The reasons for which the node pauses writes. Each lasts until it is explicitly lifted.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
     pub struct WritePause: u8 {
-        /// Another node takes over.
+        /// A switchover to another node is in progress.
         const HANDOVER = 1;
-        /// Replicas get everything before the end.
+        /// The node is shutting down and waits for its replicas to catch up.
         const SHUTDOWN = 2;
-        /// All keys are saved before the end.
+        /// The node is saving its final snapshot before it shuts down.
         const FINAL_SAVE = 4;
-        /// Another node takes over the slots that it is sent: writes to these wait, and no others.
+        /// Migrated slots are being transferred to their new owner. Only writes to those slots are paused.
         const SLOTS = 8;
     }
 }
 
-/// A running CLIENT PAUSE.
+/// An active CLIENT PAUSE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClientPause {
-    /// On the monotonic clock.
+    /// When the pause ends, on the monotonic clock.
     pub until_us: u64,
-    /// False: commands that only read are served.
+    /// If false, read-only commands are still served.
     pub all: bool,
 }
 
-/// All pauses that there are now.
+/// All active pauses.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Pauses {
     pub client: Option<ClientPause>,
@@ -39,39 +40,39 @@ pub struct Pauses {
 }
 
 impl Pauses {
-    /// Whether there is any.
+    /// Returns whether any pause is active.
     #[inline]
     pub fn are_any(&self) -> bool {
         self.client.is_some() || !self.writes.is_empty()
     }
 
-    /// Whether writes to slots wait that another node takes over.
+    /// Returns whether writes to migrating slots are paused.
     pub fn are_slots_paused(&self) -> bool {
         self.writes.contains(WritePause::SLOTS)
     }
 
-    /// Pause writes for a reason of the node's own.
+    /// Pauses writes for an internal reason.
     pub fn pause_writes(&mut self, reason: WritePause, keyspace: &mut Keyspace) {
         self.writes.insert(reason);
         keyspace.expiry_paused = true;
     }
 
-    /// This reason is over; clients go on if there is no other.
+    /// Lifts the pause for `reason`. Clients resume unless another pause applies.
     pub fn resume_writes(&mut self, reason: WritePause, clients: &mut Clients, keyspace: &mut Keyspace) {
         self.writes.remove(reason);
         self.wake_clients(clients, keyspace);
     }
 
-    /// End CLIENT PAUSE; clients go on if there is no other pause.
+    /// Ends CLIENT PAUSE. Clients resume unless another pause applies.
     pub fn end_client_pause(&mut self, clients: &mut Clients, keyspace: &mut Keyspace) {
         self.client = None;
         self.wake_clients(clients, keyspace);
     }
 
-    /// Have clients go on that a pause holds back; those that are still to wait wait again.
+    /// Wakes all paused clients so that they retry their commands.
     pub fn wake_clients(&self, clients: &mut Clients, keyspace: &mut Keyspace) {
         keyspace.expiry_paused = self.are_any();
-        // Those whose command another pause is for wait again.
+        // Clients to which another pause still applies will be paused again.
         let waiting = clients.others().filter(|client| client.session.waiting == Waiting::Pause);
         let keys: Vec<_> = waiting.map(|client| client.key).collect();
         for key in keys {

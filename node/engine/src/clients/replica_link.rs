@@ -1,25 +1,25 @@
-//! What a primary knows of one of its replicas.
+//! The state that a primary keeps for each connected replica.
 
 use super::host_of;
 use crate::rdb::Format;
 
-/// How far a replica has come.
+/// The synchronisation stage of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaState {
-    /// It has introduced itself, and not asked for the stream.
+    /// The replica has sent REPLCONF but has not requested the replication stream yet.
     Introduced,
-    /// It waits for an image of all data to begin.
+    /// The replica is waiting for a full sync to start.
     Waiting,
-    /// It is being sent an image.
+    /// The snapshot is being sent.
     Receiving,
-    /// It has been sent the whole image, and has yet to say that it has loaded it.
+    /// The snapshot has been sent, but the replica has not confirmed loading it yet.
     Loading,
-    /// It follows the stream.
+    /// The replica is receiving the replication stream.
     Online,
 }
 
 impl ReplicaState {
-    /// The name in INFO, for those that are among the replicas.
+    /// Returns the state's name in the replica lines of INFO.
     pub fn name(self) -> &'static str {
         match self {
             Self::Introduced | Self::Waiting => "wait_bgsave",
@@ -29,47 +29,48 @@ impl ReplicaState {
     }
 }
 
-/// A replica, as known from its connection.
+/// The primary's view of one replica connection.
 #[derive(Clone, Debug)]
 pub struct ReplicaLink {
     pub state: ReplicaState,
-    /// Where its own clients reach it, as far as it has said.
+    /// The address on which the replica serves clients, if it has announced one.
     pub port: u16,
     pub host: Option<String>,
-    /// The run of a cluster's node that it is, as far as it has said.
+    /// The replica's incarnation, if it is a cluster node that has announced one.
     pub run_id: Vec<u8>,
-    /// It knows where an image ends by a mark behind it.
+    /// `capa eof`: the replica accepts a snapshot that is terminated by an EOF marker.
     pub reads_to_mark: bool,
-    /// It knows that histories change their names.
+    /// `capa psync2`: the replica supports changes of the replication id.
     pub knows_history_change: bool,
-    /// It knows what only pycluster replicates.
+    /// The replica understands pycluster's own replication records.
     pub knows_records: bool,
-    /// It has said its version, as Valkey does from 8 on, and Redis does not.
+    /// The replica has announced its version, which Valkey 8 and later do and Redis does not.
     pub is_valkey: bool,
-    /// It has sent PSYNC, not SYNC: it is sent the replication id, and acknowledges offsets.
+    /// The replica sent PSYNC rather than SYNC, so it receives the replication id and acknowledges offsets.
     pub uses_psync: bool,
-    /// It wants the image and nothing after it.
+    /// The replica wants only the snapshot, without the replication stream.
     pub image_only: bool,
-    /// It wants no keys in the image, and no libraries of functions.
+    /// The replica has asked to omit keys, or function libraries, from the snapshot.
     pub without_keys: bool,
     pub without_functions: bool,
-    /// Offset of the next byte of the stream that it is to be sent.
+    /// The offset of the next stream byte to send.
     pub position: u64,
-    /// Bytes of the stream that its socket has not taken when it was last asked, and those that count against its output
+    /// The stream bytes still unsent at the last check, and the part of them that counts towards the output
     /// limit.
     pub unsent_bytes: u64,
     pub excess_bytes: u64,
-    /// Bytes of the stream that it says it has, and has written to its disk.
+    /// The offsets that the replica has acknowledged as received and as fsynced.
     pub acknowledged: u64,
     pub synced: u64,
-    /// When it last acknowledged, in the time of who counts copies; `None`: never on this link.
+    /// The time of the last acknowledgement, on the clock that tracks which replicas are up to date. `None`
+    /// if there was none on this link.
     pub acknowledged_us: Option<u64>,
-    /// Since when it does not count though it follows the stream, on the monotonic clock in microseconds.
+    /// Since when the replica has been online but not up to date, on the monotonic clock in microseconds.
     pub behind_since_us: Option<u64>,
-    /// When it was last heard of, and since when it waits; on the monotonic clock in microseconds.
+    /// When the replica was last active, and when it started waiting, on the monotonic clock in microseconds.
     pub heard_us: u64,
     pub waiting_since_us: u64,
-    /// Until when it is not sent all data, on the same clock.
+    /// The earliest time at which its full sync may start (retry backoff), on the monotonic clock.
     pub waits_until_us: u64,
 }
 
@@ -103,23 +104,23 @@ impl Default for ReplicaLink {
 }
 
 impl ReplicaLink {
-    /// Whether the log has to keep what it has yet to be sent.
+    /// Returns whether the log must retain the bytes that this replica has not been sent yet.
     pub fn reads_log(&self) -> bool {
         !self.image_only
             && matches!(self.state, ReplicaState::Receiving | ReplicaState::Loading | ReplicaState::Online)
     }
 
-    /// Whether what waits for its socket is an image.
+    /// Returns whether the replica's pending output is a snapshot.
     pub fn takes_image(&self) -> bool {
         matches!(self.state, ReplicaState::Receiving | ReplicaState::Loading)
     }
 
-    /// Whether it is sent more as soon as its socket takes it.
+    /// Returns whether the replica is online and has stream bytes waiting for its socket to become writable.
     pub fn is_behind(&self) -> bool {
         self.state == ReplicaState::Online && self.unsent_bytes > 0
     }
 
-    /// Where it listens: as it has announced, or where its connection comes from.
+    /// Returns the host that the replica announced, or else the host part of `address`.
     pub fn host_or(&self, address: &str) -> String {
         match &self.host {
             Some(host) if !host.is_empty() => host.clone(),
@@ -127,20 +128,21 @@ impl ReplicaLink {
         }
     }
 
-    /// In which format it reads when fields of hashes expire. Tools, which store it, do not say what follows histories.
+    /// Returns the format in which the replica can read hash field expiries. Tools that only store the
+    /// snapshot do not announce `capa psync2`, and get Valkey's format.
     pub fn expiries_format(&self) -> Format {
         let is_redis = self.knows_history_change && !self.is_valkey && !self.knows_records;
         if is_redis { Format::Redis12 } else { Format::Valkey80 }
     }
 
-    /// Where the server listens that it is the link of; `None` for tools, which listen nowhere or want no more than an
-    /// image.
+    /// Returns the replica's listening address, or `None` for a tool that does not listen or wants only a
+    /// snapshot.
     pub fn server(&self, address: &str) -> Option<String> {
         let is_server = self.port != 0 && self.uses_psync && !self.image_only && !self.without_keys;
         is_server.then(|| format!("{}:{}", self.host_or(address), self.port))
     }
 
-    /// Seconds since it last said how far it is.
+    /// Returns the seconds since the replica last reported its offset.
     pub fn lag_s(&self, now_us: u64) -> u64 {
         now_us.saturating_sub(self.heard_us) / 1_000_000
     }

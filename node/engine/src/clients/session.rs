@@ -1,4 +1,4 @@
-//! What a client has said about itself and what state its connection is in.
+//! Per-connection state: the client's identity, options, flags and reason for waiting.
 
 use std::sync::Arc;
 
@@ -19,13 +19,13 @@ bitflags! {
     /// The state of a connection.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
     pub struct SessionFlags: u32 {
-        /// Gone once its replies are sent.
+        /// Close the connection once its replies are sent.
         const CLOSE_AFTER_REPLY = 1 << 0;
         /// CLIENT REPLY OFF.
         const REPLY_OFF = 1 << 1;
-        /// CLIENT REPLY SKIP: the next command's reply is left out.
+        /// CLIENT REPLY SKIP: suppress the next command's reply.
         const REPLY_SKIP_NEXT = 1 << 2;
-        /// READONLY: a replica may answer reads.
+        /// READONLY: a replica may serve this client's reads.
         const READONLY = 1 << 3;
         /// ASKING: the next command may use an importing slot.
         const ASKING = 1 << 4;
@@ -35,58 +35,60 @@ bitflags! {
         const NO_TOUCH = 1 << 6;
         /// MONITOR.
         const MONITOR = 1 << 7;
-        /// To be closed as soon as it is not running a command.
+        /// Close the connection as soon as it is not running a command.
         const KILLED = 1 << 8;
         /// CLIENT CAPA REDIRECT.
         const CAPA_REDIRECT = 1 << 9;
-        /// The default user was not open to all when the client connected, and it has not logged in.
+        /// The client connected while authentication was required and has not logged in.
         const UNAUTHENTICATED = 1 << 10;
-        /// The reply that the client waits for is to be left out.
+        /// Suppress the reply that the client is waiting for.
         const REPLY_SKIP_CONTROL = 1 << 11;
-        /// The reply of the command that is running is to be left out.
+        /// Suppress the reply to the running command.
         const REPLY_SKIP = 1 << 15;
-        /// A relay has introduced a client, who speaks from now on.
+        /// A relay has sent its handshake; the following input comes from the relayed client.
         const INTRODUCED = 1 << 14;
         /// MULTI: commands are queued.
         const MULTI = 1 << 16;
-        /// EXEC is running: the commands it runs may not wait.
+        /// EXEC is running, so its commands must not block.
         const IN_EXEC = 1 << 17;
-        /// The next command has waited for keys and is run again.
+        /// The next command was blocked on keys and is being retried.
         const WAITED = 1 << 18;
-        /// The client has subscribed to something.
+        /// The client has at least one subscription.
         const SUBSCRIBED = 1 << 19;
-        /// It is the primary that this node follows. What it has sent is replicated in its own bytes, not by its
-        /// effects.
+        /// The connection is the link to this node's primary. Its input is replicated verbatim rather than by
+        /// its effects.
         const PRIMARY = 1 << 20;
-        /// It follows this node.
+        /// The client is a replica of this node.
         const REPLICA = 1 << 21;
-        /// The client sends no more. What it has sent is run all the same.
+        /// The client has closed its sending side. Input that was already received is still executed.
         const ENDED = 1 << 23;
-        /// It came by the plain port, which is another node's when this one owns the data no more.
+        /// The client connected through the plain port, which moves to another node when this node is no
+        /// longer the primary.
         const PLAIN_PORT = 1 << 24;
-        /// A script has said that what it changes is not replicated.
+        /// The running script has disabled replication of its writes.
         const UNREPLICATED = 1 << 25;
-        /// It goes with the next reply behind which nothing more has come: another node serves the plain port then.
+        /// Another node now serves the plain port. Close the connection after a reply, once no further input
+        /// is pending.
         const LEAVING = 1 << 27;
-        /// It sends slots that are to be this node's.
+        /// The client is a node that is migrating slots to this node.
         const SLOT_IMPORT = 1 << 12;
-        /// It has proved that it is one of the cluster's own processes.
+        /// The client has authenticated as one of the cluster's own processes.
         const INTERNAL = 1 << 13;
-        /// CLIENT IMPORT-SOURCE: it brings data that another server decides about.
+        /// CLIENT IMPORT-SOURCE: the client imports data whose expiry another server controls.
         const IMPORT_SOURCE = 1 << 22;
-        /// It has come over a Unix socket.
+        /// The client connected through a Unix socket.
         const OVER_UNIX = 1 << 31;
-        /// Its user may not do everything.
+        /// The client's user has ACL restrictions.
         const RESTRICTED = 1 << 28;
 
-        /// CLIENT TRACKING: the client caches what it reads.
+        /// CLIENT TRACKING: the client uses client-side caching.
         const TRACKING = 1 << 26;
-        /// The client gets, or has got, messages about what another one has cached.
+        /// The client is, or has been, the redirect target for another client's invalidation messages.
         const TRACKING_TARGET = 1 << 30;
-        /// The client that gets the messages has gone, and a message was lost.
+        /// The client's redirect target has disconnected, and an invalidation message was lost.
         const TRACKING_BROKEN = 1 << 29;
 
-        /// Commands of such a client take the long way through the dispatcher.
+        /// Any of these flags sends the client's commands through the dispatcher's slow path.
         const SPECIAL = Self::MULTI.bits()
             | Self::WAITED.bits()
             | Self::SUBSCRIBED.bits()
@@ -99,44 +101,47 @@ bitflags! {
     }
 }
 
-/// Why a client's next command is not run yet.
+/// The reason why a client's next command cannot run yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Waiting {
-    /// It is run as soon as it has arrived.
+    /// Not waiting: commands run as soon as they arrive.
     #[default]
     No,
-    /// Python answers the last one (the control request's id).
+    /// Python is handling the last command, as the control request with this id.
     Control(u64),
-    /// CLIENT PAUSE holds the next one back.
+    /// A pause is holding back the next command.
     Pause,
-    /// Unsent replies have passed their bound.
+    /// Backpressure: the unsent replies have exceeded their limit.
     Output,
-    /// Until this time on the monotonic clock, in microseconds; then it is answered OK (see [`super::Sleepers`]).
+    /// Sleeping until this time on the monotonic clock, in microseconds. The reply is then OK (see
+    /// [`super::Sleepers`]).
     Until(u64),
-    /// Replicas have to acknowledge its writes first (WAIT).
+    /// Waiting for replicas to acknowledge the client's writes (WAIT).
     Replicas,
-    /// One of its keys has to be filled first, see [`Session::blocked`].
+    /// Blocked on keys; see [`Session::blocked`].
     Keys,
-    /// A large value that the next one is to change has to be written to an image first.
+    /// The next command would change a large value that must first be written to a snapshot.
     Image,
-    /// The last one is answered when the keyspace is saved.
+    /// The last command is answered when the save finishes.
     Save,
-    /// The last one is answered when the append-only file has been loaded again.
+    /// The last command is answered when the AOF has been reloaded.
     Reload,
-    /// Its script has run for so long that others are served in between.
+    /// The client's script has run for so long that it yields to other clients.
     Script,
-    /// Others are served first: it has had its share of this turn.
+    /// The client has used its share of this event-loop iteration, so others are served first.
     Turn,
 }
 
 impl Waiting {
-    /// Whether other clients, or replicas, decide when the wait is over: who hangs up is not waited for any more.
+    /// Returns whether other clients or replicas end the wait. Such a wait is cancelled if the client
+    /// disconnects.
     #[inline]
     pub fn is_for_others(self) -> bool {
         matches!(self, Self::Keys | Self::Replicas)
     }
 
-    /// Whether the client may have to send everything before it does what ends the wait.
+    /// Returns whether the wait may not end until the client has sent all its input, so the server must keep
+    /// reading.
     #[inline]
     pub fn is_up_to_clients(self) -> bool {
         self == Self::Output || self.is_for_others()
@@ -146,26 +151,26 @@ impl Waiting {
 /// The state of a key listing that is produced in slices. Its request is run again for each slice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Listing {
-    /// The scan cursor of the next slice.
+    /// The scan cursor for the next slice.
     pub cursor: u64,
-    /// The latest run has produced a slice and was not refused.
+    /// The latest attempt produced a slice and was not rejected.
     pub has_advanced: bool,
 }
 
-/// What a connection is for.
+/// The client type, as in CLIENT LIST TYPE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientKind {
     Normal,
-    /// A replica that follows this node.
+    /// A replica of this node.
     Replica,
-    /// The primary that this node follows.
+    /// This node's primary.
     Primary,
-    /// It has subscribed to something.
+    /// A client with at least one subscription.
     PubSub,
 }
 
 impl ClientKind {
-    /// The kind of a name, in upper or lower case.
+    /// Parses a client type name, ignoring case.
     pub fn from_name(name: &str) -> Option<Self> {
         match name.to_ascii_lowercase().as_str() {
             "normal" => Some(Self::Normal),
@@ -177,77 +182,80 @@ impl ClientKind {
     }
 }
 
-/// The host of `host:port`, without the brackets of an IPv6 address.
+/// Returns the host part of `host:port`, without the brackets of an IPv6 address.
 pub fn host_of(address: &str) -> &str {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
 }
 
-/// One client, from the commands' point of view.
+/// The client state that is visible to commands.
 #[derive(Debug)]
 pub struct Session {
-    /// CLIENT ID; never used twice.
+    /// The CLIENT ID, which is never reused.
     pub id: u64,
-    /// The client's place among the others.
+    /// The client's key in the client table.
     pub key: ClientKey,
-    /// The socket's descriptor, as CLIENT LIST names it.
+    /// The socket's file descriptor, shown by CLIENT LIST.
     pub fd: i32,
     /// The selected database.
     pub db: usize,
     pub flags: SessionFlags,
-    /// Who it is; [`Session::become_user`] changes that.
+    /// The ACL user. Change it with [`Session::become_user`].
     pub user: Arc<User>,
     pub waiting: Waiting,
     pub name: Vec<u8>,
     pub lib_name: Vec<u8>,
     pub lib_version: Vec<u8>,
-    /// Peer and own address, as `host:port`.
+    /// The peer address and the local address, as `host:port`.
     pub address: String,
     pub local_address: String,
-    /// A script of the client's runs its commands in it.
+    /// This session runs the commands that a client's script calls.
     pub is_of_script: bool,
     pub created: Now,
     pub last_used_us: u64,
     pub last_command: Option<&'static CommandSpec>,
     pub commands_total: u64,
-    /// Ticks that its command has taken before it was left.
+    /// Clock ticks that the current command used before it was suspended.
     pub ticks_before: u64,
     pub bytes_in: u64,
     pub bytes_out: u64,
-    /// What it has queued and watches.
+    /// The queued commands and watched keys.
     pub transaction: Option<Box<Transaction>>,
     pub subscriptions: Option<Box<Subscriptions>>,
-    /// What it wants to hear of keys that it has cached.
+    /// The CLIENT TRACKING options.
     pub tracking: Option<Box<ClientTracking>>,
-    /// What it waits for.
+    /// The state of a command that is blocked on keys.
     pub blocked: Option<Box<Blocked>>,
-    /// The rest of EXEC's reply, while Python has yet to answer some of its commands.
+    /// The rest of the EXEC reply, while Python is still handling some of its commands.
     pub partial_reply: Option<Box<PartialReply>>,
-    /// What it is sent only when its writes are durable and its subscriptions known.
+    /// Replies that are held back until the client's writes are durable and its subscriptions are announced.
     pub deferred: DeferredReplies,
-    /// What its certificate names as users, if that counts: it is the first of them that there is, until it logs in.
+    /// The user names in the client's certificate, if certificate authentication is enabled. The client is
+    /// the first of them that exists, until it logs in.
     pub certified_users: Vec<String>,
-    /// What it has to answer to be let in as one of the cluster's own processes.
+    /// The pending challenge for authenticating as one of the cluster's own processes.
     pub challenge: Option<Box<Challenge>>,
-    /// What it has said about itself as a replica.
+    /// The replica state, if the client has identified itself as a replica.
     pub replica: Option<Box<ReplicaLink>>,
-    /// Replicas that have to acknowledge its writes before it is answered; `None`: as the settings say.
+    /// The number of replicas that must acknowledge the client's writes before it gets a reply. `None` uses
+    /// the server setting.
     pub ack_replicas: Option<u8>,
-    /// The end of the stream behind its last command.
+    /// The replication offset after the client's last command.
     pub written_to: u64,
-    /// Whether it has writes that a later WAIT or WAITAOF would vouch for.
+    /// Whether the client has writes that a later WAIT or WAITAOF would confirm.
     pub unwaited_writes: UnwaitedWrites,
-    /// The stream offset of the latest change that the reply to its running request reveals; 0 if there is none.
+    /// The replication offset of the latest change that the reply to the running request reveals, or 0 if
+    /// there is none.
     pub reveals: u64,
-    /// It speaks memcached's protocol and has sent no request yet.
+    /// The client uses the memcached protocol and has not sent a request yet.
     pub is_before_first_request: bool,
-    /// The key listing that its current request is producing.
+    /// The key listing that the current request is producing.
     pub listing: Option<Listing>,
     pub buffers: BufferCount,
 }
 
 impl Session {
-    /// A client that has just connected, and may do everything until it is another user.
+    /// Creates the session for a new connection. It is the superuser until another user is assigned.
     pub fn new(id: u64, key: ClientKey, fd: i32, address: String, local_address: String, now: Now) -> Self {
         Self {
             id,
@@ -289,13 +297,13 @@ impl Session {
         }
     }
 
-    /// Be this user from now on.
+    /// Switches the session to `user`.
     pub fn become_user(&mut self, user: &Arc<User>) {
         self.user = user.clone();
         self.flags.set(SessionFlags::RESTRICTED, !user.is_unrestricted());
     }
 
-    /// Take what the client sends from now on for memcached's protocol, spoken to this database.
+    /// Switches the connection to the memcached protocol, using database `db`.
     pub fn speak_memcached(&mut self, reply: &mut Reply, db: usize) {
         self.db = db;
         self.is_before_first_request = true;
@@ -303,8 +311,7 @@ impl Session {
         reply.protocol = Protocol::Memcached;
     }
 
-    /// Make the connection as it was when it was new, but for its user; what the client said about its library and its
-    /// capabilities stays.
+    /// Resets the connection to its initial state, but keeps its user, library information and capabilities.
     pub fn reset(&mut self) {
         self.flags &= SessionFlags::CLOSE_AFTER_REPLY
             | SessionFlags::KILLED
@@ -322,7 +329,7 @@ impl Session {
         self.db = 0;
     }
 
-    /// What the connection is for.
+    /// Returns the client type.
     pub fn kind(&self) -> ClientKind {
         if self.flags.contains(SessionFlags::PRIMARY) {
             ClientKind::Primary
@@ -335,12 +342,12 @@ impl Session {
         }
     }
 
-    /// Whether the client hears of changes to keys that it may not have read.
+    /// Returns whether the client uses tracking in BCAST mode.
     pub fn hears_broadcasts(&self) -> bool {
         self.tracking.as_ref().is_some_and(|tracking| tracking.mode == TrackingMode::Broadcast)
     }
 
-    /// The connection's state in CLIENT LIST's letters.
+    /// Returns the `flags` field of CLIENT LIST.
     pub fn flag_letters(&self) -> String {
         let waits = !matches!(self.waiting, Waiting::No | Waiting::Output);
         let states = [
@@ -365,26 +372,26 @@ impl Session {
         if letters.is_empty() { "N".to_owned() } else { letters }
     }
 
-    /// Bytes that the client makes us keep for its transaction and its subscriptions.
+    /// Returns the bytes held for the client's transaction and subscriptions.
     #[inline]
     pub fn kept_bytes(&self) -> usize {
         self.transaction.as_ref().map_or(0, |transaction| transaction.len_bytes())
             + self.subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.len_bytes())
     }
 
-    /// Number of channels, patterns and keys that others are to tell the client of.
+    /// Returns the number of the client's subscriptions and watched keys.
     pub fn kept_names(&self) -> usize {
         self.transaction.as_ref().map_or(0, |transaction| transaction.watches_len())
             + self.subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.count())
     }
 
-    /// Number of channels, of patterns, or of shard channels that the client has subscribed to.
+    /// Returns the number of the client's channel, pattern or shard channel subscriptions.
     pub fn subscriptions_len(&self, topic: Topic) -> usize {
         self.subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.len_of(topic))
     }
 
-    /// The host that the client reached this node at: its own address without port and brackets. Empty over a Unix socket, as
-    /// that has none: clients take an empty host for the one that they know.
+    /// Returns the local host to which the client connected, without port and brackets. It is empty for a
+    /// Unix socket; clients interpret an empty host as the one they already use.
     pub fn local_host(&self) -> &str {
         if self.flags.contains(SessionFlags::OVER_UNIX) {
             return "";

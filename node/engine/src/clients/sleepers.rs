@@ -1,29 +1,29 @@
-//! Clients that wait for a time and nothing else.
+//! The timer queue for sleeping clients.
 
 use std::collections::BTreeSet;
 
 use super::ClientKey;
 
-/// Clients that sleep (DEBUG SLEEP), by when they are to be answered.
+/// The clients in DEBUG SLEEP, ordered by wake-up time.
 #[derive(Debug, Default)]
 pub struct Sleepers {
-    /// Microseconds on the monotonic clock, and the client's key.
+    /// Pairs of wake-up time (monotonic clock, in microseconds) and client key.
     due: BTreeSet<(u64, u64)>,
 }
 
 impl Sleepers {
-    /// Let a client sleep until a time on the monotonic clock, in microseconds.
+    /// Schedules a client to wake at `until_us`, on the monotonic clock in microseconds.
     pub fn add(&mut self, key: ClientKey, until_us: u64) {
         self.due.insert((until_us, key.to_u64()));
     }
 
-    /// When the next one is due, on the monotonic clock in microseconds.
+    /// Returns the earliest wake-up time, on the monotonic clock in microseconds.
     #[inline]
     pub fn next_due_us(&self) -> Option<u64> {
         self.due.first().map(|(until_us, _)| *until_us)
     }
 
-    /// Take the next one whose time has come; its client may be gone.
+    /// Removes and returns the next client that is due. It may have disconnected.
     #[inline]
     pub fn pop_due(&mut self, now_us: u64) -> Option<ClientKey> {
         let (until_us, key) = *self.due.first()?;

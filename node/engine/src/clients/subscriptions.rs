@@ -1,10 +1,10 @@
-//! What a client has subscribed to.
+//! The pub/sub subscriptions of one client.
 
 use std::sync::Arc;
 
 use crate::segmented::{Hashed, Segmented};
 
-/// What a client subscribes to.
+/// The kind of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Topic {
     Channel,
@@ -14,12 +14,12 @@ pub enum Topic {
 }
 
 impl Topic {
-    /// The topic of a name that messages of the bus have for it.
+    /// Parses the topic name used in bus messages.
     pub fn from_name(name: &str) -> Option<Self> {
         [Self::Channel, Self::Pattern, Self::Shard].into_iter().find(|topic| topic.name() == name)
     }
 
-    /// The name that messages of the bus have for it.
+    /// Returns the topic name used in bus messages.
     pub fn name(self) -> &'static str {
         match self {
             Self::Channel => "channel",
@@ -28,7 +28,7 @@ impl Topic {
         }
     }
 
-    /// The words that confirm to clients that they have subscribed, and unsubscribed.
+    /// Returns the message types that confirm subscribing and unsubscribing.
     pub fn words(self) -> (&'static str, &'static str) {
         match self {
             Self::Channel => ("subscribe", "unsubscribe"),
@@ -51,13 +51,13 @@ impl Hashed for Name {
     }
 }
 
-/// What a client has subscribed to.
+/// A client's subscribed channels, patterns and shard channels.
 #[derive(Debug, Default)]
 pub struct Subscriptions {
     channels: Segmented<Name>,
     patterns: Segmented<Name>,
     shards: Segmented<Name>,
-    /// Bytes of all names.
+    /// The total length of all names.
     pub names_bytes: usize,
 }
 
@@ -78,12 +78,12 @@ impl Subscriptions {
         }
     }
 
-    /// Number of channels, of patterns, or of shard channels.
+    /// Returns the number of subscriptions of this kind.
     pub fn len_of(&self, topic: Topic) -> usize {
         self.of(topic).len()
     }
 
-    /// The number in the confirmation to the client: channels and patterns together, or shard channels.
+    /// Returns the count for a confirmation message: channels plus patterns, or shard channels.
     pub fn confirmed_count(&self, topic: Topic) -> usize {
         match topic {
             Topic::Channel | Topic::Pattern => self.channels.len() + self.patterns.len(),
@@ -91,17 +91,17 @@ impl Subscriptions {
         }
     }
 
-    /// Names of one topic.
+    /// Returns the subscribed names of this kind.
     pub fn names(&self, topic: Topic) -> Vec<Arc<[u8]>> {
         self.of(topic).iter().map(|name| Arc::clone(&name.bytes)).collect()
     }
 
-    /// Number of names of all topics.
+    /// Returns the total number of subscriptions.
     pub fn count(&self) -> usize {
         self.channels.len() + self.patterns.len() + self.shards.len()
     }
 
-    /// Bytes that the client makes us keep.
+    /// Returns the bytes held for these subscriptions.
     pub fn len_bytes(&self) -> usize {
         self.names_bytes + self.count() * 2 * size_of::<Name>()
     }

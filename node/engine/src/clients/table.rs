@@ -1,43 +1,43 @@
-//! All connected clients.
+//! The table of connected clients.
 
 use std::collections::VecDeque;
 
 use super::{BufferTotal, Client, ClientKey, SessionFlags};
 use crate::resp::Reply;
 
-/// All clients but the one whose command is running: that one is taken out for the time.
+/// A slab of all connected clients. A client is taken out of it while its command runs.
 #[derive(Debug, Default)]
 pub struct Clients {
     places: Vec<Option<Box<Client>>>,
     free: Vec<u32>,
     count: usize,
     last_id: u64,
-    /// Clients that were given something to send, or were killed, by another client's command.
+    /// Clients that another client's command has killed or given output to send.
     pub touched: VecDeque<ClientKey>,
-    /// Clients that were killed and are still to be closed.
+    /// Killed clients that have not been closed yet.
     pub dying: VecDeque<ClientKey>,
-    /// A client's buffers are counted whenever it is put back or touched.
+    /// The total of all client buffers. A client is recounted whenever it is put back or touched.
     pub buffers: BufferTotal,
 }
 
 impl Clients {
-    /// Number of clients, the running one included.
+    /// Returns the number of clients, including the running one.
     pub fn len(&self) -> usize {
         self.count
     }
 
-    /// True when no client is connected.
+    /// Returns whether no client is connected.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// Number for the next session; ids start at 1.
+    /// Allocates the next client id. Ids start at 1.
     pub fn next_id(&mut self) -> u64 {
         self.last_id += 1;
         self.last_id
     }
 
-    /// A place for the client with this id.
+    /// Reserves a table entry for the client with this id.
     pub fn reserve(&mut self, id: u64) -> ClientKey {
         self.count += 1;
         let index = self.free.pop().unwrap_or_else(|| {
@@ -47,7 +47,7 @@ impl Clients {
         ClientKey { index, stamp: id as u32 }
     }
 
-    /// Put a client in its place.
+    /// Stores a client in its reserved entry.
     #[inline]
     pub fn put(&mut self, mut client: Box<Client>) {
         self.buffers.count(&mut client);
@@ -55,7 +55,7 @@ impl Clients {
         self.places[index] = Some(client);
     }
 
-    /// Take a client out, to run its command or to close it.
+    /// Takes a client out of the table to run its command or close it.
     #[inline]
     pub fn take(&mut self, key: ClientKey) -> Option<Box<Client>> {
         let place = self.places.get_mut(key.index as usize)?;
@@ -65,44 +65,46 @@ impl Clients {
         place.take()
     }
 
-    /// Give up the place of a client that was taken out and does not come back.
+    /// Frees the entry of a client that was taken out and will not be put back.
     pub fn release(&mut self, key: ClientKey) {
         self.count -= 1;
         self.free.push(key.index);
     }
 
-    /// A client other than the running one.
+    /// Returns a client, unless it is the running one.
     pub fn get(&self, key: ClientKey) -> Option<&Client> {
         self.places.get(key.index as usize)?.as_deref().filter(|client| client.key == key)
     }
 
-    /// The same, to be changed.
+    /// Returns a client mutably, unless it is the running one.
     pub fn get_mut(&mut self, key: ClientKey) -> Option<&mut Client> {
         self.places.get_mut(key.index as usize)?.as_deref_mut().filter(|client| client.key == key)
     }
 
-    /// The clients other than the running one.
+    /// Iterates over all clients except the running one.
     pub fn others(&self) -> impl Iterator<Item = &Client> {
         self.places.iter().filter_map(Option::as_deref)
     }
 
-    /// The clients other than the running one, to be changed; call [`Clients::touch`] on what gets something to send.
+    /// Iterates mutably over all clients except the running one. Call [`Clients::touch`] for each client that
+    /// is given output.
     pub fn others_mut(&mut self) -> impl Iterator<Item = &mut Client> {
         self.places.iter_mut().filter_map(Option::as_deref_mut)
     }
 
-    /// Whether clients wait to be looked after or to be closed.
+    /// Returns whether any client is waiting to be flushed or closed.
     #[inline]
     pub fn has_work(&self) -> bool {
         !self.touched.is_empty() || !self.dying.is_empty()
     }
 
-    /// Keys of all clients other than the running one.
+    /// Returns the keys of all clients except the running one.
     pub fn keys(&self) -> Vec<ClientKey> {
         self.others().map(|client| client.key).collect()
     }
 
-    /// Have the reactor look after a client that another client's command has written to or killed.
+    /// Schedules a client for processing by the reactor, after another client's command has given it output
+    /// or killed it.
     pub fn touch(&mut self, key: ClientKey) {
         let place = self.places.get_mut(key.index as usize).and_then(Option::as_deref_mut);
         let Some(client) = place.filter(|client| client.key == key) else { return };
@@ -113,18 +115,19 @@ impl Clients {
         }
     }
 
-    /// Start or stop maintaining [`Clients::buffers`].
+    /// Starts or stops maintaining [`Clients::buffers`].
     pub fn count_buffers(&mut self, is_enabled: bool) {
         self.buffers.enable(is_enabled, self.places.iter_mut().filter_map(Option::as_deref_mut));
     }
 
-    /// Add the values that only unsent replies keep alive to [`Clients::buffers`]. `running` belongs to the running client.
+    /// Adds the values that only unsent replies keep alive to [`Clients::buffers`]. `running` is the running
+    /// client's reply buffer.
     pub fn measure_orphans(&mut self, running: Option<&Reply>) {
         let clients = self.places.iter().filter_map(Option::as_deref);
         self.buffers.measure_orphans(clients.map(|client| &client.reply).chain(running));
     }
 
-    /// Mark a client to be closed, and free its unsent replies at once.
+    /// Marks a client for closing and frees its unsent replies immediately.
     pub fn evict(&mut self, key: ClientKey) {
         if let Some(client) = self.get_mut(key) {
             client.reply.queue.clear();
@@ -132,7 +135,7 @@ impl Clients {
         self.kill(key);
     }
 
-    /// Mark a client to be closed.
+    /// Marks a client for closing.
     pub fn kill(&mut self, key: ClientKey) {
         if let Some(client) = self.get_mut(key) {
             client.session.flags.insert(SessionFlags::KILLED);

@@ -1,41 +1,41 @@
-//! What a client wants to hear of the keys that it caches.
+//! The CLIENT TRACKING options of one client.
 
 use super::ClientKey;
 
-/// The number of a client's tracking: one that begins anew gets another.
+/// Identifies one period of tracking. A client that enables tracking again gets a new id.
 pub type TrackingId = u32;
 
-/// Which keys a client hears of.
+/// The keys for which a client receives invalidation messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TrackingMode {
-    /// Those that it reads.
+    /// The default: keys that the client reads.
     Read,
-    /// OPTIN: those that it reads right after CLIENT CACHING YES.
+    /// OPTIN: keys read by the command that follows CLIENT CACHING YES.
     OptIn,
-    /// OPTOUT: those that it reads, but for the command after CLIENT CACHING NO.
+    /// OPTOUT: keys that the client reads, except in the command that follows CLIENT CACHING NO.
     OptOut,
-    /// BCAST: those with its prefixes.
+    /// BCAST: keys that match the client's prefixes.
     Broadcast,
 }
 
-/// Another client that gets the messages.
+/// REDIRECT: the client that receives the invalidation messages instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Redirection {
-    /// The number that the client is known by.
+    /// The target's CLIENT ID.
     pub id: u64,
     pub client: ClientKey,
 }
 
-/// What a client has asked for.
+/// The options that a client passed to CLIENT TRACKING.
 #[derive(Clone, Debug)]
 pub struct ClientTracking {
     pub id: TrackingId,
     pub mode: TrackingMode,
-    /// NOLOOP: nothing of its own changes.
+    /// NOLOOP: send no invalidations for the client's own writes.
     pub no_loop: bool,
     pub redirection: Option<Redirection>,
-    /// In order.
+    /// The BCAST prefixes, sorted.
     pub prefixes: Vec<Box<[u8]>>,
-    /// CLIENT CACHING was said for the next command.
+    /// CLIENT CACHING applies to the next command.
     pub caching: bool,
 }

@@ -1,4 +1,4 @@
-//! A client's transaction: the commands it has queued, the keys it watches.
+//! A client's transaction state: its queued commands and watched keys.
 
 use crate::command_table::{Entry, FirstKey, Flags};
 use crate::keyspace::HashedKey;
@@ -6,13 +6,13 @@ use crate::resp::{ArgStore, Args, StoredArgs};
 use crate::segmented::{Hashed, KeyName, Segmented};
 use crate::slot::SlotIndex;
 
-/// A key that a client watches, as it was when that began.
+/// A watched key and its state at the time of WATCH.
 #[derive(Clone, Debug)]
 pub struct Watch {
     pub name: KeyName,
-    /// Whether there was such a key.
+    /// Whether the key existed.
     pub existed: bool,
-    /// Changes of watched keys that there had been.
+    /// The change counter for watched keys at the time of WATCH.
     pub since: u64,
 }
 
@@ -22,29 +22,29 @@ impl Hashed for Watch {
     }
 }
 
-/// A transaction whose allocations are larger than this is not kept for the next client.
+/// A transaction that has allocated more than this is not reused.
 const KEPT_BYTES_MAX: usize = 64 << 10;
 
-/// A command that waits for EXEC.
+/// A command queued for EXEC.
 #[derive(Clone, Copy, Debug)]
 pub struct QueuedCommand {
     pub entry: Entry,
-    /// In a cluster, the slot of its keys.
+    /// The slot of the command's keys, in cluster mode.
     pub slot: Option<SlotIndex>,
     pub first_key: Option<FirstKey>,
     args: StoredArgs,
 }
 
-/// What a client has queued and watches.
+/// A client's queued commands and watched keys.
 #[derive(Debug)]
 pub struct Transaction {
     args: ArgStore,
     commands: Vec<QueuedCommand>,
-    /// Flags that any of the queued commands has.
+    /// The union of the queued commands' flags.
     flags: Flags,
-    /// The database that a queued SELECT chooses.
+    /// The database chosen by a queued SELECT.
     db: Option<usize>,
-    /// A command was refused while it should have been queued: EXEC will not run the others.
+    /// A command was rejected instead of queued, so EXEC will abort.
     pub refused: bool,
     watches: Segmented<Watch>,
     watches_bytes: usize,
@@ -65,7 +65,7 @@ impl Default for Transaction {
 }
 
 impl Transaction {
-    /// Queue a command.
+    /// Queues a command.
     #[inline]
     pub fn push(
         &mut self,
@@ -79,60 +79,60 @@ impl Transaction {
         self.commands.push(QueuedCommand { entry, slot, first_key, args });
     }
 
-    /// Note what a queued command needs beside what its own flags say.
+    /// Adds flags that a queued command needs in addition to its static flags.
     pub fn add_flags(&mut self, flags: Flags) {
         self.flags |= flags;
     }
 
-    /// The queued commands, in order.
+    /// Returns the queued commands in order.
     pub fn commands(&self) -> &[QueuedCommand] {
         &self.commands
     }
 
-    /// The arguments of a queued command.
+    /// Returns the arguments of a queued command.
     #[inline]
     pub fn args(&self, command: &QueuedCommand) -> Args<'_> {
         self.args.get(command.args)
     }
 
-    /// Flags that any of the queued commands has.
+    /// Returns the union of the queued commands' flags.
     pub fn flags(&self) -> Flags {
         self.flags
     }
 
-    /// The database that the next command will be run in, if one of those before it selects another.
+    /// Returns the database for the next queued command, if an earlier SELECT changes it.
     pub fn db(&self) -> Option<usize> {
         self.db
     }
 
-    /// Note that a SELECT was queued.
+    /// Records a queued SELECT.
     pub fn select(&mut self, db: usize) {
         self.db = Some(db);
     }
 
-    /// Whether each of the queued commands is served where data is too old.
+    /// Returns whether every queued command is allowed on stale data.
     pub fn may_be_stale(&self) -> bool {
         self.commands.iter().all(|command| command.entry.spec.flags.contains(Flags::STALE))
     }
 
-    /// The watched keys.
+    /// Returns the watched keys.
     pub fn watches(&self) -> impl Iterator<Item = &Watch> {
         self.watches.iter()
     }
 
-    /// Take out one of the watched keys, whichever.
+    /// Removes and returns an arbitrary watched key.
     pub fn unwatch(&mut self) -> Option<Watch> {
         let watch = self.watches.pop()?;
         self.watches_bytes -= watch.name.bytes.len() + size_of::<Watch>();
         Some(watch)
     }
 
-    /// Number of watched keys.
+    /// Returns the number of watched keys.
     pub fn watches_len(&self) -> usize {
         self.watches.len()
     }
 
-    /// Watch a key, which `begin` begins; false if it is watched already.
+    /// Watches a key, calling `begin` to create the watch. Returns false if the key is already watched.
     pub fn watch(&mut self, db: usize, key: &HashedKey<'_>, begin: impl FnOnce() -> Watch) -> bool {
         let (_, made) = self.watches.find_or_insert(key.hash, |watch| watch.name.is(db, key), begin);
         if made {
@@ -141,13 +141,13 @@ impl Transaction {
         made
     }
 
-    /// Bytes that the client makes us keep.
+    /// Returns the bytes in use for the queued commands and watched keys.
     #[inline]
     pub fn len_bytes(&self) -> usize {
         self.args.len_bytes() + self.commands.len() * size_of::<QueuedCommand>() + self.watches_bytes
     }
 
-    /// Bytes allocated for the queued commands and the watched keys.
+    /// Returns the bytes allocated for the queued commands and watched keys.
     pub fn memory_bytes(&self) -> usize {
         self.args.capacity_bytes()
             + self.args.owned_bytes()
@@ -155,13 +155,13 @@ impl Transaction {
             + self.watches_bytes
     }
 
-    /// Note that a command was refused: what was queued is lost, and what follows will be.
+    /// Marks the transaction as aborted. Queued commands are discarded, and later ones will be too.
     pub fn refuse(&mut self) {
         self.clear();
         self.refused = true;
     }
 
-    /// Forget what was queued.
+    /// Discards the queued commands.
     fn clear(&mut self) {
         self.args.clear();
         self.commands.clear();
@@ -177,17 +177,18 @@ impl Transaction {
     }
 }
 
-/// An empty transaction for the next client that begins one: most are short, and allocating would cost as much as they.
+/// A cached empty transaction. Most transactions are so short that allocating one would cost as much as
+/// running it.
 #[derive(Debug, Default)]
 pub struct SpareTransaction(Option<Box<Transaction>>);
 
 impl SpareTransaction {
-    /// An empty transaction.
+    /// Returns an empty transaction, reusing the cached one if possible.
     pub fn take(&mut self) -> Box<Transaction> {
         self.0.take().unwrap_or_default()
     }
 
-    /// Take back one that is over, and watches nothing.
+    /// Caches a finished transaction for reuse. It must have no watched keys.
     pub fn put(&mut self, mut transaction: Box<Transaction>) {
         transaction.clear();
         if transaction.capacity_bytes() <= KEPT_BYTES_MAX {

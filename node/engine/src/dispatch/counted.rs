@@ -1,4 +1,4 @@
-//! Counting the keys of a request that was drawn from many.
+//! Counts the keys of sampled requests for hot-key detection.
 
 use super::prepared::Prepared;
 use super::resolve::well_formed;
@@ -10,7 +10,7 @@ use crate::keyspace::HashedKey;
 use crate::resp::Args;
 use crate::server::Core;
 
-/// Count the keys that a request is about to use. It stands for `stands_for` requests.
+/// Counts the keys that a sampled request is about to access. The sample represents `stands_for` requests.
 #[cold]
 pub fn count_keys(core: &mut Core, session: &Session, args: Args<'_>, prepared: &Prepared, stands_for: f64) {
     let Ok(entry) = well_formed(prepared.entry, args) else { return };
@@ -25,7 +25,7 @@ pub fn count_keys(core: &mut Core, session: &Session, args: Args<'_>, prepared: 
     }
 }
 
-/// The same of a request of memcached's protocol. Keys in base64, which few have, are passed over.
+/// Like [`count_keys`], for a memcached request. Base64 keys are rare and are skipped.
 #[cold]
 pub fn count_memcached(
     core: &mut Core,
@@ -68,14 +68,14 @@ fn count(
             _ => keyspace.hash_key(args.get(index)),
         };
         if server.identity.cluster && !server.topology.is_of_shard(key.slot) {
-            // It is sent to another node.
+            // The request will be redirected to another node.
             continue;
         }
         server.hot_keys.count(session.db, key.bytes, is, stands_for, server.now.monotonic_us);
         if is == Use::Write
             && let Some(entry) = keyspace.database(session.db).find(&key)
         {
-            // What grows is written again and again.
+            // A growing value is written repeatedly, so sampling writes also finds big keys.
             server.hot_keys.big.offer(session.db, key.bytes, entry.memory_bytes() as u64);
         }
     }

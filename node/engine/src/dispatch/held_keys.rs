@@ -1,6 +1,6 @@
-//! Commands that wait before they change a key: a large value has to be in the image that is being written first, and one
-//! on its way to another server stays as it is until it has arrived. Of a slot that is on its way as a whole, what a command
-//! uses is sent before the command.
+//! Postpones writes to keys that cannot be changed yet. A large value must first be written to the snapshot
+//! in progress, and a key that MIGRATE is transferring stays unchanged until it has arrived. During a slot
+//! migration, the keys that a command uses are sent ahead of the command.
 
 use crate::clients::Session;
 use crate::command_table::{CommandSpec, FirstKey, Flags, KeyFlags, for_each_key};
@@ -8,7 +8,8 @@ use crate::keyspace::HashedKey;
 use crate::resp::Args;
 use crate::server::Core;
 
-/// Whether a command has to wait; the reactor is woken when it may have been long enough.
+/// Returns whether the command must wait. If so, registers the client to be woken when the keys may have been
+/// released.
 #[cold]
 pub(super) fn changes_what_is_held(
     core: &mut Core,
@@ -61,11 +62,11 @@ fn is_held(
             return;
         }
         held |= server.migrations.holds(db, &key);
-        // What is removed or replaced as a whole goes over to the image.
+        // A value that is deleted or overwritten is moved to the snapshot, so the command need not wait.
         if keyspace.has_image() && !flags.intersects(KeyFlags::OW | KeyFlags::RM) {
             held |= keyspace.conflicts_with_image(db, &key);
         }
     });
-    // One whose keys can't be found changes nothing.
+    // A command whose keys cannot be extracted changes nothing.
     found.is_ok() && held
 }

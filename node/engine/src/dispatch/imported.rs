@@ -1,4 +1,4 @@
-//! Commands of a node that sends slots here.
+//! Runs the commands of a node that is migrating slots to this node.
 
 use super::refusal::refuse;
 use super::room::make_room;
@@ -10,8 +10,8 @@ use crate::resp::{Args, Reply};
 use crate::server::Core;
 use crate::slot::SlotIndex;
 
-/// Run a command of the node whose slots are on their way here. Who serves them is not asked, the other node decides when a
-/// key's time is over, and it is answered only if something fails, or if it wants to know how far this node is.
+/// Runs a command from the source node of a slot migration. Slot ownership is not checked, and the source
+/// controls key expiry. The source gets a reply only on failure or when it queries this node's progress.
 pub(super) fn from_source(
     core: &mut Core,
     session: &mut Session,
@@ -23,7 +23,7 @@ pub(super) fn from_source(
     let spec = entry.spec;
     let slot = first_key.map(|key| key.slot);
     if core.server.scripts.are_busy() {
-        // It sees the data as it was when it began.
+        // A running script must not see the data change.
         core.server.images.wait(session.key);
         session.waiting = Waiting::Image;
         return Outcome::Postponed;
@@ -50,7 +50,7 @@ pub(super) fn from_source(
     let outcome = execute(keyspace, server, session, reply, args, entry, None, first_key);
     keyspace.expiry_mode = server.expiry_mode();
     keyspace.effects.creations_wanted = creations_wanted;
-    // What clients ask for is this node's load, and nothing else.
+    // Imported commands do not count as client load in the statistics.
     server.stats.commands_processed = processed;
     if let (Some(count), Some(before)) = (server.stats.commands_by_database.get_mut(db), of_database) {
         *count = before;
@@ -65,7 +65,7 @@ pub(super) fn from_source(
     outcome
 }
 
-/// See that a key is of a slot that is on its way.
+/// Checks that `slot` is being imported over this connection.
 fn expected(core: &Core, session: &Session, slot: Option<SlotIndex>) -> Result<(), CommandError> {
     match slot {
         Some(slot) if !core.server.imports.is_from(session.key, slot) => {
@@ -75,7 +75,8 @@ fn expected(core: &Core, session: &Session, slot: Option<SlotIndex>) -> Result<(
     }
 }
 
-/// What this node has already, or has to do without, is no reason to give up.
+/// Returns whether the command may fail without aborting the migration. This node may already have a function
+/// library, or can do without it.
 fn is_optional(name: &str) -> bool {
     name == "function|load"
 }

@@ -1,4 +1,4 @@
-//! Requests of memcached's clients: they pass the checks of the commands of Redis that do the same.
+//! Dispatches memcached text requests, which pass the same checks as the equivalent Redis commands.
 
 use base64ct::{Base64, Encoding};
 
@@ -16,7 +16,7 @@ use crate::resp::{Args, Reply, TOO_LARGE};
 use crate::server::Core;
 use crate::server::clients::Asked;
 
-/// Look up what a request is for, hash its first key, and start to load the memory in which the key is looked for.
+/// Looks up a request's command, hashes its first key, and prefetches the key's table.
 #[inline]
 pub fn prepare_memcached(core: &Core, session: &Session, args: Args<'_>) -> Prepared {
     let verb = find(args.get(0)).filter(|verb| verb.accepts(args.len()));
@@ -34,13 +34,13 @@ pub fn prepare_memcached(core: &Core, session: &Session, args: Args<'_>) -> Prep
     Prepared { entry, first_key, is_cut: false }
 }
 
-/// Whether the key of a request of the meta protocol is in base64.
+/// Returns whether a meta command's key is base64-encoded.
 #[inline]
 fn is_in_base64(args: Args<'_>, verb: &Verb) -> bool {
     args.iter_from(verb.args_len).any(|word| word == b"b")
 }
 
-/// Run one request of a client of memcached's protocol.
+/// Runs one memcached text request.
 #[inline]
 pub fn run_memcached(
     core: &mut Core,
@@ -61,7 +61,7 @@ pub fn run_memcached(
             Some(verb) if prepared.is_cut => refuse_cut(core, session, reply, args, verb),
             Some(verb) => match verb.kind {
                 Kind::TouchedKeys => each_key(core, session, reply, args, verb),
-                // Its key is in base64, or it would be known.
+                // The key is base64-encoded; otherwise it would have been hashed already.
                 Kind::Meta if prepared.first_key.is_none() => run_decoded(core, session, reply, args, verb),
                 _ => {
                     let words = args.skip(if verb.kind == Kind::Meta { 1 } else { verb.args_len });
@@ -81,7 +81,8 @@ pub fn run_memcached(
     if session.listing.is_some() && outcome == Outcome::Done { continue_listing(session) } else { outcome }
 }
 
-/// Have a listing's request run again once the client has read enough of it, unless this run was refused.
+/// Schedules a listing request to run again once the client has read enough output, unless this attempt was
+/// rejected.
 #[cold]
 fn continue_listing(session: &mut Session) -> Outcome {
     session.listing = session
@@ -95,18 +96,19 @@ fn continue_listing(session: &mut Session) -> Outcome {
     Outcome::Postponed
 }
 
-/// Whether a request has the option `noreply`. As in memcached, an unknown command or a wrong number of words is always answered.
+/// Returns whether a request has the `noreply` option. As in memcached, an unknown command or a wrong
+/// argument count always gets a reply.
 #[inline]
 fn is_noreply(verb: Option<&Verb>, args: Args<'_>) -> bool {
     let ends_with_noreply = || args.get(args.len() - 1) == b"noreply";
     match verb {
         Some(verb) => args.len() > verb.noreply_from && ends_with_noreply() && verb.accepts(args.len()),
-        // The parser has replaced a malformed storage command by the reason.
+        // The parser has replaced the name of a malformed storage command with the error message.
         None => args.get(0).contains(&b' ') && ends_with_noreply(),
     }
 }
 
-/// What is asked of the dispatcher: `args` are those of the command that does the same.
+/// Builds the dispatcher's request. `args` are the arguments of the equivalent Redis command.
 #[inline]
 pub(super) fn asking<'a>(
     verb: &Verb,
@@ -117,7 +119,7 @@ pub(super) fn asking<'a>(
     Asking { args, entry, first_key, flags: entry.spec.flags | verb.flags }
 }
 
-/// Run a request that stands in the table.
+/// Checks and runs a known memcached command.
 #[inline]
 pub(super) fn run(
     core: &mut Core,
@@ -139,7 +141,7 @@ pub(super) fn run(
     }
 }
 
-/// Check the user's permissions for a request that does the work of several Redis commands.
+/// Checks the user's permissions for a request that does the work of several Redis commands.
 #[inline(never)]
 fn permit_other_commands(
     core: &mut Core,
@@ -153,13 +155,13 @@ fn permit_other_commands(
         .try_for_each(|entry| core.server.permit_user(Asked { session, reply, entry, args }))
 }
 
-/// The key that a request has in base64.
+/// Decodes a request's base64 key.
 fn decoded_key(args: Args<'_>) -> Option<Vec<u8>> {
     let key = std::str::from_utf8(args.get(1)).ok()?;
     Base64::decode_vec(key).ok().filter(|key| !key.is_empty())
 }
 
-/// Run a request whose key is in base64.
+/// Runs a request whose key is base64-encoded.
 #[cold]
 fn run_decoded(
     core: &mut Core,
@@ -176,7 +178,7 @@ fn run_decoded(
     run(core, session, reply, verb, asking, args.skip(1))
 }
 
-/// Run a request for each of its keys, which stand behind its second word; the first error is the answer to all.
+/// Runs a request once per key; the keys start at index 2. The first error replaces the entire reply.
 #[cold]
 fn each_key(
     core: &mut Core,
@@ -206,7 +208,8 @@ fn each_key(
     Outcome::Done
 }
 
-/// Answer a line that asks for nothing that there is. A word that no client can send says what is wrong.
+/// Rejects an unknown or malformed command. A `name` that contains a space cannot come from a client, and is
+/// an error message.
 #[cold]
 fn refuse(core: &mut Core, reply: &mut Reply, name: &[u8]) -> Outcome {
     let error = if name.contains(&b' ') {
@@ -219,8 +222,8 @@ fn refuse(core: &mut Core, reply: &mut Reply, name: &[u8]) -> Outcome {
     Outcome::Done
 }
 
-/// Answer a request whose value is too long to be kept. The old value goes, as it would have been replaced; memcached has it go for
-/// each `ms`. What is no string would not have been.
+/// Rejects a request whose value was too large to buffer. For `set` and `ms`, an old string value is deleted
+/// because it would have been replaced; memcached does so for every `ms`. Values of other types are kept.
 #[cold]
 pub(super) fn refuse_cut(
     core: &mut Core,
@@ -252,7 +255,7 @@ pub(super) fn refuse_cut(
     Outcome::Done
 }
 
-/// Whether `set` may take the place of what a key has.
+/// Returns whether `set` may overwrite the key, which must be missing or hold a string.
 fn is_replaceable(core: &Core, db: usize, key: &[u8]) -> bool {
     let key = core.keyspace.hash_key(key);
     let found = core.keyspace.glance(db, &key, core.server.now.unix_ms());

@@ -1,4 +1,4 @@
-//! Requests of memcached's binary protocol: they pass the same checks as their text equivalents.
+//! Dispatches memcached binary requests, which pass the same checks as their text equivalents.
 
 use super::memcached::{asking, refuse_cut, run};
 use super::memcached_login::authenticate;
@@ -13,7 +13,7 @@ use crate::resp::memcached_binary::{Fault, Header, Operation, Response, Status};
 use crate::resp::{Args, Reply};
 use crate::server::Core;
 
-/// Look up a request's command, hash its key, and prefetch the key's table.
+/// Looks up a request's command, hashes its key, and prefetches the key's table.
 #[inline]
 pub fn prepare_memcached_binary(core: &Core, session: &Session, args: Args<'_>) -> Prepared {
     let operation = Header::read(args.get(0)).and_then(|header| header.operation);
@@ -26,13 +26,13 @@ pub fn prepare_memcached_binary(core: &Core, session: &Session, args: Args<'_>) 
     Prepared { entry: verb.map(|verb| verb.entry(args)), first_key, is_cut: false }
 }
 
-/// Whether the parser has accepted the header and read the body.
+/// Returns whether the parser accepted the header and read the body.
 #[inline]
 fn has_body(args: Args<'_>) -> bool {
     args.len() > 1
 }
 
-/// Run one request.
+/// Runs one memcached binary request.
 #[inline]
 pub fn run_memcached_binary(
     core: &mut Core,
@@ -43,7 +43,8 @@ pub fn run_memcached_binary(
 ) -> Outcome {
     let header = Header::read(args.get(0)).unwrap_or_default();
     reply.request = header.id;
-    // Silence after a quiet request reports a miss or a success, which the client learns from the next response.
+    // No response to a quiet request means a miss or a success, which the client infers from the next
+    // response.
     let start = ReplyStart { is_silence_an_answer: true, ..ReplyStart::of(reply) };
     let needs_login = core.server.access.is_unauthenticated(session);
     let outcome = if !has_body(args) || (needs_login && !is_allowed_before_login(&header)) {
@@ -71,7 +72,8 @@ fn is_allowed_before_login(header: &Header) -> bool {
     matches!(header.operation, Some(SaslListMechanisms | SaslAuth | SaslStep | Version))
 }
 
-/// Run a SASL PLAIN exchange (RFC 4616). The authorization identity is ignored: the client becomes the user whose password it has.
+/// Runs a SASL PLAIN exchange (RFC 4616). The authorization identity is ignored: the client becomes the user
+/// that it authenticates as.
 #[cold]
 fn log_in(
     core: &mut Core,
@@ -95,7 +97,7 @@ fn log_in(
     }
 }
 
-/// Reject a malformed or unauthenticated request and close the connection, as memcached does.
+/// Rejects a malformed or unauthenticated request and closes the connection, as memcached does.
 #[cold]
 fn disconnect(
     core: &mut Core,
@@ -115,7 +117,7 @@ fn disconnect(
     }
 }
 
-/// Count an error and respond with its status.
+/// Counts an error and responds with `status`.
 #[cold]
 fn refuse(core: &mut Core, reply: &mut Reply, status: Status) -> Outcome {
     let error =

@@ -7,10 +7,12 @@ use crate::commands::{Outcome, handler, registry};
 use crate::resp::{Arg, Args, Reply};
 use crate::server::Core;
 
-/// Whether the first request of a connection that need not log in is a login nevertheless, so that its password is not stored.
+/// Returns whether the first request on a connection that needs no authentication is a login anyway, so that
+/// its password is not stored as a value.
 ///
-/// The protocol cannot tell a login from a `set`. A request counts as one if its value is a valid login. It also counts if it has
-/// no expiry and a key that clients use for logins: `auth` with the name of a user, or `login` with any two words.
+/// The protocol cannot distinguish a login from a `set`. A request counts as a login if its value holds valid
+/// credentials. It also counts if it has no expiry and a key that clients use for logins: `auth` with an
+/// existing user name, or `login` with any two words.
 #[cold]
 pub(super) fn is_login(core: &Core, args: Args<'_>) -> bool {
     let Some((name, password)) = credentials(args).filter(|_| args.get(0) == b"set") else { return false };
@@ -27,7 +29,7 @@ pub(super) fn is_login(core: &Core, args: Args<'_>) -> bool {
         || users.log_in(name, password).is_some_and(|user| !user.needs_no_password())
 }
 
-/// Run a login, which is the only request that an unauthenticated client may send.
+/// Runs a login, which is the only request that an unauthenticated client may send.
 #[cold]
 pub(super) fn log_in(core: &mut Core, session: &mut Session, reply: &mut Reply, args: Args<'_>) -> Outcome {
     if args.get(0) != b"set" {
@@ -42,7 +44,7 @@ pub(super) fn log_in(core: &mut Core, session: &mut Session, reply: &mut Reply, 
     authenticate(core, session, reply, credentials, |reply| reply.raw(b"STORED\r\n"))
 }
 
-/// Run AUTH with a user name and a password; `confirm` writes the reply to a successful login.
+/// Runs AUTH with a user name and a password. `confirm` writes the reply if the login succeeds.
 pub(super) fn authenticate(
     core: &mut Core,
     session: &mut Session,
@@ -62,7 +64,7 @@ pub(super) fn authenticate(
     })
 }
 
-/// The user name and the password in the value of a `set`.
+/// Splits the value of a `set` into user name and password.
 fn credentials(args: Args<'_>) -> Option<(&[u8], &[u8])> {
     let value = args.get(2);
     let blank = memchr::memchr(b' ', value)?;

@@ -1,4 +1,4 @@
-//! What is known of a request before it runs, and memory that is asked for early.
+//! Prepares requests before they run: command lookup, key hashing and memory prefetching.
 
 use crate::clients::Session;
 use crate::command_table::{Entry, FirstKey, Flags};
@@ -6,26 +6,26 @@ use crate::keyspace::HashedKey;
 use crate::resp::Args;
 use crate::server::Core;
 
-/// What is known of a request before it runs: its row, and where its first key is.
+/// The data computed before a request runs: its command table entry and the slot and hash of its first key.
 #[derive(Clone, Copy, Debug)]
 pub struct Prepared {
     pub(super) entry: Option<Entry>,
     pub(super) first_key: Option<FirstKey>,
-    /// It is longer than all that may be in use, and lacks what is too much.
+    /// The request is larger than the memory limit, so the parser has discarded the excess.
     pub(super) is_cut: bool,
 }
 
 impl Prepared {
-    /// The same of a request of which something is missing, or not.
+    /// Sets whether the request was truncated.
     #[inline]
     pub fn cut(self, is_cut: bool) -> Self {
         Self { is_cut, ..self }
     }
 }
 
-/// Look a request's row up, hash its first key, and start to load the table of that key's slot.
+/// Looks up a request's command, hashes its first key, and prefetches the table of that key's slot.
 ///
-/// A pipeline's requests are prepared some at a time: their cache misses overlap instead of adding up.
+/// Pipelined requests are prepared in batches so that their cache misses overlap.
 #[inline(always)]
 pub fn prepare(core: &Core, session: &Session, args: Args<'_>) -> Prepared {
     let entry = core.server.command(session, args.get(0));
@@ -38,7 +38,8 @@ pub fn prepare(core: &Core, session: &Session, args: Args<'_>) -> Prepared {
     Prepared { entry, first_key, is_cut: false }
 }
 
-/// The second stage of [`prepare`], when what the first one asked for has come: the cells of the key's table.
+/// Prefetches the key's hash table cells. This is the second stage, run once the prefetch of [`prepare`] has
+/// had time to complete.
 #[inline(always)]
 pub fn prefetch_cells(core: &Core, session: &Session, args: Args<'_>, prepared: &Prepared) {
     if let Some(FirstKey { index, slot, hash }) = prepared.first_key {
@@ -46,7 +47,7 @@ pub fn prefetch_cells(core: &Core, session: &Session, args: Args<'_>, prepared: 
     }
 }
 
-/// The third stage: the key's entry, or the room for it.
+/// Prefetches the key's entry, or the space for a new entry. This is the third stage.
 #[inline(always)]
 pub fn prefetch_entry(core: &Core, session: &Session, args: Args<'_>, prepared: &Prepared) {
     if let Some(FirstKey { index, slot, hash }) = prepared.first_key {

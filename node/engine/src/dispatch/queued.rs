@@ -1,4 +1,4 @@
-//! Commands that a client in a transaction sends are queued until EXEC runs them.
+//! Queues the commands of a transaction until EXEC.
 
 use crate::clients::Session;
 use crate::command_table::{CommandSpec, Entry, FirstKey};
@@ -6,12 +6,12 @@ use crate::resp::{Args, Reply, parse_i64};
 use crate::server::Core;
 use crate::slot::SlotIndex;
 
-/// Commands that a client in a transaction has run at once.
+/// Returns whether the command runs immediately even inside MULTI.
 pub(super) fn is_never_queued(spec: &CommandSpec) -> bool {
     matches!(spec.name, "exec" | "discard" | "reset" | "quit")
 }
 
-/// Keep a command for EXEC.
+/// Queues a command for EXEC and replies QUEUED.
 pub(super) fn queue(
     core: &mut Core,
     session: &mut Session,
@@ -22,7 +22,7 @@ pub(super) fn queue(
     first_key: Option<FirstKey>,
 ) {
     let transaction = core.server.transaction(session);
-    // One that will not be run anyway takes no memory.
+    // An aborted transaction will never run, so do not store its commands.
     if !transaction.refused {
         transaction.push(args, entry, slot, first_key);
         if entry.spec.name == "select"

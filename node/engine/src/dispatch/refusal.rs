@@ -1,4 +1,4 @@
-//! Requests that are answered with an error before they run.
+//! Rejects requests with an error before they run.
 
 use crate::clients::{Session, SessionFlags};
 use crate::command_table::{CommandError, Entry, FirstKey};
@@ -7,9 +7,9 @@ use crate::ownership::cluster_slot;
 use crate::resp::{Args, Reply, until_nul};
 use crate::server::Core;
 
-/// Answer with an error before the command ran; `id` is that of its row, if there is one.
+/// Rejects a command without running it. `id` is its command table id, if it is known.
 ///
-/// A transaction that it should have become a part of is lost, and at once if the command is EXEC.
+/// Inside MULTI this marks the transaction as aborted. A rejected EXEC discards the transaction immediately.
 #[cold]
 pub(super) fn refuse(
     core: &mut Core,
@@ -25,7 +25,8 @@ pub(super) fn refuse(
     } else if session.flags.contains(SessionFlags::MULTI) {
         core.server.transaction(session).refuse();
     }
-    // These two errors report that keys of a migrating slot are missing. No other refusal depends on the data.
+    // ASK and TRYAGAIN reveal that keys of a migrating slot are missing. No other rejection depends on the
+    // data.
     session.reveals = 0;
     if matches!(error.code(), b"ASK" | b"TRYAGAIN") {
         core.server.reveal(session, None);
@@ -37,7 +38,8 @@ pub(super) fn refuse(
     reply.error_bytes(error.as_bytes());
 }
 
-/// Answer a request that did not come to a command; disconnect what a web page made a browser send.
+/// Rejects a request that could not be resolved to a command. HTTP requests are disconnected instead, to
+/// prevent cross-protocol attacks from a browser.
 #[cold]
 pub(super) fn refuse_unresolved(
     core: &mut Core,
@@ -54,13 +56,14 @@ pub(super) fn refuse_unresolved(
     } else {
         core.server.note_not_run(session, args, &error);
         let name = entry.map_or("", |entry| entry.spec.name);
-        // A subcommand counts by itself; one that is not known, not at all.
+        // Statistics are kept per subcommand; an unknown subcommand is not counted.
         let counted = entry.and_then(|entry| with_subcommand(entry, args));
         refuse(core, session, reply, name, counted.map(|entry| entry.id), error);
     }
 }
 
-/// Answer a request that was too long to be kept as if it had been tried. Of its keys, only the first may be known.
+/// Rejects a request that was too large to buffer, with the redirect or OOM error that running it would have
+/// produced. Only its first key may be known.
 #[cold]
 pub(super) fn refuse_cut(
     core: &mut Core,
@@ -88,7 +91,7 @@ pub(super) fn refuse_cut(
     Outcome::Done
 }
 
-/// Answer that the keys are not here, or not all in one place.
+/// Replies with a cluster routing error: the keys are served elsewhere or are in different slots.
 #[cold]
 pub(super) fn redirect(
     core: &mut Core,
@@ -97,7 +100,7 @@ pub(super) fn redirect(
     entry: Entry,
     error: CommandError,
 ) -> Outcome {
-    // Nobody may be there any more where this host believes the keys to be.
+    // Without a lease the cluster map may be stale, and the redirect target may no longer exist.
     let error = if core.server.lease.is_over() && matches!(error.code(), b"MOVED" | b"ASK") {
         core.server.lease.error()
     } else {
@@ -106,15 +109,15 @@ pub(super) fn redirect(
     if entry.spec.name == "exec" {
         core.server.discard_transaction(session);
     }
-    // By another name than EXEC's: the client has to see the error as it is.
+    // Do not pass the name "exec": the client must see the error itself rather than EXECABORT.
     refuse(core, session, reply, "", Some(entry.id), error);
     Outcome::Done
 }
 
-/// Bytes of a client's words that an error quotes.
+/// Maximum number of argument bytes quoted in an error message.
 const QUOTED_BYTES_MAX: usize = 128;
 
-/// A client's word as an error quotes it.
+/// Truncates an argument for an error message, at its first NUL or at `bytes_max`.
 pub(super) fn quoted(word: &[u8], bytes_max: usize) -> &[u8] {
     let word = until_nul(word);
     &word[..word.len().min(bytes_max)]

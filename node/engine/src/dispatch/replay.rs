@@ -1,4 +1,4 @@
-//! Commands of a file, which were checked when they first ran.
+//! Replays commands from the AOF. They were already checked when they first ran.
 
 use super::resolve::well_formed;
 use crate::clients::{Session, Waiting};
@@ -9,10 +9,10 @@ use crate::keyspace::Keys;
 use crate::resp::{Args, Reply};
 use crate::server::Core;
 
-/// Run a command of the append-only file: no check is made, nothing is counted or replicated, `reply` is as it was.
+/// Runs a command from the AOF without checks, statistics or replication. `reply` is left unchanged.
 ///
 /// # Errors
-/// There is no such command, or it answers with an error.
+/// Fails if the command is unknown or returns an error.
 pub fn replay(
     core: &mut Core,
     session: &mut Session,

@@ -1,4 +1,4 @@
-//! From a request's name to the row of the command, or to what is wrong with the request itself.
+//! Resolves a request to its command table entry and validates its arity.
 
 use super::refusal::unknown_command;
 use crate::clients::{Session, SessionFlags};
@@ -7,10 +7,10 @@ use crate::commands::with_subcommand;
 use crate::resp::Args;
 use crate::server::Core;
 
-/// Flags of commands that read or change keys.
+/// The flags of commands that read or write keys.
 const KEYSPACE: Flags = Flags::READONLY.union(Flags::WRITE).union(Flags::MAY_REPLICATE);
 
-/// Find the command's row and see that it has as many arguments as it takes.
+/// Resolves the command, and checks its arity and that this client may send it.
 #[inline(always)]
 pub(super) fn resolve(
     core: &Core,
@@ -26,7 +26,7 @@ pub(super) fn resolve(
     Ok(entry)
 }
 
-/// The row of the subcommand, if there is one, which has to take as many arguments as there are.
+/// Resolves the subcommand, if any, and checks the number of arguments.
 #[inline(always)]
 pub(super) fn well_formed(entry: Option<Entry>, args: Args<'_>) -> Result<Entry, CommandError> {
     let Some(first) = entry else {

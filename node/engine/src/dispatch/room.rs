@@ -1,4 +1,4 @@
-//! Memory for what a command adds.
+//! Enforces `maxmemory` around command execution by evicting keys.
 
 use crate::clients::{Client, Session};
 use crate::command_table::{CommandError, Flags};
@@ -7,13 +7,13 @@ use crate::memory_limit;
 use crate::resp::{Args, Parser, Reply, SHARED_BYTES_MIN};
 use crate::server::Core;
 
-/// Searching the replies for orphaned values costs about as much per client as evicting so many bytes.
+/// Per client, searching the replies for orphaned values costs about as much as evicting this many bytes.
 const SEARCH_COST_BYTES: usize = 16;
 
-/// Evict until the memory limit is kept, before a command with these flags runs.
+/// Evicts keys until usage is within `maxmemory`, before a command with these flags runs.
 ///
 /// # Errors
-/// There is nothing to evict, and the command may add something.
+/// Returns the OOM error if nothing can be evicted and the command may add data.
 #[inline]
 pub(super) fn make_room(
     core: &mut Core,
@@ -29,7 +29,8 @@ pub(super) fn make_room(
     Ok(())
 }
 
-/// Evict for the commands that a client has just run, and for the large argument that it is sending.
+/// Evicts keys to make space for the commands that a client has just run and for the large argument that it
+/// is sending.
 #[inline]
 pub fn make_room_for_input(core: &mut Core, client: &mut Client) {
     if is_over_limit(core) {
@@ -37,7 +38,7 @@ pub fn make_room_for_input(core: &mut Core, client: &mut Client) {
         if client.is_sending_data() {
             core.server.pressure.end_read_overhead();
         }
-        // Without flags there is no error: a request is refused when it is complete.
+        // This cannot fail with empty flags. A request is rejected only once it is complete.
         let _ = evict(core, &client.reply, Flags::empty());
     } else {
         core.server.pressure.begin_read_overhead(&core.keyspace);
@@ -50,7 +51,7 @@ fn is_over_limit(core: &mut Core) -> bool {
     memory_limit::is_exceeded(&core.keyspace, &core.server) && !core.server.loading.is_active()
 }
 
-/// Evict, unless the excess is in client buffers. `reply` belongs to the running client.
+/// Evicts keys, unless the excess is in client buffers. `reply` belongs to the running client.
 #[cold]
 fn evict(core: &mut Core, reply: &Reply, flags: Flags) -> Result<(), CommandError> {
     if core.server.clients.buffers.may_have_orphans() {

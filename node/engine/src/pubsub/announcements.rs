@@ -1,6 +1,7 @@
-//! What has subscribers here, as the other nodes are to know it, and how far they do.
+//! Announces this node's subscriptions to the other nodes and tracks their acknowledgements.
 //!
-//! Python takes them to the bus in portions. What other nodes announce is in [`crate::links`].
+//! Python forwards the announcements to the bus in batches. Announcements from other nodes are handled in
+//! [`crate::links`].
 
 use std::collections::VecDeque;
 
@@ -8,30 +9,32 @@ use crate::clients::Topic;
 use crate::keyspace::KeyHasher;
 use crate::links::{NameTable, PARTS, name_hasher};
 
-/// Names in a portion, unless those that lie together are more.
+/// Target number of names per batch. A batch may exceed it, because a partition of the name table is never
+/// split.
 const PORTION_NAMES: usize = 1_000;
-/// Bytes of names in a portion, and one name more.
+/// A batch is closed once its names reach this total size.
 const PORTION_BYTES: usize = 64 << 10;
-/// A longer name does not fit into a frame of the bus: other nodes do not hear of it.
+/// Longer names do not fit into a bus frame and are not announced.
 const NAME_BYTES_MAX: usize = 12 << 20;
-/// Changes that wait to be taken. With more, everything is announced anew instead.
+/// Maximum number of queued changes. Beyond it, the full list is announced again instead.
 const CHANGES_MAX: usize = 1_000_000;
 
 const TOPICS: [Topic; 3] = [Topic::Channel, Topic::Pattern, Topic::Shard];
 
-/// What is announced at once.
+/// One batch of subscription changes.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Portion {
-    /// This begins a list of everything: what was announced before counts no more once that is complete.
+    /// This batch starts a full list, which replaces all earlier announcements once it is complete.
     pub begins: bool,
     pub changes: Vec<TopicChanges>,
-    /// With this the list of everything is complete.
+    /// This batch completes the full list.
     pub completes: bool,
-    /// For [`Announcements::note_heard`], when all others know of this portion; 0 while there is more of the list.
+    /// The sequence number to pass to [`Announcements::note_heard`] once all other nodes have this batch. It
+    /// is 0 while the full list is incomplete.
     pub number: u64,
 }
 
-/// Names that have subscribers now, and such that have none any more.
+/// The names of one topic that gained their first subscriber or lost their last one.
 #[derive(Debug, PartialEq, Eq)]
 pub struct TopicChanges {
     pub topic: Topic,
@@ -39,33 +42,34 @@ pub struct TopicChanges {
     pub removed: Vec<Box<[u8]>>,
 }
 
-/// What has subscribers here, and what of it has been announced.
+/// The names that have local subscribers, and the progress of announcing them.
 #[derive(Debug)]
 pub struct Announcements {
-    /// What has subscribers, by topic.
+    /// The names that have subscribers, by topic.
     names: [NameTable<()>; 3],
     hasher: KeyHasher,
-    /// Whether this node is one of a cluster. If not, nothing is noted.
+    /// Whether this node belongs to a cluster. A standalone node records nothing.
     of_cluster: bool,
-    /// Whether there is a bus to announce it to.
+    /// Whether a bus is connected.
     is_followed: bool,
-    /// Names that have got their first subscriber or lost their last one, and are yet to be announced.
+    /// Names that gained their first subscriber or lost their last one and have not been announced yet.
     changed: VecDeque<(Topic, Box<[u8]>)>,
-    /// How much of the list of everything has been announced; `None`: there is none to go on with.
+    /// The next partition of the full list to announce, or `None` if no full list is in progress.
     listed: Option<usize>,
     begins: bool,
-    /// Whether Python has yet to be woken for what there is to take.
+    /// Whether there are announcements for which Python has not been woken yet.
     has_news: bool,
-    /// Changes up to now, and one.
+    /// The sequence number of the latest change, starting from 1.
     noted: u64,
-    /// The latest change that was a subscription.
+    /// The sequence number of the latest change that was a subscription.
     subscribed: u64,
-    /// The last change of which all other nodes have heard; `None` while there is no bus, or a node that hangs.
+    /// The latest change that all other nodes have acknowledged. `None` while there is no bus or a node is
+    /// unresponsive.
     heard: Option<u64>,
 }
 
 impl Announcements {
-    /// Nothing has subscribers; what has some is noted by a node `of_cluster`.
+    /// Creates an empty set. Subscriptions are recorded only if `of_cluster` is true.
     pub fn new(of_cluster: bool) -> Self {
         Self {
             names: Default::default(),
@@ -82,7 +86,7 @@ impl Announcements {
         }
     }
 
-    /// Note that something got its first subscriber here, or lost its last one.
+    /// Records that a name gained its first local subscriber or lost its last one.
     pub fn note(&mut self, topic: Topic, name: &[u8], subscribed: bool) {
         if !self.of_cluster || name.len() > NAME_BYTES_MAX {
             return;
@@ -106,7 +110,7 @@ impl Announcements {
         }
     }
 
-    /// Announce everything from the beginning on: a bus has come.
+    /// Starts announcing the full list, for example after a bus has connected.
     pub fn announce_all(&mut self) {
         self.is_followed = true;
         self.changed.clear();
@@ -115,7 +119,7 @@ impl Announcements {
         self.has_news = true;
     }
 
-    /// The bus is gone. Subscriptions are confirmed as if it had fallen silent.
+    /// Handles the loss of the bus. Subscriptions are then confirmed as if the bus had stopped responding.
     pub fn bus_lost(&mut self) {
         self.is_followed = false;
         self.changed = VecDeque::new();
@@ -123,18 +127,18 @@ impl Announcements {
         self.has_news = false;
     }
 
-    /// Whether there is something to take that Python has not been woken for.
+    /// Returns whether there are announcements for which Python has not been woken yet.
     #[inline]
     pub fn has_news(&self) -> bool {
         self.has_news
     }
 
-    /// Python has been woken, and will take portions until there is nothing left.
+    /// Records that Python has been woken and will take batches until none is left.
     pub fn note_woken(&mut self) {
         self.has_news = false;
     }
 
-    /// What is to be announced next; `None` when there is nothing.
+    /// Takes the next batch to announce, or returns `None` if there is nothing to announce.
     pub fn take_portion(&mut self) -> Option<Portion> {
         if self.changed.is_empty() && self.listed.is_none() {
             return None;
@@ -145,7 +149,7 @@ impl Announcements {
             if let Some((topic, name)) = self.changed.pop_front() {
                 names += 1;
                 bytes += name.len();
-                // As it is now: what it was in between is of no interest.
+                // Announce the current state; intermediate states do not matter.
                 let is_wanted = self.names[topic as usize].get(self.hasher.hash(&name), &name).is_some();
                 portion.add(topic, name, is_wanted);
             } else if let Some(listed) = self.listed {
@@ -167,23 +171,24 @@ impl Announcements {
         Some(portion)
     }
 
-    /// Note that all other nodes have heard of the changes up to a portion.
+    /// Records that all other nodes have acknowledged the changes up to `number`.
     pub fn note_heard(&mut self, number: u64) {
         self.heard = self.heard.max(Some(number));
     }
 
-    /// Have subscriptions confirmed at once until others are known to hear again: else a node that hangs would delay
-    /// every single one.
+    /// Confirms subscriptions immediately until the next acknowledgement arrives. Otherwise a hung node would
+    /// delay every subscription.
     pub fn wait_for_nobody(&mut self) {
         self.heard = None;
     }
 
-    /// The last change that all other nodes know.
+    /// Returns the latest change that all other nodes have acknowledged, or `u64::MAX` if acknowledgements
+    /// are not awaited.
     pub fn heard(&self) -> u64 {
         self.heard.unwrap_or(u64::MAX)
     }
 
-    /// The latest subscription, if another node has yet to hear of it.
+    /// Returns the sequence number of the latest subscription, if some node has not acknowledged it yet.
     pub fn unheard(&self) -> Option<u64> {
         (self.subscribed > self.heard()).then_some(self.subscribed)
     }
@@ -206,8 +211,8 @@ mod tests {
     use crate::slot::SLOT_COUNT;
     use crate::testing::Host;
 
-    /// What is announced until there is nothing left: `+name` and `-name`, `*` before it if that begins anew, and `.` when
-    /// it is complete.
+    /// Drains all announcements and formats them as `+name` and `-name`. `*` marks the start of a full list
+    /// and `.` its end.
     fn announced(host: &mut Host) -> String {
         let mut words = Vec::new();
         while let Some(portion) = host.core.server.pubsub.announcements.take_portion() {
@@ -253,7 +258,7 @@ mod tests {
                 known.retain(|name| !changes.removed.contains(name));
             }
             if portions < 10 {
-                // Some of these have been announced, others have not.
+                // Only some of these names have been announced so far.
                 for name in &names[portions * 100..][..100] {
                     announcements.note(Topic::Channel, name.as_bytes(), false);
                 }
@@ -270,13 +275,13 @@ mod tests {
         let mut host = Host::member(SLOT_COUNT);
         let (mut one, mut other) = (host.connect(), host.connect());
         let count = |said: String| said.matches("subscribe").count();
-        // Nobody is there to hear.
+        // Without a bus, the subscription is confirmed immediately.
         assert_eq!(count(host.run(&mut one, "SUBSCRIBE a")), 1);
         host.core.server.pubsub.announcements.announce_all();
         hear(&mut host);
         assert_eq!(count(host.run(&mut other, "SUBSCRIBE a")), 1);
         assert_eq!(host.run(&mut one, "PING\nSUBSCRIBE b c\nPSUBSCRIBE p*\nPING").matches("pong").count(), 1);
-        // What is not the first waits for the first.
+        // A second subscriber to the channel also waits for the first one's announcement.
         assert_eq!(host.run(&mut other, "SUBSCRIBE b"), "");
         let number = host.core.server.pubsub.announcements.take_portion().unwrap().number;
         assert_eq!(host.run(&mut other, "SSUBSCRIBE s"), "");
@@ -286,7 +291,7 @@ mod tests {
         assert!(said.ends_with("*2\r\n$4\r\npong\r\n$0\r\n\r\n"), "{said}");
         assert_eq!((count(said), count(other.received())), (3, 1));
         assert_eq!(count(host.run(&mut one, "UNSUBSCRIBE b")), 1);
-        // The others hear from another bus.
+        // The other nodes get the announcements through a new bus.
         host.core.server.pubsub.announcements.bus_lost();
         host.turn();
         assert_eq!(count(other.received()), 0);
@@ -296,7 +301,7 @@ mod tests {
         assert_eq!(count(other.received()), 1);
     }
 
-    /// The others hear of everything there is.
+    /// Simulates all other nodes acknowledging every pending announcement.
     fn hear(host: &mut Host) {
         let announcements = &mut host.core.server.pubsub.announcements;
         while let Some(portion) = announcements.take_portion() {
@@ -315,7 +320,7 @@ mod tests {
         host.core.server.release_deferred();
         host.turn();
         assert_eq!(wire.received().matches("subscribe").count(), 1);
-        // Nobody waits for the same node again, until it has woken.
+        // Later subscriptions do not wait until the unresponsive node has recovered.
         assert_eq!(host.run(&mut wire, "SUBSCRIBE b").matches("subscribe").count(), 1);
         hear(&mut host);
         assert_eq!(host.run(&mut wire, "SUBSCRIBE c"), "");

@@ -1,4 +1,4 @@
-//! Channels, patterns and shard channels, who has subscribed to them, and what these are sent.
+//! Pub/sub: the subscribers of channels, patterns and shard channels, and their pending messages.
 
 mod announcements;
 
@@ -15,7 +15,7 @@ use crate::keyspace::KeyHasher;
 use crate::resp::{Push, Reply};
 use crate::segmented::{Hashed, Segmented};
 
-/// Those who have subscribed to something. In a row, so that a message meets them without chasing pointers.
+/// The subscribers of one name. They are stored contiguously so that publishing does not chase pointers.
 #[derive(Debug)]
 struct Subscribers {
     name: Name,
@@ -30,23 +30,23 @@ impl Hashed for Subscribers {
 
 type Table = Segmented<Subscribers>;
 
-/// All subscriptions.
+/// All subscriptions on this node.
 #[derive(Debug)]
 pub struct PubSub {
     hasher: KeyHasher,
     channels: Table,
     patterns: Table,
     shards: Table,
-    /// Number of clients that have subscribed to something.
+    /// The number of clients with at least one subscription.
     pub clients_count: usize,
-    /// Messages for clients whose commands are running: they get them behind the replies.
+    /// Messages for clients whose commands are running. They are delivered after the command's reply.
     pending: Vec<(ClientKey, Push)>,
-    /// What of this other nodes are to know.
+    /// The subscription changes to announce to other nodes.
     pub announcements: Announcements,
 }
 
 impl PubSub {
-    /// No subscriptions; those to come are announced to others `of_cluster`.
+    /// Creates an empty registry. If `of_cluster` is true, subscriptions are announced to other nodes.
     pub fn new(of_cluster: bool) -> Self {
         Self {
             hasher: KeyHasher::new(random_seeds()),
@@ -75,17 +75,17 @@ impl PubSub {
         }
     }
 
-    /// Number of channels, patterns or shard channels that clients have subscribed to.
+    /// Returns the number of channels, patterns or shard channels that have subscribers.
     pub fn len_of(&self, topic: Topic) -> usize {
         self.table(topic).len()
     }
 
-    /// What clients have subscribed to.
+    /// Returns the names of this kind that have subscribers.
     pub fn names(&self, topic: Topic) -> impl Iterator<Item = &Arc<[u8]>> {
         self.table(topic).iter().map(|subscribers| &subscribers.name.bytes)
     }
 
-    /// Those who have subscribed to this.
+    /// Returns the subscribers of `name`.
     pub fn subscribers(&self, topic: Topic, name: &[u8]) -> Option<&IndexSet<ClientKey>> {
         let table = self.table(topic);
         if table.is_empty() {
@@ -95,19 +95,19 @@ impl PubSub {
         found.map(|subscribers| &subscribers.clients)
     }
 
-    /// Number of clients that have subscribed to this.
+    /// Returns the number of subscribers of `name`.
     pub fn subscribers_len(&self, topic: Topic, name: &[u8]) -> usize {
         self.subscribers(topic, name).map_or(0, IndexSet::len)
     }
 
-    /// Whether a message to this channel reaches anybody here.
+    /// Returns whether any channel or pattern has a local subscriber.
     #[inline]
     pub fn has_listeners(&self) -> bool {
         !self.channels.is_empty() || !self.patterns.is_empty()
     }
 
-    /// The patterns that a channel matches, with who has subscribed to each. Whoever has subscribed to several is sent them in
-    /// the same order each time.
+    /// Returns the patterns that match `channel`, each with its subscribers. They are sorted, so a client
+    /// with several matching patterns always receives its messages in the same order.
     pub fn matching(&self, channel: &[u8]) -> Vec<(Arc<[u8]>, Vec<ClientKey>)> {
         let matches = |subscribers: &&Subscribers| glob::matches(&subscribers.name.bytes, channel, false);
         let matching = self.patterns.iter().filter(matches);
@@ -120,7 +120,7 @@ impl PubSub {
         matching
     }
 
-    /// Subscribe a client; false if it has subscribed already.
+    /// Subscribes a client. Returns false if it was already subscribed.
     pub fn subscribe(&mut self, session: &mut Session, topic: Topic, name: &[u8]) -> bool {
         let hash = self.hasher.hash(name);
         let subscriptions = session.subscriptions.get_or_insert_default();
@@ -146,7 +146,7 @@ impl PubSub {
         true
     }
 
-    /// End a client's subscription; false if there was none.
+    /// Unsubscribes a client. Returns false if it was not subscribed.
     pub fn unsubscribe(&mut self, session: &mut Session, topic: Topic, name: &[u8]) -> bool {
         let Some(subscriptions) = session.subscriptions.as_deref_mut() else { return false };
         let hash = self.hasher.hash(name);
@@ -157,12 +157,13 @@ impl PubSub {
         removed.is_some()
     }
 
-    /// End all of a client's subscriptions, without a word.
+    /// Removes all of a client's subscriptions without sending confirmations.
     pub fn unsubscribe_all(&mut self, session: &mut Session) {
         self.unsubscribe_some(session, usize::MAX);
     }
 
-    /// End some of a client's subscriptions, `count_max` at most, without a word; how many these were.
+    /// Removes up to `count_max` of a client's subscriptions without sending confirmations. Returns the
+    /// number removed.
     pub fn unsubscribe_some(&mut self, session: &mut Session, count_max: usize) -> usize {
         let mut count = 0;
         for topic in [Topic::Channel, Topic::Pattern, Topic::Shard] {
@@ -177,7 +178,7 @@ impl PubSub {
         count
     }
 
-    /// Forget a client's subscription that has been taken out of its own list.
+    /// Unregisters a subscription that has already been removed from the client's own set.
     fn end_subscription(&mut self, session: &mut Session, topic: Topic, name: &Name) {
         let is_it = |subscribers: &Subscribers| Arc::ptr_eq(&subscribers.name.bytes, &name.bytes);
         let table = self.table_mut(topic);
@@ -202,17 +203,17 @@ impl PubSub {
         }
     }
 
-    /// Keep a message for a client that is not in its place, as its command is running.
+    /// Queues a message for a client that is out of the client table because its command is running.
     pub fn send_later(&mut self, key: ClientKey, push: &Push) {
         self.pending.push((key, push.clone()));
     }
 
-    /// All messages that are kept so.
+    /// Takes all messages queued by [`PubSub::send_later`].
     pub fn take_pending(&mut self) -> Vec<(ClientKey, Push)> {
         std::mem::take(&mut self.pending)
     }
 
-    /// Give a client whose command has run what was sent to it meanwhile.
+    /// Appends the messages that were queued for a client while its command ran.
     #[inline]
     pub fn deliver_pending(&mut self, session: &Session, reply: &mut Reply) {
         if !self.pending.is_empty() {

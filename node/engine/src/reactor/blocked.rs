@@ -1,4 +1,4 @@
-//! Clients that wait for keys: serving them, and ending their waits.
+//! Serves clients that are blocked on keys, and handles their timeouts.
 
 use super::Reactor;
 use crate::changes::{Release, UNBLOCKED};
@@ -9,11 +9,11 @@ use crate::keyspace::{Keys, ValueType};
 use crate::segmented::KeyName;
 use crate::server::Core;
 
-/// Waits that end between the requests of others because their time is over.
+/// Maximum number of timeouts handled before other clients are served again.
 const ENDED_AT_ONCE_MAX: usize = 256;
 
 impl Reactor {
-    /// Run the commands of clients whose keys were changed, and end waits that are to be ended.
+    /// Retries blocked commands whose keys have changed, and unblocks clients that were released.
     #[inline]
     pub(super) fn serve_waiting(&mut self, core: &mut Core) {
         if core.server.blocking.has_work() && !core.server.scripts.are_busy() {
@@ -33,8 +33,8 @@ impl Reactor {
         }
     }
 
-    /// Run MIGRATE again for clients whose keys have reached the other server, or can't, and let those go on who wanted
-    /// to change these keys.
+    /// Resumes MIGRATE commands whose transfer has succeeded or failed, and wakes the clients that were
+    /// waiting to change those keys.
     pub(super) fn serve_migrations(&mut self, core: &mut Core) {
         if !core.server.migrations.are_any() {
             return;
@@ -46,7 +46,7 @@ impl Reactor {
         for key in done {
             run_again(core, key);
         }
-        // Their clients have gone, or were unblocked: the keys stay.
+        // These migrations' clients have disconnected or were unblocked, so the keys stay on this node.
         for watch in core.server.migrations.take_abandoned() {
             core.server.end_watch(&watch);
         }
@@ -54,7 +54,7 @@ impl Reactor {
     }
 
     pub(super) fn end_due_waits(&mut self, core: &mut Core) {
-        // The timer fires at once for the others.
+        // The timer fires again immediately for any remaining timeouts.
         for _ in 0..ENDED_AT_ONCE_MAX {
             let Some(key) = core.server.blocking.pop_due(core.server.now.monotonic_us) else { break };
             end_wait(core, key, Release::TimedOut);
@@ -68,14 +68,15 @@ impl Reactor {
         }
     }
 
-    /// Let clients that wait for keys which are no longer served here run into the redirect.
+    /// Retries commands that are blocked on keys which this node no longer serves, so that they get a
+    /// redirect.
     pub(super) fn redirect_waiting(&mut self, core: &mut Core) {
         let waiting: Vec<_> = core.server.blocking.clients().collect();
         for key in waiting {
             let server = &mut core.server;
             let session = server.clients.get_mut(key).map(|client| &client.session);
             let slot = session.and_then(|session| Some(session.blocked.as_ref()?.keys.first()?.slot));
-            // Whether a replica may serve it depends on the command: the dispatcher knows.
+            // Whether a replica may serve the key depends on the command, so let the dispatcher decide.
             if slot.is_some_and(|slot| !server.topology.lets_wait(slot)) {
                 run_again(core, key);
             }
@@ -83,7 +84,7 @@ impl Reactor {
     }
 }
 
-/// Serve clients that wait for a key, in order of arrival, as long as it has something for them.
+/// Serves the clients blocked on a key, in order of arrival, for as long as the key has data for them.
 fn serve_key(core: &mut Core, name: &KeyName) {
     let mut ticket = 0;
     let mut found = value_type(core, name);
@@ -105,13 +106,14 @@ fn value_type(core: &mut Core, name: &KeyName) -> Option<ValueType> {
     keys.glance(&name.hashed()).map(|entry| entry.value_type())
 }
 
-/// Run a waiting client's command again; it may go on waiting.
+/// Retries a blocked client's command, which may block again.
 fn run_again(core: &mut Core, key: ClientKey) {
     let Some(mut client) = core.server.clients.take(key) else {
         return;
     };
     if client.session.flags.contains(SessionFlags::KILLED) {
-        // It would take what it can't be given, and stand in the way of others until it is closed.
+        // A killed client would consume data that it cannot receive, and would hold up other clients until it
+        // is closed.
         core.server.blocking.end(&mut core.server.changes, &mut client.session);
     } else if client.session.waiting == Waiting::Keys
         && let Some(length) = client.ready
@@ -131,7 +133,7 @@ fn run_again(core: &mut Core, key: ClientKey) {
     put_back(core, client);
 }
 
-/// Go on with the script that has run for too long, for a while.
+/// Resumes a suspended long-running script for another time slice.
 #[cold]
 pub(super) fn go_on_with_script(core: &mut Core, key: ClientKey) {
     let Some(mut client) = core.server.clients.take(key) else { return };
@@ -151,12 +153,12 @@ pub(super) fn go_on_with_script(core: &mut Core, key: ClientKey) {
     }
 }
 
-/// End a client's wait with nothing, if it still waits.
+/// Unblocks a client with a null reply or an error, if it is still blocked.
 fn end_wait(core: &mut Core, key: ClientKey, release: Release) {
     let Some(mut client) = core.server.clients.take(key) else {
         return;
     };
-    // One that waits for something else now notices by its deadline that its time is over.
+    // A client that is now waiting for something else detects the timeout from its deadline.
     if client.session.waiting == Waiting::Keys {
         client.session.waiting = Waiting::No;
         answer_in_vain(core, &mut client, release);
@@ -204,7 +206,7 @@ fn answer_in_vain(core: &mut Core, client: &mut Client, release: Release) {
     );
 }
 
-/// Forget the request that has been answered.
+/// Removes the answered request from the client's input.
 fn drop_request(client: &mut Client) {
     if let Some(length) = client.ready.take() {
         client.parser.reset();
@@ -215,7 +217,8 @@ fn drop_request(client: &mut Client) {
     }
 }
 
-/// Put a client back; it will be sent its reply, and its next requests are run, when the running client's are over.
+/// Returns a client to the table. Its reply is sent and its next requests are run after the running client's
+/// requests.
 fn put_back(core: &mut Core, client: Box<Client>) {
     let key = client.key;
     core.server.clients.put(client);

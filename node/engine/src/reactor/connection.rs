@@ -1,34 +1,36 @@
-//! One client's connection: what becomes of it when its socket is ready, and when others have something for it.
+//! Drives a client connection: socket events, output caused by other clients, and closing.
 
 use super::poll::{Event, Source};
 use super::{Reactor, has_said_all};
 use crate::clients::{Client, ClientKey, SessionFlags, Waiting, Watched};
 use crate::server::Core;
 
-/// A client that waits for what comes by itself is no longer read from once this much of its input waits.
+/// Stop reading from a client once this much input is buffered, if its wait will end without action by any
+/// client.
 const INPUT_WAITING_BYTES_MAX: usize = 64 << 10;
-/// Work of closing clients that is done between the requests of others, in subscriptions and watched keys that are
-/// forgotten: to close ten thousand clients takes long, and so does one that has subscribed to a million channels.
+/// The budget for closing clients before others are served again, in subscriptions and watched keys removed.
+/// Closing ten thousand clients is slow, and so is closing one with a million subscriptions.
 const CLOSING_WORK_MAX: usize = 512;
-/// The work of closing a client that has none of those.
+/// The base cost of closing a client, in the same units.
 const CLIENT_WORK: usize = 16;
-/// Clients that are sent, between the requests of others, what they did not ask for themselves just now.
+/// Maximum number of touched clients that are flushed before other requests are served again.
 const TOUCHED_AT_ONCE_MAX: usize = 64;
 
 const UNWATCHED: Watched = Watched { read: false, write: false };
 
-/// A connection that has ended: by an error, by us, or because its client has gone and nothing is left to do for it.
+/// Signals that a connection must be closed: it failed, was killed, or its client has disconnected and no
+/// work remains.
 #[derive(Debug)]
 pub(super) struct Closed;
 
 impl Reactor {
-    /// Serve a client whose socket is ready.
+    /// Serves a client whose socket is ready.
     #[inline]
     pub(super) fn client_ready(&mut self, core: &mut Core, key: ClientKey, event: Event) {
         let Some(mut client) = core.server.clients.take(key) else {
             return;
         };
-        // Killed by the command of a client that was served before it: its own commands are not run any more.
+        // If an earlier client in this batch killed this one, its commands must not run.
         let killed = client.session.flags.contains(SessionFlags::KILLED);
         let mut result = if killed { Err(Closed) } else { Ok(()) };
         let hung_up = event.hung_up();
@@ -45,14 +47,14 @@ impl Reactor {
         self.put_back(core, client, result);
     }
 
-    /// Take note that a client sends no more, or is gone: what it has sent is run all the same.
+    /// Handles EOF or a disconnect. Input that was already received is still executed.
     #[cold]
     pub(super) fn end_input(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
         client.session.flags.insert(SessionFlags::ENDED);
         self.go_on(core, client)
     }
 
-    /// Let a client that sends no more go when all has been run that it has sent, and its replies are read.
+    /// Closes a client that will send no more input, once its requests have run and its replies are sent.
     #[cold]
     pub(super) fn wind_up(core: &mut Core, client: &mut Client) -> Result<(), Closed> {
         if !client.session.flags.contains(SessionFlags::ENDED) && !has_said_all(client) {
@@ -62,7 +64,7 @@ impl Reactor {
             return Err(Closed);
         }
         if client.session.waiting.is_for_others() {
-            // It takes nothing, and what stands behind its command is not run.
+            // Cancel the blocking command so that it consumes nothing. The commands after it are not run.
             core.server.give_up_wait(client);
         }
         if client.session.waiting == Waiting::No {
@@ -72,7 +74,7 @@ impl Reactor {
         Ok(())
     }
 
-    /// Let a client go on that waited.
+    /// Resumes a waiting client.
     pub(super) fn client_resumed(&mut self, core: &mut Core, key: ClientKey) {
         let Some(mut client) = core.server.clients.take(key) else {
             return;
@@ -82,10 +84,10 @@ impl Reactor {
         self.put_back(core, client, result);
     }
 
-    /// Go on with the clients whose pipelines were interrupted, for `keys`.
+    /// Resumes the clients in `keys`, whose pipelines were interrupted to let other clients run.
     pub(super) fn serve_deferred(&mut self, core: &mut Core, keys: &[ClientKey]) {
         for key in keys {
-            // It may have been killed meanwhile, or its socket may have become ready and had it go on.
+            // In the meantime the client may have been killed, or resumed by a socket event.
             let waits = core.server.clients.get_mut(*key).is_some_and(|client| {
                 client.session.waiting == Waiting::Turn
                     && !client.session.flags.contains(SessionFlags::KILLED)
@@ -96,7 +98,7 @@ impl Reactor {
         }
     }
 
-    /// Send what other clients' commands have caused to be sent, to some of its receivers.
+    /// Flushes a limited number of clients that received output from other clients' commands.
     pub(super) fn look_after_touched(&mut self, core: &mut Core) {
         for _ in 0..TOUCHED_AT_ONCE_MAX {
             let Some(key) = core.server.clients.touched.pop_front() else { break };
@@ -115,18 +117,19 @@ impl Reactor {
                 && (client.session.waiting == Waiting::Output
                     || (client.session.waiting == Waiting::No && client.is_to_go_on()))
             {
-                // Its wait was ended while other clients' commands ran.
+                // Another client's command has ended this client's wait.
                 result = self.go_on(core, &mut client);
             }
             self.put_back(core, client, result);
         }
     }
 
-    /// Close some of the clients that were killed or have disconnected, after an attempt to send what waits.
+    /// Closes killed and disconnected clients up to the work budget, after a last attempt to send their
+    /// output.
     pub(super) fn close_dying(&mut self, core: &mut Core) {
         while self.closing_work < CLOSING_WORK_MAX {
             let Some(key) = core.server.clients.dying.pop_front() else { break };
-            // It may have disconnected meanwhile.
+            // The client may already have been closed.
             let Some(mut client) = core.server.clients.take(key) else { continue };
             self.flush_last(core, &mut client);
             self.closing_work += core.server.forget_some(&mut client, CLOSING_WORK_MAX - self.closing_work);
@@ -142,7 +145,7 @@ impl Reactor {
 
     fn close(&mut self, core: &mut Core, mut client: Box<Client>) {
         if client.session.waiting == Waiting::Script && self.watch_socket(&mut client, UNWATCHED).is_ok() {
-            // Its script is under way, and has to come to an end first: it is touched again then.
+            // The client's script must finish first. The client is touched again afterwards.
             client.touched = false;
             client.session.flags.insert(SessionFlags::KILLED);
             return core.server.clients.put(client);
@@ -153,7 +156,7 @@ impl Reactor {
         core.server.clients.release(client.key);
     }
 
-    /// Close every connection, after an attempt to send what waits.
+    /// Closes every connection, after a last attempt to send its output.
     pub fn close_all(&mut self, core: &mut Core) {
         for key in core.server.clients.keys() {
             if let Some(mut client) = core.server.clients.take(key) {
@@ -176,8 +179,8 @@ impl Reactor {
         if work < CLOSING_WORK_MAX || self.watch_socket(&mut client, UNWATCHED).is_err() {
             return self.close(core, client);
         }
-        // Thousands have disconnected together, or one that leaves much behind. Forgetting their sockets is quick, so
-        // that others get through soon.
+        // Over budget: thousands of clients disconnected at once, or this one has a lot of state. Removing
+        // the socket from epoll is cheap, so defer the rest and keep serving other clients.
         client.session.flags.insert(SessionFlags::KILLED);
         if !std::mem::replace(&mut client.touched, true) {
             core.server.clients.dying.push_back(client.key);
@@ -185,7 +188,7 @@ impl Reactor {
         core.server.clients.put(client);
     }
 
-    /// Tell epoll what the client's state asks for.
+    /// Updates the epoll interest to match the client's state.
     #[inline]
     fn watch_client(&mut self, client: &mut Client) -> Result<(), Closed> {
         let session = &client.session;
@@ -194,13 +197,14 @@ impl Reactor {
                 && (session.waiting == Waiting::No
                     || session.waiting.is_up_to_clients()
                     || client.input_bytes() < INPUT_WAITING_BYTES_MAX),
-            // What is held leaves when it is released, not when the socket has room.
+            // Deferred replies do not count: they are sent when released, not when the socket becomes
+            // writable.
             write: client.sendable_bytes() > 0
                 || client.transport.has_unsent()
                 || client.session.replica.as_ref().is_some_and(|link| link.is_behind()),
         };
         if wanted.read && client.transport.has_unread() {
-            // The socket has given it already, and does not tell again.
+            // The TLS layer has already read this input from the socket, so epoll will not report it.
             self.unread.push(client.key);
         }
         if wanted == client.watched { Ok(()) } else { self.watch_socket(client, wanted) }

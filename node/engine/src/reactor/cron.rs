@@ -1,4 +1,4 @@
-//! What happens by the clock: housekeeping, idle clients.
+//! Periodic tasks: housekeeping and closing idle clients.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -10,20 +10,20 @@ use crate::clients::{SessionFlags, Waiting};
 use crate::clock::monotonic_us;
 use crate::server::{BUSY_INTERVAL_MS, Core, Pace};
 
-/// The timer of housekeeping.
+/// The periodic housekeeping timer.
 #[derive(Debug)]
 pub(super) struct Ticker {
     pub timer: OwnedFd,
     interval_ms: u64,
-    /// When clients were last looked at, on the monotonic clock.
+    /// When the clients were last checked, on the monotonic clock.
     clients_seen_us: u64,
 }
 
 impl Ticker {
-    /// A timer that fires `hz` times a second.
+    /// Creates a timer that fires `hz` times per second.
     ///
     /// # Errors
-    /// The system refused a timer.
+    /// Fails if the timerfd cannot be created or set.
     pub fn new(hz: i64) -> io::Result<Self> {
         let flags = TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK;
         let timer = rustix::time::timerfd_create(TimerfdClockId::Monotonic, flags)?;
@@ -50,17 +50,17 @@ fn regular_interval_ms(hz: i64) -> u64 {
 }
 
 impl Reactor {
-    /// Let the next tick come soon: there is something to do.
+    /// Shortens the tick interval because background work is pending.
     ///
     /// # Errors
-    /// The system refused to set the timer.
+    /// Fails if the timerfd cannot be set.
     pub fn hurry(&mut self) -> io::Result<()> {
         self.ticker.set(BUSY_INTERVAL_MS)
     }
 
-    /// One tick of the timer.
+    /// Handles one tick of the housekeeping timer.
     pub(super) fn tick(&mut self, core: &mut Core) -> io::Result<()> {
-        // Reading resets the timer; that it has been read already is no harm.
+        // Reading resets the timerfd. An error only means that it was already read.
         let _ = rustix::io::read(&self.ticker.timer, &mut [0u8; 8]);
         let regular_ms = regular_interval_ms(core.server.config.hz);
         let start_us = monotonic_us();
@@ -68,7 +68,7 @@ impl Reactor {
             Pace::Regular => regular_ms,
             Pace::Busy => regular_ms.min(BUSY_INTERVAL_MS),
         })?;
-        // There may be many clients: however busy the pace, they are looked at no more often than `hz` says.
+        // There may be many clients, so check them at most `hz` times per second even when ticks are faster.
         let now_us = core.server.now.monotonic_us;
         if now_us.saturating_sub(self.ticker.clients_seen_us) >= regular_ms * 900 {
             self.ticker.clients_seen_us = now_us;
@@ -84,7 +84,7 @@ impl Reactor {
         Ok(())
     }
 
-    /// Close clients that have been idle for longer than `timeout` allows.
+    /// Closes clients that have been idle for longer than `timeout`.
     fn close_idle(core: &mut Core) {
         if core.server.config.timeout <= 0 {
             return;

@@ -1,11 +1,12 @@
-//! A timer for the nearest deadline: of a client that waits, of a key, or of the turn.
+//! A timer for the earliest deadline: a client timeout, a key expiry or the end of the event-loop iteration.
 
 use std::io;
 use std::os::fd::OwnedFd;
 
 use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec};
 
-/// Fires once, at the nearest deadline of a client that waits or a key that expires: the timer of [`super::cron`] is too coarse for that.
+/// A one-shot timer for client timeouts and key expiries, for which the periodic timer in [`super::cron`] is
+/// too coarse.
 #[derive(Debug)]
 pub(super) struct DeadlineTimer {
     pub timer: OwnedFd,
@@ -13,16 +14,17 @@ pub(super) struct DeadlineTimer {
 }
 
 impl DeadlineTimer {
-    /// A timer that is not set.
+    /// Creates a disarmed timer.
     pub fn new() -> io::Result<Self> {
         let flags = TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK;
         Ok(Self { timer: rustix::time::timerfd_create(TimerfdClockId::Monotonic, flags)?, armed_us: None })
     }
 
-    /// Fire at `next_us`, on the monotonic clock in microseconds.
+    /// Arms the timer to fire no later than `next_us`, on the monotonic clock in microseconds.
     #[inline]
     pub fn arm(&mut self, next_us: Option<u64>) -> io::Result<()> {
-        // A deadline that is gone may make it fire in vain, which is rarer than deadlines that go.
+        // Never move the timer later. A cancelled deadline may cause a spurious wakeup, but those are rarer
+        // than cancellations.
         match next_us {
             Some(next_us) if self.armed_us.is_none_or(|armed_us| next_us < armed_us) => self.set(next_us),
             _ => Ok(()),
@@ -31,7 +33,7 @@ impl DeadlineTimer {
 
     fn set(&mut self, next_us: u64) -> io::Result<()> {
         let tv_sec = i64::try_from(next_us / 1_000_000).unwrap_or(i64::MAX);
-        // Zero would unset it.
+        // An all-zero value would disarm the timer.
         let tv_nsec = (next_us % 1_000_000 * 1_000).max(1) as i64;
         let never = Timespec { tv_sec: 0, tv_nsec: 0 };
         let setting = Itimerspec { it_interval: never, it_value: Timespec { tv_sec, tv_nsec } };
@@ -40,9 +42,9 @@ impl DeadlineTimer {
         Ok(())
     }
 
-    /// Note that the timer has fired.
+    /// Resets the timer after it has fired.
     pub fn fired(&mut self) {
-        // Reading resets the timer; that it has been read already is no harm.
+        // Reading resets the timerfd. An error only means that it was already read.
         let _ = rustix::io::read(&self.timer, &mut [0u8; 8]);
         self.armed_us = None;
     }

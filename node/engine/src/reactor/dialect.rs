@@ -1,4 +1,4 @@
-//! What clients speak: how their bytes become requests, and who runs these.
+//! The client protocols: how each one parses and dispatches requests.
 
 use crate::clients::Session;
 use crate::commands::Outcome;
@@ -8,18 +8,18 @@ use crate::resp::{
 };
 use crate::server::Core;
 
-/// A protocol that clients may speak.
+/// A wire protocol that clients can use.
 pub(super) trait Dialect {
-    /// The longest string that a client may send.
+    /// Returns the maximum length of a string that a client may send.
     fn string_bytes_max(core: &Core) -> u64;
 
-    /// Go on with the request that starts at `bytes[0]`.
+    /// Continues parsing the request that starts at `bytes[0]`.
     fn advance(parser: &mut Parser, bytes: &[u8], limits: &RequestLimits) -> Result<Progress, ProtocolError>;
 
-    /// Find out what can be known of a request before it runs.
+    /// Looks up a request's command and first key before it runs.
     fn prepare(core: &Core, session: &Session, args: Args<'_>) -> Prepared;
 
-    /// Run it.
+    /// Runs a request.
     fn run(
         core: &mut Core,
         session: &mut Session,
@@ -28,11 +28,11 @@ pub(super) trait Dialect {
         prepared: &Prepared,
     ) -> Outcome;
 
-    /// Count the keys of a request that stands for so many.
+    /// Counts the keys of a sampled request that represents `stands_for` requests.
     fn count_keys(core: &mut Core, session: &Session, args: Args<'_>, prepared: &Prepared, stands_for: f64);
 }
 
-/// Redis's own, RESP.
+/// The Redis protocol, RESP.
 pub(super) struct Redis;
 
 /// Memcached's text and meta protocol.

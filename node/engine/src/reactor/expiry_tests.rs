@@ -1,4 +1,4 @@
-//! Keys and fields go when their time is over, not when the next tick comes by.
+//! Tests that keys and hash fields expire at their deadline rather than at the next tick.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +6,7 @@ use crate::testing::Host;
 
 /// After the first tick, the next one is a second away.
 const HZ: i64 = 1;
-/// Deadlines are whole milliseconds, and up to one of them was over when the commands came.
+/// Deadlines have millisecond resolution, so a TTL of 150 ms may end up to 1 ms early.
 const DEADLINE: Duration = Duration::from_millis(149);
 
 #[test]

@@ -1,18 +1,18 @@
-//! A node that has nothing to do sleeps, whatever it was used for before.
+//! Tests that an idle node sleeps instead of spinning, whatever workload came before.
 
 use std::time::{Duration, Instant};
 
 use crate::slot::SLOT_COUNT;
 use crate::testing::{Host, Scratch, Wire};
 
-/// Ticks of the housekeeping timer a second.
+/// Housekeeping ticks per second.
 const HZ: i64 = 500;
-/// Turns that are counted.
+/// The number of event-loop iterations to time.
 const TURNS: u32 = 25;
-/// After this, every deadline of those below has passed.
+/// Long enough for every deadline in the workloads to pass.
 const OVER: Duration = Duration::from_millis(1_050);
 
-/// A node that was used, with its clients, which stay connected.
+/// A node that has run a workload, with its clients still connected.
 struct Used {
     name: &'static str,
     host: Host,
@@ -20,7 +20,8 @@ struct Used {
 }
 
 impl Used {
-    /// A node after clients have sent these lines, one client after the other.
+    /// Runs a workload on `host`: each item of `clients` holds the commands of one client, and the clients
+    /// run in order.
     fn by(name: &'static str, mut host: Host, clients: &[&str]) -> Self {
         host.core.server.config.hz = HZ;
         host.core.server.config.replication.ack_timeout_ms = 5;
@@ -36,7 +37,7 @@ impl Used {
     }
 }
 
-/// What clients do to a node alone.
+/// Named workloads for a standalone node.
 const USES: &[(&str, &[&str])] = &[
     ("nothing", &[]),
     ("keys", &["SET k v\nGET k\nSET gone v PX 5\nHSETEX h PX 5 FIELDS 1 f v\nDEL k"]),
@@ -65,7 +66,7 @@ const USES: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// What is done beside clients' commands.
+/// Returns the scenarios that need more setup than client commands.
 fn others(scratch: &Scratch) -> Vec<Used> {
     let in_scratch = || {
         let mut host = Host::alone();
@@ -107,7 +108,7 @@ fn a_node_that_was_used_wakes_no_more_often_than_its_timer_ticks() {
     let mut all: Vec<Used> =
         USES.iter().map(|(name, clients)| Used::by(name, Host::alone(), clients)).collect();
     all.extend(others(&scratch));
-    // All of them live through their deadlines together.
+    // Let the deadlines of all nodes pass concurrently.
     let start = Instant::now();
     while start.elapsed() < OVER {
         all.iter_mut().for_each(|used| used.host.wait());
@@ -117,7 +118,7 @@ fn a_node_that_was_used_wakes_no_more_often_than_its_timer_ticks() {
         let start = Instant::now();
         (0..TURNS).for_each(|_| used.host.wait());
         let elapsed = start.elapsed();
-        // Late ticks come together, so a busy machine makes it longer, never shorter.
+        // Missed ticks are coalesced, so a busy machine can only make this take longer.
         (elapsed < interval * (TURNS - 1) * 3 / 4).then(|| format!("{}: {elapsed:?}", used.name))
     });
     let restless: Vec<String> = restless.collect();

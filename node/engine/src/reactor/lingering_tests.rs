@@ -1,4 +1,5 @@
-//! A turn that waits for more traffic ends in time, though the wait has no limit of its own.
+//! Tests that an event-loop iteration that waits for more traffic ends on time, although its poll has no
+//! timeout.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use crate::testing::{Host, Scratch, Wire};
 
-/// Nothing else wakes the node before this.
+/// The tick interval, which is so long that no tick wakes the node during a test.
 const TICK: Duration = Duration::from_secs(20);
 
-/// Serve a write in a turn with this budget, and see that no tick was needed to end it.
+/// Serves a write in one iteration with this budget, and asserts that the iteration ended without a tick.
 fn turn_with_a_write(host: &mut Host, wire: &mut Wire, budget: Duration) {
     host.reactor.ticker.set(TICK.as_millis() as u64).unwrap();
     wire.send("SET k v");
@@ -41,8 +42,8 @@ fn the_append_only_file_does_not_wait_for_the_end_of_the_budget() {
     }
     let (waker, folder) = (host.waker(), scratch.path().join(&host.core.server.config.aof.folder));
     for count in 1..=5 {
-        // A write that is handed over in the turn's first batch leaves the turn waiting for its whole budget, which is correct.
-        // So another thread ends the turn, but only once the write is in the file.
+        // If the write reaches the AOF writer in the first batch, the iteration correctly waits for its
+        // entire budget. Another thread therefore ends it, but only once the write is in the file.
         let (start, is_over) = (Instant::now(), AtomicBool::new(false));
         std::thread::scope(|scope| {
             scope.spawn(|| {
@@ -60,7 +61,7 @@ fn the_append_only_file_does_not_wait_for_the_end_of_the_budget() {
     }
 }
 
-/// The number of SET commands in the files of a directory. A file that is being renamed may be missed.
+/// Counts the SET commands in the files of a directory. A file that is being renamed may be missed.
 fn appended_writes(folder: &Path) -> usize {
     let files = std::fs::read_dir(folder).into_iter().flatten().flatten();
     let contents = files.filter_map(|file| std::fs::read(file.path()).ok());

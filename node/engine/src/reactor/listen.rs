@@ -19,30 +19,30 @@ use crate::resp::{Protocol, Reply};
 use crate::server::Core;
 use crate::tls::{Text, Transport};
 
-/// Connections accepted before other clients are served again.
+/// Maximum number of connections accepted before other clients are served again.
 const ACCEPTS_PER_EVENT_MAX: usize = 128;
-/// What TCP's buffer grows to by itself, and that of a Unix socket does not. A replica gets what its socket has taken, also
-/// when this process is killed.
+/// The size to which a TCP send buffer grows automatically; a Unix socket's does not grow. A replica still
+/// receives the data in this buffer if this process is killed.
 const UNIX_SEND_BUFFER_BYTES: usize = 4 << 20;
 
 const NO_ROOM: &str = "ERR max number of clients reached";
 const PROTECTED: &str = "DENIED protected mode is on and no password is set, so only clients on this host are served. \
 Set a password (requirepass), or turn protected mode off (protected-mode no) if everybody who can connect may.";
 
-/// A socket that clients connect to.
+/// A listening socket.
 #[derive(Debug)]
 pub(super) struct Listener {
     socket: OwnedFd,
-    /// Whoever comes there speaks TLS.
+    /// All clients of this socket must use TLS.
     is_tls: bool,
 }
 
 impl Reactor {
-    /// Listen on every address of `host`; port 0 lets the system choose. Returns the port. `is_tls`: nobody there may speak
-    /// in the clear.
+    /// Listens on every address of `host` and returns the port. Port 0 lets the system choose. If `is_tls` is
+    /// true, plaintext connections are rejected.
     ///
     /// # Errors
-    /// The name is unknown, or no address can be bound.
+    /// Fails if `host` cannot be resolved or an address cannot be bound.
     pub fn listen(&mut self, core: &mut Core, host: &str, port: u16, is_tls: bool) -> io::Result<u16> {
         let backlog = self.prepare_to_listen(core);
         let mut bound = port;
@@ -57,10 +57,12 @@ impl Reactor {
         Ok(bound)
     }
 
-    /// Listen on a Unix socket at `path`, which is removed with the listening sockets. The settings name it from then on.
+    /// Listens on a Unix socket at `path` and stores the path in the `unixsocket` setting. The file is
+    /// removed when the listeners are closed.
     ///
     /// # Errors
-    /// Another server listens there, something else has the name, or the system refused.
+    /// Fails if another server is listening on `path`, if `path` is another kind of file, or on a system
+    /// error.
     pub fn listen_unix(&mut self, core: &mut Core, path: &Path, access: Access) -> io::Result<()> {
         let backlog = self.prepare_to_listen(core);
         let (socket, file) = SocketFile::bind(path, access)?;
@@ -72,7 +74,7 @@ impl Reactor {
         Ok(())
     }
 
-    /// See that there are descriptors for clients; returns how many connections may wait to be accepted.
+    /// Ensures that there are enough file descriptors for `maxclients`, and returns the listen backlog.
     fn prepare_to_listen(&mut self, core: &mut Core) -> i32 {
         let config = &mut core.server.config;
         config.maxclients = make_room_for(config.maxclients as u64) as i64;
@@ -80,7 +82,7 @@ impl Reactor {
         config.tcp_backlog.clamp(1, i64::from(i32::MAX)) as i32
     }
 
-    /// Close the listening sockets.
+    /// Closes the listening sockets.
     pub fn stop_listening(&mut self) {
         self.listeners.clear();
         self.release_plain();
@@ -115,7 +117,8 @@ impl Reactor {
                     {
                         client.session.flags.insert(origin);
                         if client.session.flags.contains(SessionFlags::OVER_UNIX) {
-                            // The system grants what it allows; replicas come this way only where that is enough.
+                            // The kernel may grant less. Replicas use a Unix socket only where the granted
+                            // size is sufficient.
                             let _ =
                                 sockopt::set_socket_send_buffer_size(&client.socket, UNIX_SEND_BUFFER_BYTES);
                         }
@@ -127,20 +130,22 @@ impl Reactor {
                         }
                     }
                 }
-                // A connection that is not taken would be offered again and again.
+                // Out of file descriptors. Use the reserved one to accept and reject the connection, or epoll
+                // would keep reporting it.
                 Err(Errno::MFILE | Errno::NFILE) if self.reserve.release() => {
                     if let Ok(socket) = net::accept_with(listener, flags) {
                         refuse(core, &socket, NO_ROOM, Some(protocol));
                     }
                     self.reserve.fill();
                 }
-                // Gone again, or nothing left: the others are served on.
+                // The connection was aborted or the queue is empty; continue serving other clients.
                 Err(_) => return,
             }
         }
     }
 
-    /// Take a connection in; `None`: it can't be polled, and is closed.
+    /// Registers an accepted connection as a client. Returns `None` and closes the socket if it cannot be
+    /// added to epoll.
     pub(crate) fn welcome(&mut self, core: &mut Core, socket: OwnedFd) -> Option<ClientKey> {
         let server = &mut core.server;
         let local = net::getsockname(&socket).ok();
@@ -150,7 +155,7 @@ impl Reactor {
         }
         let local = local.map_or_else(unknown_address, show_address);
         let peer = if over_unix {
-            // As Redis has it: who connects to a Unix socket has no name of its own.
+            // A Unix socket peer has no address of its own, so use the socket's path, as Redis does.
             local.clone()
         } else {
             net::getpeername(&socket).ok().flatten().map_or_else(unknown_address, show_address)
@@ -169,7 +174,8 @@ impl Reactor {
     }
 }
 
-/// What may be spoken on a connection that was just accepted.
+/// Returns the initial transport of an accepted connection, which determines whether TLS and plaintext are
+/// allowed.
 fn opening_transport(core: &Core, socket: &OwnedFd, is_tls: bool) -> Transport {
     let Some(acceptor) = &core.server.tls.acceptor else { return Transport::Clear };
     let local = net::getsockname(socket).ok();
@@ -188,7 +194,8 @@ fn opening_transport(core: &Core, socket: &OwnedFd, is_tls: bool) -> Transport {
     Transport::Unknown { acceptor: Arc::clone(acceptor), text }
 }
 
-/// Options that can't be set cost latency or a late notice of a dead peer, not the connection.
+/// Enables TCP_NODELAY and keepalive. Errors are ignored, because they only increase latency or delay the
+/// detection of a dead peer.
 fn set_tcp_options(socket: &OwnedFd, keepalive_s: i64) {
     let _ = sockopt::set_tcp_nodelay(socket, true);
     if keepalive_s > 0 {
@@ -200,11 +207,12 @@ fn set_tcp_options(socket: &OwnedFd, keepalive_s: i64) {
     }
 }
 
-/// Tell a client why it is not served; `None`: it speaks TLS, and is told nothing.
+/// Rejects a connection with an error reply. `protocol` is `None` for a TLS client, which gets no reply.
 fn refuse(core: &mut Core, socket: &OwnedFd, reason: &str, protocol: Option<Protocol>) {
     core.server.stats.connections_received += 1;
     core.server.stats.connections_rejected += 1;
-    // What the client has already sent is read, or closing would reset the connection under our words.
+    // Read pending input first. Closing with unread input resets the connection, which could discard the
+    // error reply.
     let mut sent = [0u8; 1024];
     let sent_bytes = net::recv(socket, &mut sent, RecvFlags::DONTWAIT).map_or(0, |(count, _)| count);
     if let Some(protocol) = protocol {
@@ -216,7 +224,7 @@ fn refuse(core: &mut Core, socket: &OwnedFd, reason: &str, protocol: Option<Prot
             _ => Reply::new(protocol),
         };
         reply.error(reason);
-        // Nothing to do about a refusal that can't be delivered.
+        // Best effort: the connection is closed anyway.
         let _ = net::send(socket, &reply.take_all(), SendFlags::NOSIGNAL);
     }
     // A request may have arrived in the meantime.
@@ -237,12 +245,12 @@ fn bind(address: SocketAddr, backlog: i32) -> io::Result<(OwnedFd, SocketAddr)> 
     Ok((socket, local))
 }
 
-/// Whether a client is on this host.
+/// Returns whether the client connected from a loopback address or through a Unix socket.
 fn is_local(socket: &OwnedFd) -> bool {
     net::getpeername(socket).ok().flatten().is_some_and(is_of_this_host)
 }
 
-/// Whether both ends of a connection are on this machine: it need not go by the loopback address.
+/// Returns whether both ends of a connection are on this machine, even if it does not use a loopback address.
 fn is_from_this_machine(socket: &OwnedFd) -> bool {
     let ip = |address: net::SocketAddrAny| Some(SocketAddr::try_from(address).ok()?.ip().to_canonical());
     let local = net::getsockname(socket).ok().and_then(ip);
@@ -258,7 +266,7 @@ fn unknown_address() -> String {
     "?:0".to_owned()
 }
 
-/// An address with its port, which a Unix socket has none of: 0 stands in its place.
+/// Formats an address as `host:port`. A Unix socket is formatted as `path:0`.
 fn show_address(address: net::SocketAddrAny) -> String {
     if let Ok(unix) = net::SocketAddrUnix::try_from(address.clone()) {
         return unix

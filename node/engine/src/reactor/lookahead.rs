@@ -1,4 +1,4 @@
-//! Requests that are parsed before the first of them runs, so that their cache misses overlap.
+//! Parses pipelined requests ahead of execution so that their cache misses overlap.
 
 use super::READ_BYTES;
 use super::dialect::Dialect;
@@ -9,10 +9,11 @@ use crate::memory_limit;
 use crate::resp::{Args, Parser, Progress, ProtocolError, RequestLimits};
 use crate::server::Core;
 
-/// Requests of one client parsed ahead: more would push the first ones' memory out of the nearest cache again.
+/// Maximum number of requests parsed ahead. With more, the first requests' prefetched data would be evicted
+/// from the L1 cache.
 const LOOKAHEAD_REQUESTS: usize = 16;
 
-/// A whole request in the bytes that are being served.
+/// A complete request within the input that is being processed.
 #[derive(Debug)]
 struct Request {
     parser: Parser,
@@ -21,28 +22,29 @@ struct Request {
     prepared: Option<Prepared>,
 }
 
-/// What follows the requests that were parsed.
+/// The state of the input after the parsed requests.
 #[derive(Debug)]
 pub(super) enum Rest {
-    /// Perhaps more whole requests.
+    /// More complete requests may follow.
     More,
-    /// The beginning of one; its range has to be kept.
+    /// An incomplete request follows. This byte range must be retained.
     Partial(std::ops::Range<usize>),
-    /// Nothing that could be read.
+    /// The remaining input is not valid protocol.
     Error(ProtocolError),
 }
 
-/// The requests parsed ahead, and the parsers to do it with: kept between calls, so that nothing is allocated.
+/// The requests parsed ahead, each with its parser. They are reused between calls to avoid allocation.
 #[derive(Debug, Default)]
 pub(super) struct Lookahead {
     requests: Vec<Request>,
     len: usize,
 }
 
-/// How long the client's next request may be. A longer one would have others evicted, and then be refused.
+/// Returns the size limit for the client's next request. A larger request would evict other keys and then
+/// still be rejected.
 #[inline]
 fn kept_bytes_max(core: &Core, client: &Client, bytes: &[u8]) -> u64 {
-    // Keys on their way here are the charter's business.
+    // The cluster map decides which keys migrate here, so imported requests have no limit.
     if core.server.config.maxmemory == 0 || client.session.flags.contains(SessionFlags::SLOT_IMPORT) {
         return u64::MAX;
     }
@@ -52,7 +54,8 @@ fn kept_bytes_max(core: &Core, client: &Client, bytes: &[u8]) -> u64 {
     memory_limit::request_bytes_max(&core.keyspace, &core.server, received_bytes, queued_bytes)
 }
 
-/// Whether the arguments of the incomplete request at the start of `bytes` may become data.
+/// Returns whether the arguments of the incomplete request at the start of `bytes` may be stored in the
+/// keyspace.
 #[cold]
 fn may_store_arguments(core: &Core, client: &Client, bytes: &[u8]) -> bool {
     if client.reply.protocol.is_memcached() {
@@ -67,7 +70,7 @@ fn may_store_arguments(core: &Core, client: &Client, bytes: &[u8]) -> bool {
 }
 
 impl Lookahead {
-    /// Parse the requests of `bytes` from `at` on, and start to load what they will need.
+    /// Parses the requests in `bytes` from offset `at`, and prefetches the memory that they will access.
     #[inline]
     pub fn parse<D: Dialect>(&mut self, core: &Core, client: &mut Client, bytes: &[u8], at: usize) -> Rest {
         let mut at = at;
@@ -78,7 +81,7 @@ impl Lookahead {
             received_into_place: true,
             kept_bytes_max: kept_bytes_max(core, client, bytes),
         };
-        // The first request may be the one that says the password: the limits for those behind it are others.
+        // The first request may be AUTH, which changes the limits for the following requests.
         let requests_max = if limits.unauthenticated { 1 } else { LOOKAHEAD_REQUESTS };
         while self.len < requests_max {
             if let Some(consumed) = client.ready.take() {
@@ -103,24 +106,25 @@ impl Lookahead {
         self.prepare::<D>(core, client, bytes, Rest::More)
     }
 
-    /// Number of requests that were parsed.
+    /// Returns the number of parsed requests.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// A request's arguments and what is known of it; `None` for an empty line.
+    /// Returns a request's arguments and prepared data, or `None` for an empty line.
     #[inline]
     pub fn get<'a>(&'a self, index: usize, bytes: &'a [u8]) -> Option<(Args<'a>, &'a Prepared)> {
         let request = &self.requests[index];
         Some((request.parser.args(&bytes[request.start..]), request.prepared.as_ref()?))
     }
 
-    /// Where a request ends.
+    /// Returns the offset at which a request ends.
     pub fn end(&self, index: usize) -> usize {
         self.requests[index].end
     }
 
-    /// Give request `index` back to the client, to be run again later; where it starts. Those behind it are forgotten.
+    /// Hands request `index` back to the client to be retried later, and returns its start offset. The
+    /// requests after it are discarded.
     pub fn postpone(&mut self, client: &mut Client, index: usize) -> usize {
         let request = &mut self.requests[index];
         std::mem::swap(&mut client.parser, &mut request.parser);
@@ -130,7 +134,7 @@ impl Lookahead {
         start
     }
 
-    /// Forget the requests.
+    /// Discards the parsed requests.
     #[inline]
     pub fn clear(&mut self) {
         for request in &mut self.requests[..self.len] {
@@ -139,7 +143,7 @@ impl Lookahead {
         self.len = 0;
     }
 
-    /// Take over the request that the client's parser has completed; the parser gets a fresh one's state.
+    /// Takes the completed request from the client by swapping its parser with an empty one.
     #[inline(always)]
     fn take(&mut self, client: &mut Client, start: usize, end: usize) {
         if self.len == self.requests.len() {

@@ -1,4 +1,4 @@
-//! The data path's event loop: one epoll instance with the listeners, the clients and a timer in it.
+//! The event loop of the data path: one epoll instance for the listeners, clients and timers.
 
 mod blocked;
 mod connection;
@@ -49,12 +49,12 @@ use poll::{Event, Poll, Source};
 pub use socket_file::Access;
 use socket_file::SocketFile;
 
-/// How long subscriptions that other nodes are to hear of are gathered while traffic flows.
+/// How long subscription announcements for other nodes are batched while there is traffic.
 const ANNOUNCE_DELAY_US: u64 = 1_000;
-/// Bytes read from a socket at once.
+/// Maximum number of bytes per socket read.
 const READ_BYTES: usize = 64 << 10;
 
-/// Sockets and the timer, and the buffers they share.
+/// The event loop: its sockets, its timers and the buffers that clients share.
 #[derive(Debug)]
 pub struct Reactor {
     poll: Poll,
@@ -65,30 +65,31 @@ pub struct Reactor {
     plain_port: PlainPort,
     socket_files: Vec<SocketFile>,
     reserve: Reserve,
-    /// Descriptors of Python's whose readiness ends a turn.
+    /// Python's file descriptors. The iteration ends when one becomes readable.
     watched: Vec<RawFd>,
     events: Vec<Event>,
-    /// What a client sent, until it is parsed: shared, so that an idle client costs no buffer.
+    /// The buffer for input until it is parsed. It is shared so that idle clients need no buffer of their
+    /// own.
     read_buffer: Vec<u8>,
-    /// An empty reply buffer, lent to the client that is served.
+    /// An empty reply buffer that is lent to the client being served.
     spare_reply: Option<Vec<u8>>,
     lookahead: Lookahead,
     watches_aof: bool,
     links: Links,
-    /// Clients whose pipelines were interrupted for the others' sake.
+    /// Clients whose pipelines were interrupted to let other clients run.
     deferred: Vec<ClientKey>,
-    /// Clients of which more was received than read, as TLS hands out whole records.
+    /// Clients with decrypted input that has not been read yet, because TLS delivers complete records.
     unread: Vec<ClientKey>,
     openings: Openings,
-    /// What clients that were closed in this batch have cost.
+    /// The cost of the clients closed in this batch.
     closing_work: usize,
 }
 
 impl Reactor {
-    /// A reactor without listeners.
+    /// Creates a reactor without listeners.
     ///
     /// # Errors
-    /// The system refused an epoll instance or a timer.
+    /// Fails if the epoll instance, a timer or the waker cannot be created.
     pub fn new(hz: i64) -> io::Result<Self> {
         let poll = Poll::new()?;
         let ticker = Ticker::new(hz)?;
@@ -120,20 +121,20 @@ impl Reactor {
         })
     }
 
-    /// What makes the next turn begin.
+    /// Returns a waker that triggers the next event-loop iteration.
     pub fn waker(&self) -> Arc<Waker> {
         Arc::clone(&self.waker)
     }
 
-    /// The epoll descriptor.
+    /// Returns the epoll file descriptor.
     pub fn fd(&self) -> BorrowedFd<'_> {
         self.poll.fd()
     }
 
-    /// End turns early when this descriptor of Python's is readable.
+    /// Registers one of Python's file descriptors, so that an iteration ends early when it becomes readable.
     ///
     /// # Errors
-    /// The descriptor can't be polled.
+    /// Fails if the descriptor cannot be added to epoll.
     pub fn watch(&mut self, fd: BorrowedFd<'_>) -> io::Result<()> {
         use std::os::fd::AsRawFd;
         self.poll.add(&fd, Source::Python, true, false)?;
@@ -141,20 +142,21 @@ impl Reactor {
         Ok(())
     }
 
-    /// No longer look at a descriptor given to [`Reactor::watch`].
+    /// Removes a descriptor that was registered with [`Reactor::watch`].
     ///
     /// # Errors
-    /// The descriptor is not watched.
+    /// Fails if the descriptor is not registered.
     pub fn unwatch(&mut self, fd: BorrowedFd<'_>) -> io::Result<()> {
         use std::os::fd::AsRawFd;
         self.watched.retain(|watched| *watched != fd.as_raw_fd());
         self.poll.remove(&fd)
     }
 
-    /// Serve what is ready for about `budget_us` microseconds, as long as traffic flows and Python is not needed.
+    /// Runs one event-loop iteration, which serves ready sockets for about `budget_us` microseconds. It
+    /// returns early if there is no traffic or Python has work to do.
     ///
     /// # Errors
-    /// The system refused to wait for events.
+    /// Fails if a system call on epoll or on a timer fails.
     pub fn turn(&mut self, core: &mut Core, budget_us: u64) -> io::Result<()> {
         let start_us = monotonic_us();
         let config_changes = core.server.config.changes;
@@ -172,13 +174,14 @@ impl Reactor {
                 core.server.pauses.end_client_pause(&mut core.server.clients, &mut core.keyspace);
             }
             core.flush_due();
-            // The timer alone is no traffic: an idle node would wake twice for every tick, to linger for no client.
+            // Timer events do not count as traffic. Otherwise an idle node would linger after every tick and
+            // wake twice.
             let deferred = std::mem::take(&mut self.deferred);
             let mut traffic = !deferred.is_empty() || !self.unread.is_empty() || self.links.have_unread();
             self.serve_unread_links(core);
             self.serve_unread_clients(core);
             if core.server.pressure.was_high() {
-                // Whoever was passed over then may be the first now.
+                // Start at a random event, so that clients skipped under memory pressure are not starved.
                 let first = core.server.rng.below(count.max(1) as u64) as usize;
                 events[..count].rotate_left(first);
             }
@@ -216,9 +219,10 @@ impl Reactor {
             core.server.stats.batch_times.end(core.server.stats.commands_processed, batch_us);
             core.server.life.end_turn(core.server.stream.log.end());
             let more = more_image || self.has_more(core);
-            // Python follows some settings, and has to before the next command is run.
+            // Python must apply some setting changes before the next command runs.
             let changed = core.server.config.changes != config_changes;
-            // Clients may wait for what Python does about a link, or about slots that are level.
+            // Clients may be waiting for Python to handle a link event or a slot migration that has caught
+            // up.
             let has_events = core.server.replication.has_events();
             if python_wanted
                 || changed
@@ -244,17 +248,17 @@ impl Reactor {
         }
     }
 
-    /// See that the wait for more traffic ends, at the turn's end or before.
+    /// Arms the deadline timer so that the wait for more traffic ends by `end_us`.
     ///
-    /// The wait has no time limit of its own. One that ends before the kernel's next tick has the processor's timer set
-    /// and set back for each request, which takes a virtual machine as long as the request.
+    /// The epoll wait itself has no timeout. A timeout shorter than the kernel's tick would reprogram the CPU
+    /// timer twice per request, which in a virtual machine costs as much as the request itself.
     #[inline]
     fn limit_lingering(&mut self, core: &Core, end_us: u64) -> io::Result<()> {
         let hand_over_us = core.server.aof.hand_over_due_us(&core.server.stream.log);
         self.deadline_timer.arm(Some(hand_over_us.map_or(end_us, |due_us| due_us.min(end_us))))
     }
 
-    /// Give the script that has run for too long some time.
+    /// Gives the suspended long-running script, if any, another time slice.
     #[inline]
     fn script_turn(&mut self, core: &mut Core) {
         if let Some(key) = core.server.scripts.busy_client() {
@@ -262,7 +266,7 @@ impl Reactor {
         }
     }
 
-    /// End the script that has run for too long, if there is one: something else has to happen to the data.
+    /// Aborts the long-running script, if any, because another operation needs the data.
     pub fn end_script(&mut self, core: &mut Core, reason: &'static str) {
         while let Some(running) = &mut core.server.scripts.running {
             running.machine.end(reason);
@@ -271,7 +275,7 @@ impl Reactor {
         }
     }
 
-    /// Whether clients wait for nothing but their turn.
+    /// Returns whether there is work that can run without waiting for an event.
     #[inline]
     pub(crate) fn has_more(&self, core: &Core) -> bool {
         !self.deferred.is_empty()
@@ -281,27 +285,27 @@ impl Reactor {
             || self.links.have_unread()
     }
 
-    /// Have the next turn begin at once if there is more to do than to wait.
+    /// Triggers the next iteration immediately if `more` work is pending.
     fn go_on_soon(&self, more: bool) {
         if more {
             self.waker.wake();
         }
     }
 
-    /// Go on with a client whose request Python has answered.
+    /// Resumes a client whose control request Python has answered.
     ///
     /// # Errors
-    /// The system refused to set a timer.
+    /// Fails if the deadline timer cannot be set.
     pub fn resume(&mut self, core: &mut Core, key: ClientKey) -> io::Result<()> {
         core.set_now(Now::read());
         self.client_resumed(core, key);
         self.settle(core)
     }
 
-    /// See to what a new topology means for clients that wait or have subscribed.
+    /// Applies a topology change to blocked clients and shard channel subscribers.
     ///
     /// # Errors
-    /// The system refused to set a timer.
+    /// Fails if the deadline timer cannot be set.
     pub fn topology_changed(&mut self, core: &mut Core) -> io::Result<()> {
         core.set_now(Now::read());
         if core.server.identity.cluster {

@@ -1,6 +1,7 @@
-//! Connections that begin with a TLS handshake, or may do so.
+//! Handles new connections that may start with a TLS handshake.
 //!
-//! A handshake takes as long as a thousand commands. When many clients connect at once, others are served in between.
+//! A handshake costs as much as a thousand commands, so when many clients connect at once, handshakes are
+//! interleaved with other requests.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,22 +15,23 @@ use crate::log_lines;
 use crate::server::Core;
 use crate::tls::{Text, Transport};
 
-/// What handshakes may take between the requests of others; the last of them may take longer.
+/// The time budget for handshakes per batch. The last handshake may exceed it.
 const HANDSHAKES_US: f64 = 300.0;
-/// How long a client may take until it has said who it is.
+/// The time within which a client must complete its handshake.
 const OPENING_US_MAX: u64 = 10_000_000;
 
-/// Connections that are not open yet, and the time that they have had.
+/// The connections that are still in their handshake, and the handshake time spent in this batch.
 #[derive(Debug, Default)]
 pub(super) struct Openings {
-    /// In order of arrival, with that on the monotonic clock.
+    /// The clients in order of arrival, each with its arrival time on the monotonic clock.
     begun: VecDeque<(ClientKey, u64)>,
     batch: u64,
     spent_ticks: u64,
 }
 
 impl Reactor {
-    /// Have a client that was just accepted say by its first byte how it speaks.
+    /// Starts protocol detection for a newly accepted client. Its first byte distinguishes TLS from
+    /// plaintext.
     pub(super) fn expect_opening(&mut self, core: &mut Core, key: ClientKey, transport: Transport) {
         if let Some(client) = core.server.clients.get_mut(key) {
             client.transport = transport;
@@ -37,8 +39,8 @@ impl Reactor {
         }
     }
 
-    /// Have a client that a relay has introduced say by its first byte how it speaks. Text would have come here in the clear, from
-    /// another host.
+    /// Restarts protocol detection after a relay's handshake, for the relayed client. Plaintext from that
+    /// client has crossed the network, so the policy for remote hosts applies.
     #[cold]
     pub(super) fn expect_introduced(&mut self, core: &Core, client: &mut Client) {
         if !client.session.flags.contains(SessionFlags::INTRODUCED) || !client.has_sent_all() {
@@ -52,7 +54,8 @@ impl Reactor {
         }
     }
 
-    /// Read from such a client, if there is time for it in this batch; if not, its socket will tell again.
+    /// Reads from a client in its handshake if this batch's budget allows. Otherwise epoll reports the socket
+    /// again.
     #[cold]
     pub(super) fn read_opening(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
         let batch = core.server.stats.batches;
@@ -74,7 +77,7 @@ impl Reactor {
         result
     }
 
-    /// Go on with clients whose records have said more than there was room for.
+    /// Serves the clients that have decrypted input which did not fit into the last read.
     #[inline]
     pub(super) fn serve_unread_clients(&mut self, core: &mut Core) {
         if !self.unread.is_empty() {
@@ -84,7 +87,7 @@ impl Reactor {
         }
     }
 
-    /// Close clients that should have said something by now, and have not.
+    /// Closes clients whose handshake has timed out.
     pub(super) fn close_silent(&mut self, core: &mut Core) {
         let now_us = core.server.now.monotonic_us;
         while let Some((key, begun_us)) = self.openings.begun.front().copied()
@@ -95,14 +98,15 @@ impl Reactor {
             if client.transport.is_awaited() {
                 core.server.clients.kill(key);
             } else if client.transport.is_opening() {
-                // It may speak in the clear, and such a client may be silent. If it begins a handshake, that has an end.
+                // This client may use plaintext and so may stay silent. Requeue it so that a later handshake
+                // still times out.
                 self.openings.begun.push_back((key, now_us));
             }
         }
     }
 }
 
-/// Say in the log why a client could not be let in.
+/// Logs the reason for a failed TLS handshake.
 #[cold]
 pub(super) fn note_problem(client: &Client) {
     if let Transport::Tls(stream) = &client.transport

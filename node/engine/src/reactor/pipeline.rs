@@ -1,4 +1,4 @@
-//! Running what a client has sent, command by command, until it has to wait or it is the others' turn.
+//! Runs a client's pipelined commands until the client must wait or its time slice ends.
 
 use super::Reactor;
 use super::connection::Closed;
@@ -11,15 +11,15 @@ use crate::resp::memcached_binary::REQUEST_MAGIC;
 use crate::resp::{Protocol, ProtocolError};
 use crate::server::Core;
 
-/// How long one client's pipeline is run before the others come: a read brings hundreds of commands, which take
-/// milliseconds if each has many members to store. What the others wait is this and one command.
+/// The time slice for one client's pipeline. A single read can hold hundreds of commands, which take
+/// milliseconds if each stores many members. Other clients wait for at most this long plus one command.
 const CLIENT_SHARE_US: f64 = 300.0;
 
 impl Reactor {
-    /// Run what waits in the client's own buffer, then send.
+    /// Runs the client's buffered input, then sends its replies.
     pub(super) fn go_on(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
         if client.session.flags.contains(SessionFlags::PRIMARY) {
-            // What waits is the beginning of a command.
+            // The primary's buffer only ever holds an incomplete command.
             return self.finish(core, client);
         }
         if client.session.waiting == Waiting::Output {
@@ -58,7 +58,7 @@ impl Reactor {
         Ok(())
     }
 
-    /// Run the commands in `bytes` as far as they are whole; the range that has to be kept.
+    /// Runs the complete commands in `bytes` and returns the range of input to retain.
     #[inline]
     pub(super) fn run(
         &mut self,
@@ -81,7 +81,7 @@ impl Reactor {
         result
     }
 
-    // Apart, so that the other clients' way stays as short as it is.
+    // Not inlined, to keep the RESP hot path short.
     #[inline(never)]
     fn run_memcached(
         &mut self,
@@ -121,7 +121,8 @@ impl Reactor {
                     self.defer(client);
                 }
                 if client.session.waiting != Waiting::No {
-                    // What was begun behind it will be parsed again, from bytes that are kept.
+                    // Discard the parser's progress. The remaining input is retained and will be parsed
+                    // again.
                     client.parser.reset();
                     return Ok(at..bytes.len());
                 }
@@ -161,14 +162,14 @@ impl Reactor {
         Ok(at..bytes.len())
     }
 
-    /// Let the client go on when the others have been served.
+    /// Suspends the client until the other clients have been served.
     #[cold]
     fn defer(&mut self, client: &mut Client) {
         client.session.waiting = Waiting::Turn;
         self.deferred.push(client.key);
     }
 
-    /// Let the client wait when its unsent replies pass their bound.
+    /// Applies backpressure: pauses the client if its unsent replies exceed the limit even after a flush.
     #[inline]
     fn bound_output(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
         if client.reply.queue.len() as u64 > core.server.config.client_output_pause_bytes {
@@ -182,7 +183,7 @@ impl Reactor {
     }
 }
 
-/// Count the keys of the requests that are samples.
+/// Counts the keys of the sampled requests.
 #[cold]
 fn count_keys<D: Dialect>(core: &mut Core, session: &Session, lookahead: &Lookahead, bytes: &[u8]) {
     while let Some((index, stands_for)) = core.server.hot_keys.sampler.next(lookahead.len()) {
@@ -192,7 +193,7 @@ fn count_keys<D: Dialect>(core: &mut Core, session: &Session, lookahead: &Lookah
     }
 }
 
-/// Whether a client that began at `start`, in ticks, has had what it may have before the others come.
+/// Returns whether the time slice that began at `start` (in clock ticks) is used up.
 #[inline]
 fn is_share_over(start: u64) -> bool {
     ticks_to_us(ticks().wrapping_sub(start)) >= CLIENT_SHARE_US

@@ -1,7 +1,8 @@
-//! The plain port: listening sockets that all nodes of a shard hold, and on which only its owner accepts. Clients of some of them
-//! speak memcached's protocol.
+//! The plain port: listening sockets that all nodes of a shard share, and on which only the primary accepts.
+//! Some of them serve the memcached protocol.
 //!
-//! They outlive every node: who connects while nobody accepts waits in the kernel's queue for the next one.
+//! The sockets outlive any single node. While no node is accepting, new connections wait in the kernel's
+//! listen queue for the next primary.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -15,52 +16,53 @@ use crate::clients::{Client, ClientKey, SessionFlags, Waiting};
 use crate::clock::Now;
 use crate::server::Core;
 
-/// Numbers of these sockets among the listeners begin here.
+/// The listener index of the first plain-port socket.
 pub(super) const FIRST_INDEX: usize = 1 << 16;
-/// Reads of what a client has sent by the time that it is let go: who goes on sending is cut off.
+/// Maximum number of final reads from a client that is being drained. A client that keeps sending is then
+/// disconnected.
 const LAST_READS_MAX: usize = 64;
 
-/// The sockets, and whether this node is the one that accepts.
+/// The plain-port sockets, and whether this node currently accepts on them.
 #[derive(Debug, Default)]
 pub(super) struct PlainPort {
     sockets: Vec<PlainSocket>,
     accepts: bool,
 }
 
-/// One of the sockets.
+/// One listening socket of the plain port.
 #[derive(Debug)]
 pub(super) struct PlainSocket {
     pub socket: OwnedFd,
-    /// The database of its clients, if these speak memcached's protocol.
+    /// The database for this socket's clients, if it serves the memcached protocol.
     pub memcached: Option<usize>,
 }
 
 impl PlainPort {
-    /// The socket of a number that [`FIRST_INDEX`] begins.
+    /// Returns the socket with this listener index, counted from [`FIRST_INDEX`].
     pub fn socket(&self, index: usize) -> Option<&PlainSocket> {
         self.sockets.get(index.checked_sub(FIRST_INDEX)?)
     }
 }
 
 impl Reactor {
-    /// Hold a socket that listens already; nobody is accepted there before [`Reactor::accept_plain`]. `memcached`: its clients
-    /// speak memcached's protocol to this database.
+    /// Adds a socket that is already listening. No connection is accepted until [`Reactor::accept_plain`] is
+    /// called. If `memcached` is set, its clients use the memcached protocol with that database.
     pub fn hold_plain(&mut self, socket: OwnedFd, memcached: Option<usize>) {
         self.plain_port.sockets.push(PlainSocket { socket, memcached });
     }
 
-    /// Leave the plain port to the other nodes.
+    /// Closes this node's descriptors for the plain port. The other nodes keep theirs.
     pub(super) fn release_plain(&mut self) {
         for PlainSocket { socket, .. } in std::mem::take(&mut self.plain_port).sockets {
-            // Others hold it too, so closing it here would leave it in epoll.
+            // Other processes share the socket, so closing it would not remove it from epoll.
             self.poll.forget(&socket);
         }
     }
 
-    /// Accept clients at the plain port from now on, or no more.
+    /// Starts or stops accepting connections on the plain port.
     ///
     /// # Errors
-    /// The sockets can't be polled.
+    /// Fails if a socket cannot be added to epoll.
     pub fn accept_plain(&mut self, accepts: bool) -> io::Result<()> {
         let port = &mut self.plain_port;
         if port.accepts == accepts {
@@ -77,12 +79,12 @@ impl Reactor {
         Ok(())
     }
 
-    /// Accept nobody more at the plain port, and close each of its connections behind the next reply: a client that sends one
-    /// command after the other sees that before it sends the next. Waits for keys and for replicas end as if their time
-    /// was over.
+    /// Starts draining the plain port: stops accepting, and closes each connection after its next reply. A
+    /// client that does not pipeline sees the close before it sends another command. Commands blocked on keys
+    /// or replicas return as if they had timed out.
     ///
     /// # Errors
-    /// The sockets can't be polled.
+    /// Fails if a system call on epoll or on the deadline timer fails.
     pub fn take_leave(&mut self, core: &mut Core) -> io::Result<()> {
         self.accept_plain(false)?;
         core.set_now(Now::read());
@@ -95,10 +97,11 @@ impl Reactor {
         self.settle(core)
     }
 
-    /// Let those who are left go, who are idle: each when all that it has sent by now is run and answered.
+    /// Closes the remaining, idle plain-port clients, each after the input it has sent so far is executed and
+    /// answered.
     ///
     /// # Errors
-    /// The system refused to set a timer.
+    /// Fails if the deadline timer cannot be set.
     pub fn part_with_idle(&mut self, core: &mut Core) -> io::Result<()> {
         core.set_now(Now::read());
         for key in plain_clients(core) {
@@ -111,10 +114,10 @@ impl Reactor {
         self.settle(core)
     }
 
-    /// Close what is left of the connections that came by the plain port: another node has the data now.
+    /// Closes all remaining plain-port connections, because another node is now the primary.
     ///
     /// # Errors
-    /// The system refused to set a timer.
+    /// Fails if the deadline timer cannot be set.
     pub fn drop_plain_clients(&mut self, core: &mut Core) -> io::Result<()> {
         self.accept_plain(false)?;
         for key in plain_clients(core) {
@@ -123,13 +126,13 @@ impl Reactor {
         self.settle(core)
     }
 
-    /// Run what a client has sent by now, without having it wait for anybody.
+    /// Reads and runs the input that a client has sent so far, without letting it block.
     fn read_last(&mut self, core: &mut Core, key: ClientKey) {
         let mut reads = 0;
         while reads < LAST_READS_MAX {
             let Some(mut client) = core.server.clients.take(key) else { return };
             if client.session.waiting == Waiting::Turn {
-                // There is no later turn for what it has sent.
+                // Do not yield: this client will not be scheduled again.
                 client.session.waiting = Waiting::No;
             }
             let has_more = has_more_input(&client);
@@ -156,12 +159,13 @@ impl Reactor {
     }
 }
 
-/// How many clients there are that came by the plain port.
+/// Returns the number of clients connected through the plain port.
 pub fn plain_clients_len(core: &Core) -> usize {
     core.server.clients.others().filter(|client| came_by_plain_port(client.session.flags)).count()
 }
 
-/// Whether a client that is leaving can go: it has its reply, nothing has come behind it, and it is in the middle of nothing.
+/// Returns whether a draining client can be closed: it is not waiting, not in a transaction, and has no
+/// further input.
 #[cold]
 pub(super) fn has_said_all(client: &Client) -> bool {
     let session = &client.session;
@@ -171,7 +175,7 @@ pub(super) fn has_said_all(client: &Client) -> bool {
         && !has_more_input(client)
 }
 
-/// Whether a client has sent something that was not read yet.
+/// Returns whether the client has sent input that has not been read yet.
 fn has_more_input(client: &Client) -> bool {
     client.transport.has_unread() || ioctl_fionread(&client.socket).is_ok_and(|count| count > 0)
 }

@@ -1,4 +1,4 @@
-//! A thin layer over epoll that names what a readiness event belongs to.
+//! A thin epoll wrapper that tags each readiness event with its source.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -8,7 +8,7 @@ use rustix::event::epoll;
 
 use crate::clients::ClientKey;
 
-/// Events taken from the kernel at once.
+/// Maximum number of events per `epoll_wait` call.
 const EVENTS_MAX: usize = 256;
 const TIMER: u32 = u32::MAX;
 const LISTENER: u32 = u32::MAX - 1;
@@ -18,21 +18,22 @@ const WAKER: u32 = u32::MAX - 4;
 const AOF: u32 = u32::MAX - 5;
 const LINK: u32 = u32::MAX - 6;
 
-/// What a descriptor in the epoll instance is.
+/// The owner of a descriptor that is registered with epoll.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
     Client(ClientKey),
     Listener(usize),
     Timer,
-    /// The timer of clients that wait.
+    /// The deadline timer.
     Deadline,
-    /// A descriptor that Python waits for.
+    /// A descriptor that Python is waiting on.
     Python,
-    /// What wakes the reactor: a disk's report, or itself, to go on with an image in the next turn.
+    /// The waker. The disk thread uses it to report progress, and the reactor to continue pending work such
+    /// as a snapshot.
     Waker,
-    /// The thread of the append-only file has something to be looked at.
+    /// The AOF writer thread has something to report.
     Aof,
-    /// A link with another node, by its number.
+    /// A pub/sub link to another node, identified by its link id.
     Link(u32),
 }
 
@@ -66,7 +67,7 @@ impl Source {
     }
 }
 
-/// A descriptor that is ready.
+/// A readiness event.
 #[derive(Clone, Copy, Debug)]
 pub struct Event {
     source: Source,
@@ -74,27 +75,27 @@ pub struct Event {
 }
 
 impl Event {
-    /// What a client's socket would say if it had something.
+    /// Creates a synthetic readable event for a client.
     pub fn input(key: ClientKey) -> Self {
         Self { source: Source::Client(key), flags: epoll::EventFlags::IN }
     }
 
-    /// Which descriptor it is.
+    /// Returns the source of the event.
     pub fn source(&self) -> Source {
         self.source
     }
 
-    /// There is something to read.
+    /// Returns whether the descriptor is readable.
     pub fn readable(&self) -> bool {
         self.flags.intersects(epoll::EventFlags::IN)
     }
 
-    /// There is room to write.
+    /// Returns whether the descriptor is writable.
     pub fn writable(&self) -> bool {
         self.flags.intersects(epoll::EventFlags::OUT)
     }
 
-    /// The peer has gone, or will at least not send any more.
+    /// Returns whether the peer has closed the connection or its sending side, or the socket has an error.
     pub fn hung_up(&self) -> bool {
         self.flags.intersects(epoll::EventFlags::HUP | epoll::EventFlags::ERR | epoll::EventFlags::RDHUP)
     }
@@ -107,54 +108,55 @@ pub struct Poll {
 }
 
 impl Poll {
-    /// A new instance, closed on exec.
+    /// Creates an epoll instance with close-on-exec set.
     ///
     /// # Errors
-    /// The system's limit on descriptors is reached.
+    /// Fails if the file descriptor limit is reached.
     pub fn new() -> io::Result<Self> {
         Ok(Self { fd: epoll::create(epoll::CreateFlags::CLOEXEC)? })
     }
 
-    /// The descriptor, readable while any in it is ready.
+    /// Returns the epoll descriptor, which is readable while any registered descriptor is ready.
     pub fn fd(&self) -> BorrowedFd<'_> {
         self.fd.as_fd()
     }
 
-    /// Watch a descriptor.
+    /// Registers a descriptor.
     ///
     /// # Errors
-    /// The descriptor can't be polled.
+    /// Fails if the descriptor cannot be polled.
     pub fn add(&self, fd: &impl AsFd, source: Source, read: bool, write: bool) -> io::Result<()> {
         Ok(epoll::add(&self.fd, fd, source.to_data(), interest(read, write))?)
     }
 
-    /// Watch a descriptor for something else.
+    /// Changes the events for which a descriptor is registered.
     ///
     /// # Errors
-    /// The descriptor is not watched.
+    /// Fails if the descriptor is not registered.
     pub fn change(&self, fd: &impl AsFd, source: Source, read: bool, write: bool) -> io::Result<()> {
         Ok(epoll::modify(&self.fd, fd, source.to_data(), interest(read, write))?)
     }
 
-    /// No longer watch a descriptor.
+    /// Deregisters a descriptor.
     ///
     /// # Errors
-    /// The descriptor is not watched.
+    /// Fails if the descriptor is not registered.
     pub fn remove(&self, fd: &impl AsFd) -> io::Result<()> {
         Ok(epoll::delete(&self.fd, fd)?)
     }
 
-    /// No longer watch a descriptor that is about to be closed: another that Python may still have of the same stream
-    /// would keep it watched.
+    /// Deregisters a descriptor that is about to be closed, ignoring errors. Closing is not enough, because
+    /// Python may hold a duplicate that keeps it registered.
     pub fn forget(&self, fd: &impl AsFd) {
-        // One that is not watched any more needs nothing.
+        // An error means that the descriptor was not registered.
         let _ = self.remove(fd);
     }
 
-    /// Put the events that there are at the front of `events`; if `blocks`, wait until there is one.
+    /// Fills `events` with the ready events and returns their number. If `blocks` is true, waits for at least
+    /// one.
     ///
     /// # Errors
-    /// The system refused; an interruption by a signal is no error but no event.
+    /// Fails if `epoll_wait` fails. An interruption by a signal is not an error and yields no events.
     pub fn wait(&self, events: &mut Vec<Event>, blocks: bool) -> io::Result<usize> {
         let timeout = (!blocks).then_some(&rustix::event::Timespec { tv_sec: 0, tv_nsec: 0 });
         let mut raw = [const { MaybeUninit::uninit() }; EVENTS_MAX];

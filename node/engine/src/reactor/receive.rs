@@ -1,4 +1,4 @@
-//! Reading what a client has sent: once for each time that its socket is ready.
+//! Reads client input, once per readiness event.
 
 use std::os::fd::OwnedFd;
 
@@ -14,16 +14,16 @@ use crate::dispatch::make_room_for_input;
 use crate::server::Core;
 use crate::tls::{TEXT_REFUSED, Transport};
 
-/// Room made in a client's own buffer for the next read.
+/// The minimum spare capacity in a client's input buffer before a read.
 const INPUT_STEP_BYTES: usize = 16 << 10;
-/// Such a buffer grows by no more at once.
+/// The maximum by which an input buffer grows at once.
 const GROWTH_BYTES_MAX: usize = 512 << 10;
 
 impl Reactor {
-    /// Read once and run what is whole.
+    /// Reads from the socket once and runs the complete requests.
     pub(super) fn read(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
         if client.session.flags.intersects(SessionFlags::PRIMARY | SessionFlags::CLOSE_AFTER_REPLY) {
-            // What comes behind QUIT stays where it is.
+            // Input after QUIT is left in the socket.
             let is_upstream = client.session.flags.contains(SessionFlags::PRIMARY);
             return if is_upstream { self.read_upstream(core, client) } else { Ok(()) };
         }
@@ -42,7 +42,8 @@ impl Reactor {
             return result;
         }
         if client.parser.is_receiving() && core.server.pressure.is_high(core.server.now) {
-            // The socket tells again in the next batch. Until then, others are served who need less.
+            // Under memory pressure, serve clients with smaller requests first. Epoll reports this socket
+            // again in the next batch.
             return Ok(());
         }
         // A waiting client's buffer may hold unparsed bytes of a large argument, which must not be overtaken.
@@ -61,7 +62,8 @@ impl Reactor {
                 let room = spare.len().min(missing);
                 let result = net::recv(&client.socket, &mut spare[..room], RecvFlags::DONTWAIT)
                     .map(|((filled, _), _)| filled.len());
-                // SAFETY: the kernel has written so many bytes behind the vector's end, within its capacity.
+                // SAFETY: `recv` has initialised `result` bytes at the start of the vector's spare capacity
+                // (none on error). That is at most `room`, so the new length is within the capacity.
                 unsafe { large.set_len(large.len() + result.unwrap_or(0)) };
                 result
             }
@@ -77,7 +79,7 @@ impl Reactor {
         }
     }
 
-    /// Read what can't be run yet.
+    /// Reads input that cannot run yet into the client's backlog.
     #[cold]
     fn read_ahead(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
         let (socket, transport) = (&client.socket, &mut client.transport);
@@ -88,7 +90,8 @@ impl Reactor {
         }
     }
 
-    /// A socket that has nothing now may have something later; one that has failed, what came before is still run.
+    /// Handles a read error. A read that would block is ignored. After any other error, the input received so
+    /// far is still executed.
     #[cold]
     fn no_input(&mut self, core: &mut Core, client: &mut Client, error: Errno) -> Result<(), Closed> {
         if would_block(error).is_ok() {
@@ -103,7 +106,8 @@ impl Reactor {
         self.end_input(core, client)
     }
 
-    /// Count what was received and let `body` run it.
+    /// Records `count` received bytes and calls `body` to process them. Then enforces the query buffer limit
+    /// and sends the replies.
     #[inline]
     fn received(
         &mut self,
@@ -130,7 +134,7 @@ impl Reactor {
     }
 }
 
-/// Read once into a buffer that is there.
+/// Reads once into `buffer`.
 #[inline]
 pub(super) fn receive_into(client: &mut Client, buffer: &mut [u8]) -> Result<usize, Errno> {
     if client.transport.is_clear() {
@@ -143,14 +147,15 @@ pub(super) fn receive_into(client: &mut Client, buffer: &mut [u8]) -> Result<usi
     })
 }
 
-/// Reserve space for `bytes` more. A long buffer grows in steps, because doubling it could exhaust the machine's memory.
+/// Reserves space for `bytes` more. A large buffer grows in steps, because doubling it could exhaust the
+/// machine's memory.
 fn make_room_in(input: &mut Vec<u8>, bytes: usize) {
     if input.capacity() - input.len() < bytes {
         input.reserve_exact(input.len().min(GROWTH_BYTES_MAX).max(bytes));
     }
 }
 
-/// Read once into the room that a vector has.
+/// Reads once, appending to `target` within its spare capacity.
 fn receive_onto(socket: &OwnedFd, transport: &mut Transport, target: &mut Vec<u8>) -> Result<usize, Errno> {
     if transport.is_clear() {
         return net::recv(socket, spare_capacity(target), RecvFlags::DONTWAIT).map(|(count, _)| count);
@@ -159,7 +164,7 @@ fn receive_onto(socket: &OwnedFd, transport: &mut Transport, target: &mut Vec<u8
     transport.receive(socket, room, &mut |piece| target.extend_from_slice(piece))
 }
 
-/// A socket that has nothing now is no reason to close it.
+/// Returns `Ok` for EAGAIN and EINTR, and `Closed` for any other error.
 pub(super) fn would_block(error: Errno) -> Result<(), Closed> {
     if matches!(error, Errno::AGAIN | Errno::INTR) { Ok(()) } else { Err(Closed) }
 }

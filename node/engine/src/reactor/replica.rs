@@ -1,4 +1,4 @@
-//! Sending the stream to replicas, and answering clients that wait for acknowledgements.
+//! Sends the replication stream to replicas, and answers clients that wait for acknowledgements.
 
 use std::io::IoSlice;
 
@@ -12,28 +12,29 @@ use crate::replication::{measure_unsent, nothing};
 use crate::server::Core;
 use crate::tls::Transport;
 
-/// Pieces handed to one system call.
+/// Maximum number of buffers per `sendmsg` call.
 const PIECES_MAX: usize = 64;
-/// Bytes sent to a replica before others are served again.
+/// Maximum number of bytes sent to a replica before other clients are served again.
 const SENT_BYTES_MAX: u64 = 4 << 20;
 
 impl Reactor {
-    /// Send a replica what is new in the stream, from where it lies.
+    /// Sends a replica the new part of the replication stream, directly from the log without copying.
     #[cold]
     pub(super) fn flush_stream(core: &mut Core, client: &mut Client) -> Result<(), Closed> {
         let server = &mut core.server;
         let Some(link) = client.session.replica.as_deref_mut() else { return Ok(()) };
         if client.session.flags.contains(SessionFlags::KILLED) {
-            // What is in the log now may be of another history.
+            // The log may now belong to a different replication history.
             return Ok(());
         }
-        // From the answer to PSYNC on it is sent the stream and nothing between.
+        // After the PSYNC reply, no other reply may be interleaved with the stream.
         client.session.flags.insert(SessionFlags::REPLY_OFF);
         if !client.reply.queue.is_empty() {
             return Ok(());
         }
         if link.state == ReplicaState::Loading && !link.reads_to_mark {
-            // As with an image from Redis's disk, the stream is right behind it.
+            // Without an EOF marker the stream follows the snapshot immediately, as in Redis's disk-based
+            // sync.
             link.state = ReplicaState::Online;
         }
         if link.state != ReplicaState::Online {
@@ -88,7 +89,7 @@ impl Reactor {
         Ok(())
     }
 
-    /// Answer clients that wait for acknowledgements.
+    /// Answers the clients whose wait for acknowledgements is satisfied or has timed out.
     #[inline]
     pub(super) fn settle_acknowledgements(&mut self, core: &mut Core) {
         let replication = &mut core.server.replication;
@@ -119,7 +120,7 @@ impl Reactor {
     }
 }
 
-/// The first `length` bytes of these pieces.
+/// Truncates a sequence of slices to `length` bytes in total.
 fn first_bytes<'p>(
     pieces: impl Iterator<Item = &'p [u8]>,
     mut length: u64,
@@ -136,7 +137,7 @@ mod tests {
     use crate::server::Core;
     use crate::testing::{Host, Wire};
 
-    /// A node with a replica that has all of its stream.
+    /// Creates a node with an up-to-date replica.
     fn followed() -> (Host, Wire, String) {
         let mut host = Host::alone();
         let Core { keyspace, server, .. } = &mut host.core;
@@ -149,7 +150,7 @@ mod tests {
         (host, replica, id)
     }
 
-    /// A command of so many bytes changes data.
+    /// Simulates a write command of `bytes` bytes.
     fn write(host: &mut Host, bytes: usize) {
         host.core.server.stream.log.append(&vec![b'x'; bytes]);
         host.turn();
@@ -170,7 +171,7 @@ mod tests {
             host.turn();
         }
         assert_eq!(host.core.server.stats.output_buffer_limit_disconnections, 0);
-        // Nor is more of it kept than other commands.
+        // The log does not retain the large command longer than other commands.
         write(&mut host, 1_000);
         assert!(host.core.server.stream.log.memory_bytes() < 1 << 20);
     }

@@ -1,4 +1,4 @@
-//! Sending what was written for a client.
+//! Writes buffered replies to client sockets.
 
 use std::io::IoSlice;
 
@@ -11,24 +11,26 @@ use crate::clients::{Client, SessionFlags, Waiting};
 use crate::server::Core;
 use crate::tls::Transport;
 
-/// States of a client that are looked at behind its replies.
+/// Session flags that need handling after the replies are flushed.
 const NOTEWORTHY: SessionFlags =
     SessionFlags::ENDED.union(SessionFlags::LEAVING).union(SessionFlags::INTRODUCED);
 
-/// Bytes sent to a client before others are served again: the socket of one that reads quickly is never full.
+/// Maximum number of bytes sent to a client before others are served again. A fast reader's socket never
+/// fills up.
 const SENT_BYTES_MAX: usize = 256 << 10;
-/// The same for what others' commands bring a client: a subscriber has to keep up with all who publish.
+/// The same limit for output caused by other clients' commands. It is higher because a subscriber must keep
+/// up with all publishers.
 const BROUGHT_BYTES_MAX: usize = 4 << 20;
 
 impl Reactor {
-    /// Send what was written; close the connection if that was its last reply.
+    /// Flushes the client's replies, and closes the connection if they were its last.
     #[inline]
     pub(super) fn finish(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
         self.flush(core, client)?;
         let half_bytes = core.server.config.client_output_pause_bytes / 2;
         if client.session.waiting == Waiting::Output && client.reply.queue.len() as u64 <= half_bytes {
-            // The client has read on since it was paused. Nothing may be left to be sent, and then the socket
-            // would never say that it has room.
+            // The client has caught up since it was paused. Reschedule it explicitly, because with no output
+            // left there would be no writable event.
             client.session.waiting = Waiting::Turn;
             self.deferred.push(client.key);
         }
@@ -45,19 +47,19 @@ impl Reactor {
         Ok(())
     }
 
-    /// Send a client its share. The socket tells in the next batch if it has room for the rest.
+    /// Sends up to `SENT_BYTES_MAX` bytes. The rest follows when epoll reports the socket as writable.
     #[inline]
     pub(super) fn flush(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
         self.flush_within(core, client, SENT_BYTES_MAX)
     }
 
-    /// Send a client what the commands of others have brought it.
+    /// Sends the output that other clients' commands have produced for this client.
     #[inline]
     pub(super) fn flush_brought(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
         self.flush_within(core, client, BROUGHT_BYTES_MAX)
     }
 
-    /// Send as much as the socket takes to a client that goes in either case.
+    /// Sends as much as the socket accepts to a client that is about to be closed, ignoring errors.
     #[cold]
     pub(super) fn flush_last(&mut self, core: &mut Core, client: &mut Client) {
         let _ = self.flush_within(core, client, usize::MAX);
@@ -68,7 +70,8 @@ impl Reactor {
         let mut sent = 0u64;
         let sendable = client.sendable_bytes();
         let mut left = sendable.min(bytes_max);
-        // Deferred replies count too: the next batch would not notice that they were made without a lease.
+        // Check deferred replies too: the next batch could not detect that they were produced without a
+        // lease.
         if !client.reply.queue.is_empty() && core.server.lease.ended_since() && Self::is_late(client) {
             return Err(Closed);
         }
@@ -108,7 +111,7 @@ impl Reactor {
         core.server.stats.bytes_out += sent;
         client.session.bytes_out += sent;
         if sent > 0 {
-            // A client that takes long to read a long reply is not idle.
+            // A client that is slowly reading a long reply is not idle.
             client.session.last_used_us = core.server.now.monotonic_us;
         }
         if client.session.flags.contains(SessionFlags::REPLICA) {
@@ -130,7 +133,7 @@ impl Reactor {
         Ok(())
     }
 
-    /// Send what is encrypted and waits for room.
+    /// Sends TLS records that are already encrypted and were waiting for socket space.
     #[cold]
     fn flush_records(client: &mut Client) -> Result<(), Closed> {
         match &mut client.transport {
@@ -142,20 +145,23 @@ impl Reactor {
         }
     }
 
-    /// Whether these replies may be to writes that came when the host's lease was over, and so never happened.
+    /// Returns whether the client's replies may acknowledge writes that arrived after the host's lease
+    /// expired and therefore do not count.
     #[cold]
     fn is_late(client: &Client) -> bool {
         !client.session.flags.intersects(SessionFlags::REPLICA | SessionFlags::PRIMARY)
     }
 
-    /// Nobody reads a client's replies any more: drop those that could be sent. What it has sent is run all the same.
+    /// Handles a failed write by dropping the sendable replies. Input that was already received is still
+    /// executed.
     #[cold]
     fn cut_off(client: &mut Client, sendable_bytes: usize) -> Result<(), Closed> {
-        // A primary that has died leaves writes in the socket: its link ends when these have been read.
+        // Only a replica is closed immediately. A dead primary may have left writes in the socket, so its
+        // link stays open until they are read.
         if client.session.flags.contains(SessionFlags::REPLICA) {
             return Err(Closed);
         }
-        // If it reads nevertheless, it must not take later replies for those that it has missed.
+        // Shut down the write side, so that the client cannot mistake later replies for the dropped ones.
         let _ = net::shutdown(&client.socket, Shutdown::Write);
         client.reply.queue.advance(sendable_bytes);
         client.session.bytes_out += sendable_bytes as u64;

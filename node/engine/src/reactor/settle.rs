@@ -1,4 +1,5 @@
-//! What follows each batch of requests: other clients are answered, links and files get what is theirs.
+//! The work after each batch of requests: answering other clients, and flushing to links, replicas and the
+//! AOF.
 
 use std::io;
 
@@ -9,7 +10,7 @@ use crate::log_lines;
 use crate::server::Core;
 
 impl Reactor {
-    /// [`Reactor::settle_batch`], when no other batch follows at once.
+    /// Runs [`Reactor::settle_batch`] when no other batch follows immediately.
     pub(crate) fn settle(&mut self, core: &mut Core) -> io::Result<()> {
         self.settle_batch(core)?;
         core.server.append();
@@ -17,8 +18,8 @@ impl Reactor {
         Ok(())
     }
 
-    /// After commands and events: answer clients whose waits are over, send what others have been given to send, and
-    /// set the timer for the next deadline.
+    /// Finishes a batch: answers clients whose wait has ended, sends the output produced for other clients,
+    /// and arms the timer for the next deadline.
     pub(super) fn settle_batch(&mut self, core: &mut Core) -> io::Result<()> {
         core.server.settle(&mut core.keyspace);
         core.server.release_deferred();
@@ -33,7 +34,7 @@ impl Reactor {
             if core.server.aof_reload.is_some() {
                 self.reload_aof(core);
             }
-            // Those may have run commands, which replicas have to be sent in this turn.
+            // Resumed clients may have run commands, which must reach the replicas in this iteration.
             if !core.server.stream_turn() {
                 break;
             }
@@ -48,7 +49,7 @@ impl Reactor {
         self.deadline_timer.arm(core.next_expiry_us())
     }
 
-    /// Hand over to the append-only file what all those have changed.
+    /// Passes the batch's writes to the AOF writer if a flush is due.
     fn append(&mut self, core: &mut Core) -> io::Result<()> {
         core.rewrite_if_scheduled();
         core.server.append_if_due();
@@ -61,7 +62,7 @@ impl Reactor {
         Ok(())
     }
 
-    /// Answer clients that have slept long enough.
+    /// Replies to the sleeping clients whose wake-up time has passed.
     fn wake_sleepers(&mut self, core: &mut Core) {
         while let Some(key) = core.server.sleepers.pop_due(core.server.now.monotonic_us) {
             let Some(client) = core.server.clients.get_mut(key) else { continue };
@@ -74,7 +75,7 @@ impl Reactor {
         }
     }
 
-    /// Load the append-only file again, and answer the client that wanted it.
+    /// Reloads the AOF and replies to the client that requested it.
     #[cold]
     fn reload_aof(&mut self, core: &mut Core) {
         let Some(key) = core.server.aof_reload.take() else { return };

@@ -1,4 +1,4 @@
-//! The file that stands for a listening Unix socket.
+//! Manages the file of a listening Unix socket.
 
 use std::fs;
 use std::io;
@@ -10,14 +10,14 @@ use std::path::{Path, PathBuf};
 use rustix::fs::Gid;
 use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 
-/// Who may connect; `None`: as the process's umask and group have it.
+/// The permissions of the socket file. `None` keeps the default from the process's umask or group.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Access {
     pub mode: Option<u32>,
     pub group: Option<u32>,
 }
 
-/// A socket's name in the file system, which goes with this value, unless another socket has it by then.
+/// The file of a Unix socket. It is removed on drop, unless another file has replaced it.
 #[derive(Debug)]
 pub(super) struct SocketFile {
     path: PathBuf,
@@ -26,7 +26,7 @@ pub(super) struct SocketFile {
 }
 
 impl SocketFile {
-    /// A socket with this name, on which nobody listens yet. What a dead server has left there is replaced.
+    /// Binds a socket to `path` without listening yet. A stale socket file left by a dead server is replaced.
     pub fn bind(path: &Path, access: Access) -> io::Result<(OwnedFd, Self)> {
         remove_stale(path)?;
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
@@ -34,7 +34,7 @@ impl SocketFile {
         net::bind(&socket, &SocketAddrUnix::new(path)?)?;
         let metadata = fs::symlink_metadata(path)?;
         let file = Self { path: path.to_owned(), identity: (metadata.dev(), metadata.ino()) };
-        // Nobody can connect before somebody listens, so nobody gets in by the old rights.
+        // No client can connect before `listen`, so the initial permissions leave no race window.
         if let Some(group) = access.group {
             rustix::fs::chown(path, None, Some(Gid::from_raw(group)))?;
         }
@@ -49,13 +49,13 @@ impl Drop for SocketFile {
     fn drop(&mut self) {
         let found = fs::symlink_metadata(&self.path);
         if found.is_ok_and(|found| (found.dev(), found.ino()) == self.identity) {
-            // A name that stays is replaced by the next server.
+            // If the removal fails, the next server replaces the stale file.
             let _ = fs::remove_file(&self.path);
         }
     }
 }
 
-/// Remove a socket that nobody listens on any more. All else stays, and binding fails.
+/// Removes the file if it is a socket without a listener. Any other file is kept, so that binding fails.
 fn remove_stale(path: &Path) -> io::Result<()> {
     let is_socket = fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket());
     if is_socket
@@ -70,7 +70,7 @@ fn remove_stale(path: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    /// A folder that goes with the test.
+    /// A temporary directory that is removed on drop.
     struct Folder(PathBuf);
 
     impl Folder {

@@ -1,4 +1,4 @@
-//! What a client has sent is run, whatever the client does next.
+//! Tests that received commands are executed regardless of what the client does afterwards.
 
 use std::time::Instant;
 
@@ -7,13 +7,13 @@ use crate::clock::{Now, ticks_to_us};
 use crate::commands::registry;
 use crate::testing::{Host, Wire};
 
-/// More than is run, or received, at once.
+/// More commands than fit into one read or one time slice.
 const COUNT: usize = 30_000;
 
-/// Over a Unix socket and over TCP, which report a peer that has gone in different ways.
+/// Connects over a Unix socket and over TCP, which report a closed peer differently.
 const CONNECT: [fn(&mut Host) -> Wire; 2] = [Host::connect, Host::connect_over_tcp];
 
-/// Send many lines, and serve whenever there is no room for more.
+/// Sends all of `bytes`, running the server whenever the socket is full.
 fn send_all(host: &mut Host, wire: &mut Wire, bytes: &[u8]) {
     let (start, mut sent) = (Instant::now(), 0);
     while sent < bytes.len() {
@@ -26,7 +26,7 @@ fn send_all(host: &mut Host, wire: &mut Wire, bytes: &[u8]) {
     }
 }
 
-/// Serve until a client's connection has ended; what it has received until then.
+/// Runs the server until the connection closes, and returns everything that the client received.
 fn receive_to_end(host: &mut Host, wire: &mut Wire) -> String {
     receive_until(host, wire, "<closed>")
 }
@@ -67,7 +67,8 @@ fn what_was_sent_before_the_client_ended_its_side_is_run_and_answered() {
 #[test]
 fn what_was_sent_before_the_client_closed_is_run() {
     let mut host = Host::alone();
-    // Over TCP, a client that closes with replies unread throws away what has not left its own host.
+    // A TCP client that closes with unread replies discards its own unsent data, so TCP is tested only with
+    // replies off.
     for (connect, silent) in [(CONNECT[0], false), (CONNECT[0], true), (CONNECT[1], true)] {
         let mut wire = connect(&mut host);
         let mut last = host.connect();
@@ -184,7 +185,7 @@ fn a_client_that_waits_for_others_may_send_on_up_to_the_limit() {
 fn a_client_behind_a_slow_command_of_another_sees_the_time_as_it_is() {
     let mut host = Host::alone();
     let (mut slow, mut other) = (host.connect(), host.connect());
-    // Counting the bits of so many bytes takes some milliseconds.
+    // BITCOUNT on a value of this size takes a few milliseconds.
     host.run(&mut slow, "SETBIT k 80000000 1");
     host.step();
     slow.send("BITCOUNT k");
@@ -196,7 +197,7 @@ fn a_client_behind_a_slow_command_of_another_sees_the_time_as_it_is() {
     let mut parts = received.lines().filter_map(|line| line.parse::<i64>().ok());
     let told_us = parts.next().unwrap() * 1_000_000 + parts.next().unwrap();
     let took_us = ticks_to_us(took_us) as i64;
-    // What commands take is measured with another clock.
+    // Allow a margin, because command durations are measured with a different clock.
     assert!(told_us >= start.unix_us + took_us / 2, "{} after {took_us} us", told_us - start.unix_us);
 }
 

@@ -1,4 +1,4 @@
-//! The link to the primary that this node follows.
+//! The replica's side of the replication link: reads and applies the data from the primary.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -15,16 +15,16 @@ use crate::resp::{Progress, RequestLimits};
 use crate::server::Core;
 use crate::tls::Transport;
 
-/// Reads of an event while all data comes in: no client waits for a whole image.
+/// Maximum number of reads per event, so that clients do not wait for an entire snapshot during a full sync.
 const READS_MAX: usize = 8;
-/// A command may take this much until it is whole: offsets within it have 32 bits.
+/// The maximum size of one command, because offsets within a command are 32-bit.
 const COMMAND_BYTES_MAX: usize = u32::MAX as usize;
 
 impl Reactor {
-    /// Take over the link to the primary; `received` are the bytes behind its answer.
+    /// Takes over the connection to the primary. `received` holds the bytes that followed its PSYNC reply.
     ///
     /// # Errors
-    /// The socket can't be used.
+    /// Fails if the socket cannot be made non-blocking or added to epoll.
     pub fn follow(
         &mut self,
         core: &mut Core,
@@ -46,11 +46,11 @@ impl Reactor {
         self.settle(core)
     }
 
-    /// Read what the primary has sent, and run it.
+    /// Reads data from the primary and applies it.
     #[cold]
     pub(super) fn read_upstream(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
         if core.server.scripts.are_busy() {
-            // A script sees the data as it was when it began; what comes meanwhile stays in the socket.
+            // A running script must not see the data change, so leave the input in the socket.
             return Ok(());
         }
         let mut buffer = std::mem::take(&mut self.read_buffer);
@@ -75,10 +75,12 @@ impl Reactor {
         result.map(drop)
     }
 
-    /// Take in what the primary has sent.
+    /// Processes bytes from the primary: first the snapshot of a full sync, if any, then the replication
+    /// stream.
     fn feed(&mut self, core: &mut Core, client: &mut Client, mut bytes: &[u8]) -> Result<(), Closed> {
         client.session.last_used_us = core.server.now.monotonic_us;
-        // To take in a value of hundreds of megabytes takes long: whoever looks sees that this node is busy, and not dead.
+        // Loading a value of hundreds of megabytes is slow. Mark a command as running on the heartbeat page,
+        // so that the node appears busy rather than dead.
         if let Some(psync) = core.server.commands.find(b"psync") {
             core.server.life.begin_command(psync.id);
         }
@@ -121,7 +123,7 @@ impl Reactor {
         self.finish(core, client)
     }
 
-    /// Run the commands of the stream that are whole, and put their bytes into our own.
+    /// Runs the complete commands of the replication stream and appends their bytes to this node's log.
     fn run_stream(&mut self, core: &mut Core, client: &mut Client, received: &[u8]) -> Result<(), Closed> {
         let mut input = std::mem::take(&mut client.input);
         let bytes = if input.is_empty() {
@@ -133,14 +135,14 @@ impl Reactor {
         let limits = RequestLimits {
             bulk_bytes_max: u64::MAX,
             unauthenticated: false,
-            // All bytes are wanted as they came.
+            // The bytes must stay in the buffer, because they are appended to the log verbatim.
             received_into_place: false,
             kept_bytes_max: u64::MAX,
         };
         let ran = core.server.replication.upstream.as_ref().map_or(0, |upstream| upstream.ran.len());
         let start = core.server.stream.log.end() + ran as u64;
         let mut at = 0;
-        // Up to here whole commands and whole transactions have been run.
+        // The end of the last complete command or transaction that was executed.
         let mut whole = 0;
         let failed = loop {
             match client.parser.advance(&bytes[at..], &limits) {
@@ -152,13 +154,15 @@ impl Reactor {
                             core.server.stream.log.records.add(place..place + consumed as u64);
                         }
                         let prepared = dispatch::prepare(core, &client.session, args);
-                        // The primary says when a key's time is over, and until then it is there.
+                        // Keys expire only when the primary deletes them, so its commands must still see
+                        // expired keys.
                         core.keyspace.expiry_mode = ExpiryMode::Ignore;
                         dispatch::run(core, &mut client.session, &mut client.reply, args, &prepared);
                         core.keyspace.expiry_mode = ExpiryMode::Hide;
                         self.serve_waiting(core);
                         if let Some(not_run) = core.server.replication.not_run.take() {
-                            // What follows may build on it: the data is to be what it was before.
+                            // Stop here, because later commands may depend on this one. The data stays as it
+                            // was before the failed command.
                             let what = ReplicationEvent::NotRun(not_run.name.clone());
                             core.server.replication.report(what);
                             break Some(format!(
@@ -189,7 +193,8 @@ impl Reactor {
             server.stream.log.append_from(&mut upstream.ran);
         }
         if is_kept && whole > LONG_BYTES {
-            // A long command has room of its own already, and what follows it is short.
+            // A large command already has its own allocation, so move it into the log and copy only the short
+            // remainder.
             let rest = input.split_off(whole);
             server.stream.log.append_from(&mut input);
             (input, at, whole) = (rest, at - whole, 0);

@@ -1,17 +1,17 @@
-//! Commands that are kept for later: their arguments, out of the buffer they came in.
+//! Stores the arguments of queued commands, copied out of the input buffer.
 
 use super::args::{Arg, Args};
 
-/// Arguments of any number of commands, in few allocations.
+/// An arena that holds the arguments of any number of commands in few allocations.
 #[derive(Debug, Default)]
 pub struct ArgStore {
     bytes: Vec<u8>,
     args: Vec<Arg>,
-    /// Bytes of arguments that came in allocations of their own, which are shared, not copied.
+    /// The total size of the arguments that have their own allocations. Those are shared rather than copied.
     owned_bytes: usize,
 }
 
-/// One command in an [`ArgStore`].
+/// A handle to one command in an [`ArgStore`].
 #[derive(Clone, Copy, Debug)]
 pub struct StoredArgs {
     bytes_at: usize,
@@ -20,12 +20,12 @@ pub struct StoredArgs {
 }
 
 impl ArgStore {
-    /// Keep a command's arguments.
+    /// Stores a command's arguments and returns a handle to them.
     #[inline]
     pub fn push(&mut self, args: Args<'_>) -> StoredArgs {
         let stored =
             StoredArgs { bytes_at: self.bytes.len(), first: self.args.len(), count: args.args.len() };
-        // Arguments lie one behind the other in the buffer, with little between them: one copy takes them all.
+        // The arguments are nearly contiguous in the buffer, so a single copy covers them all.
         let mut in_buffer = args.args.iter().filter(|arg| arg.owned.is_none());
         let first = in_buffer.next();
         let start = first.map_or(0, |arg| arg.start);
@@ -40,7 +40,7 @@ impl ArgStore {
         stored
     }
 
-    /// The arguments of a command that was kept here.
+    /// Returns the arguments of a stored command.
     #[inline]
     pub fn get(&self, stored: StoredArgs) -> Args<'_> {
         Args {
@@ -49,25 +49,25 @@ impl ArgStore {
         }
     }
 
-    /// Forget all commands; the allocations stay.
+    /// Removes all commands but keeps the allocations.
     pub fn clear(&mut self) {
         self.bytes.clear();
         self.args.clear();
         self.owned_bytes = 0;
     }
 
-    /// Bytes that the arguments take.
+    /// Returns the bytes in use for the arguments.
     #[inline]
     pub fn len_bytes(&self) -> usize {
         self.bytes.len() + self.owned_bytes + self.args.len() * size_of::<Arg>()
     }
 
-    /// Bytes of the arguments that have allocations of their own.
+    /// Returns the total size of the arguments that have their own allocations.
     pub fn owned_bytes(&self) -> usize {
         self.owned_bytes
     }
 
-    /// Bytes allocated for arguments, those in allocations of their own left out.
+    /// Returns the arena's allocated size, excluding arguments that have their own allocations.
     pub fn capacity_bytes(&self) -> usize {
         self.bytes.capacity() + self.args.capacity() * size_of::<Arg>()
     }

@@ -1,23 +1,23 @@
-//! Doubles as Redis reads and writes them.
+//! Redis-compatible parsing and formatting of doubles.
 
 use std::sync::OnceLock;
 
 use crate::long_double::LongDouble;
 
-/// Whole numbers up to this, either way, are written as integers: half of what fits into 64 bits.
+/// Integral values up to this magnitude, half of `i64::MAX`, are formatted as integers.
 const WHOLE_MAX: f64 = (i64::MAX / 2) as f64;
 
-/// Longer texts are no numbers, in Redis's opinion.
+/// Redis rejects longer strings as numbers.
 const TEXT_BYTES_MAX: usize = 5 * 1024 - 1;
 
-/// A double that a text stands for, from its first byte to its last: decimal, with or without exponent, or infinite.
-/// What is too large for a double is infinite, what is too small is zero; see [`parse_score`]. Never "not a number".
+/// Parses all of `text` as a decimal number with an optional exponent, or as infinity. Overflow gives
+/// infinity and underflow gives zero; see [`parse_score`] for a stricter variant. NaN is rejected.
 pub fn parse_double(text: &[u8]) -> Option<f64> {
     let text = std::str::from_utf8(text).ok().filter(|text| text.len() <= TEXT_BYTES_MAX)?;
     text.parse().ok().filter(|value: &f64| !value.is_nan())
 }
 
-/// As [`parse_double`], without numbers that no double comes near: those whose magnitude is too large or too small.
+/// Like [`parse_double`], but rejects numbers that overflow or underflow a double.
 pub fn parse_score(text: &[u8]) -> Option<f64> {
     let value = parse_double(text)?;
     let is_word = || text.iter().any(|byte| matches!(byte, b'n' | b'N'));
@@ -29,15 +29,15 @@ pub fn parse_score(text: &[u8]) -> Option<f64> {
     (!is_out_of_range).then_some(value)
 }
 
-/// A double as an integer, if it is whole and not so large that neighbouring integers are the same double to Redis.
-/// The negative zero is zero.
+/// Converts a double to an integer if it is integral and its magnitude is at most `WHOLE_MAX`. Negative zero
+/// becomes 0.
 #[inline]
 pub fn whole_number(value: f64) -> Option<i64> {
     (value.abs() <= WHOLE_MAX && value as i64 as f64 == value).then_some(value as i64)
 }
 
-/// Append a double: a whole number as an integer, another in the shortest form that reads back as the same number, or
-/// nearly the shortest.
+/// Appends a double. An integral value is written as an integer, any other in the shortest (or nearly
+/// shortest) form that round-trips.
 pub fn push_double(out: &mut Vec<u8>, value: f64) {
     match whole_number(value) {
         Some(whole) if value != 0.0 => {
@@ -47,7 +47,8 @@ pub fn push_double(out: &mut Vec<u8>, value: f64) {
     }
 }
 
-/// Append a double in the form of [`push_double`] for numbers that are not whole: a whole number may get an exponent.
+/// Appends a double in its shortest form. Unlike [`push_double`], this may write an integral value with an
+/// exponent.
 pub fn push_shortest(out: &mut Vec<u8>, value: f64) {
     if value.is_nan() {
         out.extend_from_slice(b"nan");
@@ -63,14 +64,14 @@ pub fn push_shortest(out: &mut Vec<u8>, value: f64) {
     }
 }
 
-/// A double as [`push_double`] writes it.
+/// Formats a double like [`push_double`].
 pub fn format_double(value: f64) -> String {
     let mut text = Vec::new();
     push_double(&mut text, value);
     String::from_utf8_lossy(&text).into_owned()
 }
 
-/// A number with 64 significant bits: `significand * 2^exponent`.
+/// A floating-point number with a 64-bit significand: `significand * 2^exponent`.
 #[derive(Clone, Copy)]
 struct Binary {
     significand: u64,
@@ -78,13 +79,13 @@ struct Binary {
 }
 
 impl Binary {
-    /// The same number with its top bit set.
+    /// Returns the same number with the significand's top bit set.
     fn normalized(self) -> Self {
         let shift = self.significand.leading_zeros();
         Self { significand: self.significand << shift, exponent: self.exponent - shift as i32 }
     }
 
-    /// The product, rounded to 64 bits.
+    /// Returns the product, rounded to 64 bits.
     fn times(self, other: Self) -> Self {
         let product = u128::from(self.significand) * u128::from(other.significand);
         let significand = ((product + (1 << 63)) >> 64) as u64;
@@ -92,17 +93,17 @@ impl Binary {
     }
 }
 
-/// Decimal exponents of the powers of ten at hand, and the step between them.
+/// The range and step of the decimal exponents of the cached powers of ten.
 const POWER_FIRST: i32 = -348;
 const POWER_LAST: i32 = 340;
 const POWER_STEP: i32 = 8;
 
-/// The binary exponents that a product with a power of ten should have: the part before the point fits 32 bits, and is
-/// at least a digit.
+/// The target range for the binary exponent after scaling by a power of ten. It makes the integer part fit 32
+/// bits and have at least one digit.
 const SCALED_EXPONENT_MIN: i32 = -60;
 const SCALED_EXPONENT_MAX: i32 = -32;
 
-/// Every eighth power of ten, rounded to 64 bits.
+/// Returns the cached powers of ten: every eighth power, rounded to 64 bits.
 fn powers() -> &'static [Binary] {
     static POWERS: OnceLock<Vec<Binary>> = OnceLock::new();
     POWERS.get_or_init(|| {
@@ -116,9 +117,10 @@ fn powers() -> &'static [Binary] {
     })
 }
 
-/// The power of ten that brings a number with this exponent, normalized, into range; and which one it is.
+/// Returns the cached power of ten that scales a normalized number with this exponent into the target range,
+/// and its decimal exponent.
 fn power_for(exponent: i32) -> (Binary, i32) {
-    // Where to begin looking: of two powers that would do, the one that is met first is taken.
+    // Estimate the starting index. It affects the result: if two powers qualify, the first one found is used.
     let wanted = f64::from(-(exponent + powers().len() as i32)) * std::f64::consts::LOG10_2;
     let mut index = ((wanted as i32 - POWER_FIRST) / POWER_STEP) as usize;
     loop {
@@ -133,7 +135,7 @@ fn power_for(exponent: i32) -> (Binary, i32) {
     }
 }
 
-/// Digits and the power of ten that the last of them counts.
+/// A decimal number: `digits * 10^exponent`.
 struct Decimal {
     digits: [u8; 18],
     count: usize,
@@ -141,8 +143,8 @@ struct Decimal {
 }
 
 impl Decimal {
-    /// Digits for a positive number, by Loitsch's second Grisu algorithm: they read back as the number, and in all but a
-    /// few of a thousand cases there is no shorter text that does.
+    /// Converts a positive number with the Grisu2 algorithm. The digits always round-trip, and are the
+    /// shortest possible in all but a few cases per thousand.
     ///
     /// Source: F. Loitsch, "Printing Floating-Point Numbers Quickly and Accurately with Integers" (2010).
     fn of(value: f64) -> Self {
@@ -151,7 +153,8 @@ impl Decimal {
         let (fraction, biased) = (bits & (HIDDEN - 1), (bits >> 52) as i32);
         let (significand, exponent) =
             if biased == 0 { (fraction, -1074) } else { (fraction | HIDDEN, biased - 1075) };
-        // The numbers halfway to the neighbours; the one below is nearer if the exponent changes there.
+        // The boundaries are halfway to the adjacent doubles. The lower one is closer if the exponent changes
+        // there.
         let upper = Binary { significand: 2 * significand + 1, exponent: exponent - 1 }.normalized();
         let below = if significand == HIDDEN { 2 } else { 1 };
         let lower = Binary { significand: (significand << below) - 1, exponent: exponent - below };
@@ -160,15 +163,15 @@ impl Decimal {
         let scaled = Binary { significand, exponent }.normalized().times(power);
         let lower = Binary { significand: lower, exponent: upper.exponent }.times(power);
         let upper = upper.times(power);
-        // Products may be off by one; what lies between is certain.
+        // The products may be off by one, so narrow the interval by one on each side.
         let (lower, upper_significand) = (lower.significand + 1, upper.significand - 1);
         let mut decimal = Self { digits: [0; 18], count: 0, exponent: -power_exponent };
         decimal.generate(scaled.significand, lower, upper_significand, -upper.exponent as u32);
         decimal
     }
 
-    /// Write digits of `upper`, which has `point` bits behind the point, until what is left out is less than what lies
-    /// between it and `lower`; then bring the last digit as near to `value` as it gets.
+    /// Generates digits of `upper`, which has `point` fractional bits, until the remainder is smaller than
+    /// `upper - lower`. Then rounds the last digit towards `value`.
     fn generate(&mut self, value: u64, lower: u64, upper: u64, point: u32) {
         let (to_value, mut width) = (upper - value, upper - lower);
         let one = 1u64 << point;
@@ -205,8 +208,8 @@ impl Decimal {
         }
     }
 
-    /// Lower the last digit, which counts `unit`, as long as that brings what is left out, `remainder`, nearer to
-    /// `to_value` and keeps it below `width`.
+    /// Decrements the last digit, which is worth `unit`, while that brings `remainder` closer to `to_value`
+    /// and keeps it within `width`.
     fn round(&mut self, width: u64, mut remainder: u64, unit: u64, to_value: u64) {
         while remainder < to_value
             && width - remainder >= unit
@@ -217,7 +220,8 @@ impl Decimal {
         }
     }
 
-    /// Lay the digits out: plainly if that takes but a few zeros, else with an exponent.
+    /// Appends the number in plain notation if that needs only a few zeros, and otherwise in scientific
+    /// notation.
     fn push_to(&self, out: &mut Vec<u8>, negative: bool) {
         let digits = &self.digits[..self.count];
         let count = self.count as i32;
@@ -237,7 +241,7 @@ impl Decimal {
                 out.extend_from_slice(digits);
             }
         } else {
-            // A sign takes the place of the eighteenth digit.
+            // A minus sign replaces the eighteenth digit.
             let digits = &digits[..self.count.min(18 - usize::from(negative))];
             out.push(digits[0]);
             if digits.len() > 1 {
@@ -257,7 +261,7 @@ mod tests {
 
     #[test]
     fn doubles_are_written_as_valkey_writes_them() {
-        // Taken from Valkey 9.1.
+        // The expected strings are from Valkey 9.1.
         for (value, text) in [
             (3.0, "3"),
             (-2.5, "-2.5"),

@@ -1,9 +1,9 @@
-//! Inline commands: a line of words, as people type them into telnet.
+//! Parses inline commands: space-separated arguments on one line, as typed into telnet.
 
-/// Split a line into words, honouring quotes and escapes; `None` when quotes are unbalanced.
+/// Splits a line into arguments, honouring quotes and escapes. Returns `None` if the quotes are unbalanced.
 ///
-/// Double quotes know `\n \r \t \b \a \xHH` and `\c` for any other character c; single quotes only `\'`.
-/// Quotes may begin and end within a word.
+/// Double quotes support `\n \r \t \b \a \xHH` and `\c` for any other character c; single quotes support only
+/// `\'`. Quotes may start and end in the middle of an argument.
 pub fn split_words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut words = Vec::new();
     let mut rest = line;
@@ -15,11 +15,11 @@ pub fn split_words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     Some(words)
 }
 
-/// The word at the start of `text` and how many bytes it takes there.
+/// Parses the argument at the start of `text`, and returns it with the number of bytes consumed.
 fn next_word(text: &[u8]) -> Option<(Vec<u8>, usize)> {
     let mut word = Vec::new();
     let mut at = 0;
-    // Vertical tab and form feed are white space between words, but do not end one.
+    // Vertical tab and form feed are skipped between arguments but do not end one.
     while at < text.len() && !matches!(text[at], b' ' | b'\t' | b'\n' | b'\r') {
         match text[at] {
             quote @ (b'"' | b'\'') => at += 1 + unquote(&text[at + 1..], quote, &mut word)?,
@@ -32,7 +32,8 @@ fn next_word(text: &[u8]) -> Option<(Vec<u8>, usize)> {
     Some((word, at))
 }
 
-/// Append what stands before the closing quote; returns the bytes it took, the quote included.
+/// Appends the unescaped text up to the closing quote. Returns the number of bytes consumed, including that
+/// quote.
 fn unquote(text: &[u8], quote: u8, word: &mut Vec<u8>) -> Option<usize> {
     let mut at = 0;
     loop {
@@ -76,7 +77,7 @@ fn hex(byte: Option<&u8>) -> Option<u8> {
 }
 
 fn is_space(byte: u8) -> bool {
-    // As C's isspace: vertical tab is white space too, which `u8::is_ascii_whitespace` denies.
+    // Match C's `isspace`, which includes vertical tab, unlike `u8::is_ascii_whitespace`.
     matches!(byte, b' ' | b'\t' | b'\n' | 0x0B | 0x0C | b'\r')
 }
 

@@ -1,12 +1,13 @@
-//! Lines that say how much follows, `*3` and `$12`, of which any part may not have come yet.
+//! Parses RESP length headers such as `*3` and `$12` from possibly incomplete input.
 
 use super::number::parse_i64;
 use super::protocol_error::{BULK_COUNT_TOO_LONG, INVALID_CRLF, ProtocolError};
 
-/// The longest inline line, and the longest line of digits.
+/// The maximum length of an inline command or a length header.
 pub(super) const LINE_BYTES_MAX: usize = 64 << 10;
 
-/// What stands where a bulk string should begin: an error once its line is whole, so that no half of it stays unread.
+/// Handles input that is not the expected bulk string header. The error is returned only once the line is
+/// complete, so that no part of it stays unread.
 #[cold]
 pub(super) fn no_bulk_header(bytes: &[u8]) -> Result<Option<(u64, usize)>, ProtocolError> {
     match memchr::memchr(b'\r', bytes) {
@@ -19,11 +20,11 @@ pub(super) fn no_bulk_header(bytes: &[u8]) -> Result<Option<(u64, usize)>, Proto
     }
 }
 
-/// The highest number that [`short_length`] reads.
+/// The largest length that [`short_length`] parses.
 pub(super) const SHORT_LENGTH_MAX: usize = 9_999;
 
-/// Read the line at `start` if it is whole, and has this type byte and a plain number of up to four digits: the number, and
-/// the position after its line break.
+/// Parses a complete header at `start` that has the type byte `kind` and up to four digits. Returns the
+/// length and the offset after the CRLF.
 #[inline(always)]
 pub(super) fn short_length(bytes: &[u8], start: usize, kind: u8) -> Option<(usize, usize)> {
     let digit = |byte: &u8| usize::from(byte - b'0');
@@ -45,15 +46,15 @@ pub(super) fn short_length(bytes: &[u8], start: usize, kind: u8) -> Option<(usiz
     Some((number, start + 1 + digits + 2))
 }
 
-/// Read the line at `start`, a type byte and an integer: the number (`None` if it is none) and the position after its
-/// line break, or `None` while the line is not whole.
+/// Parses the header at `start`: a type byte and an integer. Returns the integer (`None` if invalid) and the
+/// offset after the CRLF, or `None` if the line is incomplete.
 #[inline]
 pub(super) fn read_length(
     bytes: &[u8],
     start: usize,
     too_long: &'static str,
 ) -> Result<Option<(Option<i64>, usize)>, ProtocolError> {
-    // Nearly every length has at most three digits and a line break behind it.
+    // Fast path: nearly every length is a few digits followed by CRLF.
     let from = start + 1;
     let mut value = 0i64;
     let mut at = from;

@@ -1,28 +1,32 @@
-//! Memcached's requests: a line of words, and behind some a block of data as long as the line says.
+//! Parses memcached text requests: a command line, followed for storage commands by a data block of the
+//! declared length.
 
 use super::memcached_binary::REQUEST_MAGIC;
 use super::parser::{Parser, Progress, RequestLimits, UNAUTHENTICATED_BULK_BYTES_MAX};
 use super::protocol_error::ProtocolError;
 
-/// The longest key.
+/// The maximum key length.
 pub const KEY_BYTES_MAX: usize = 250;
-/// Errors that have a status of their own in the binary protocol.
+/// Errors that have their own status in the binary protocol.
 pub const TOO_LARGE: &str = "SERVER_ERROR object too large for cache";
 pub const NOT_A_NUMBER: &str = "CLIENT_ERROR cannot increment or decrement non-numeric value";
 
-/// The longest line, but for those that name keys to be got: there may be many.
+/// The maximum line length. Retrieval commands, which may list many keys, use `KEYS_BYTES_MAX`.
 const LINE_BYTES_MAX: usize = 2 << 10;
 const KEYS_BYTES_MAX: usize = 4 << 20;
-/// The longest block that a line may announce.
+/// The maximum data block length that a command may declare.
 const BLOCK_BYTES_MAX: u64 = i32::MAX as u64 - 2;
-/// What stands in the place of requests that can't be read: as no client can send such a word, it is none of a command.
+/// Error messages that replace the command name of a malformed request. They contain spaces, so no client can
+/// send them as a name.
 const BAD_CHUNK: &[u8] = b"bad data chunk";
 const BAD_FORMAT: &[u8] = b"bad command line format";
 
-/// Go on with the request that starts at `bytes[0]`. Its words become arguments, and its data the third of them.
+/// Continues parsing the request that starts at `bytes[0]`. The tokens of the line become the arguments, and
+/// the data block is inserted as the third.
 ///
 /// # Errors
-/// Something else than memcached's lines is spoken; the connection is of no use after it.
+/// Fails if the input is not the memcached text protocol or exceeds a limit. The connection must then be
+/// closed.
 #[inline]
 pub fn advance(parser: &mut Parser, bytes: &[u8], limits: &RequestLimits) -> Result<Progress, ProtocolError> {
     if !parser.is_in_block() {
@@ -68,7 +72,7 @@ fn other_protocol(bytes: &[u8]) -> ProtocolError {
     })
 }
 
-/// Whether a line that has not come whole is too long to be one.
+/// Returns whether an incomplete line already exceeds the length limit.
 #[cold]
 fn is_endless(bytes: &[u8], limits: &RequestLimits) -> bool {
     let names_keys = [&b"get "[..], b"gets ", b"gat ", b"gats "].iter().any(|name| bytes.starts_with(name));
@@ -93,16 +97,16 @@ fn split(parser: &mut Parser, line: &[u8]) {
         at += length + 1;
     }
     if parser.words_len() == 0 {
-        // Even an empty line is answered.
+        // Even an empty line gets a reply.
         parser.push_word(0, 0);
     }
 }
 
-/// What comes behind a line.
+/// The data block that follows a command line.
 enum Block {
     None,
     Of(u64),
-    /// There should be something, and the line does not say how much.
+    /// The command needs a data block, but its line has no valid length.
     Wrong(&'static [u8]),
 }
 
@@ -123,7 +127,7 @@ fn block(parser: &Parser, bytes: &[u8]) -> Block {
     }
 }
 
-/// A number without a sign, as memcached reads it: zeros may stand in front.
+/// Parses an unsigned integer like memcached, allowing leading zeros.
 #[inline]
 pub fn parse_u64(digits: &[u8]) -> Option<u64> {
     if digits.is_empty() {
@@ -135,7 +139,7 @@ pub fn parse_u64(digits: &[u8]) -> Option<u64> {
     })
 }
 
-/// An error as memcached's clients are told it: who is to blame, and what Redis says.
+/// Translates a Redis error into a memcached error prefix and message.
 pub(super) fn in_memcached_words(text: &[u8]) -> (&'static str, &[u8]) {
     let rest = text.strip_prefix(b"ERR ").unwrap_or(text);
     let code_bytes = rest.iter().position(|byte| *byte == b' ').unwrap_or(rest.len());
@@ -157,7 +161,8 @@ mod tests {
     use super::*;
     use crate::resp::{Args, Protocol, Reply};
 
-    /// The requests in some bytes that come in pieces, as the reactor reads them: arguments, and whether something is missing.
+    /// Parses input that arrives in chunks, as the reactor does. Returns each request's arguments and any
+    /// protocol error.
     fn requests(pieces: &[&[u8]]) -> (Vec<Vec<Vec<u8>>>, Option<ProtocolError>) {
         let limits = RequestLimits { bulk_bytes_max: 100_000, ..RequestLimits::default() };
         let (mut parser, mut kept, mut found) = (Parser::default(), Vec::new(), Vec::new());

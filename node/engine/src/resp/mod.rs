@@ -1,4 +1,5 @@
-//! The Redis serialization protocol: requests in, replies out.
+//! Request parsing and reply encoding for RESP (the Redis serialization protocol) and the memcached
+//! protocols.
 
 mod arg_store;
 mod args;

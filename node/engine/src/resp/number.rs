@@ -1,8 +1,8 @@
-//! Numbers as Redis reads and writes them.
+//! Redis-compatible parsing and formatting of integers.
 
-/// Parse a 64-bit integer in its canonical form: no spaces, no `+`, no leading zeros, no `-0`.
+/// Parses a 64-bit integer in canonical form: no spaces, no `+`, no leading zeros, no `-0`.
 ///
-/// That strictness lets a string be stored as an integer and given back byte for byte.
+/// This strictness allows a string to be stored as an integer and returned byte for byte.
 #[inline]
 pub fn parse_i64(bytes: &[u8]) -> Option<i64> {
     let (negative, digits) = match bytes {
@@ -19,13 +19,13 @@ pub fn parse_i64(bytes: &[u8]) -> Option<i64> {
         if !digit.is_ascii_digit() {
             return None;
         }
-        // Nineteen digits stay below 10^19, which a u64 holds.
+        // Nineteen digits are below 10^19, so this cannot overflow a u64.
         magnitude = magnitude * 10 + u64::from(digit - b'0');
     }
     if negative { 0i64.checked_sub_unsigned(magnitude) } else { i64::try_from(magnitude).ok() }
 }
 
-/// Append a decimal integer.
+/// Appends a decimal integer.
 #[inline]
 pub fn push_i64(out: &mut Vec<u8>, value: i64) {
     out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());

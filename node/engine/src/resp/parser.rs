@@ -1,4 +1,4 @@
-//! Requests as they come off the wire, in pieces of any size.
+//! An incremental request parser that accepts input in chunks of any size.
 
 use super::args::{Arg, Args};
 use super::inline::split_words;
@@ -8,33 +8,35 @@ use super::protocol_error::{
 };
 use super::surplus::Surplus;
 
-/// The longest bulk string Redis allows by default (`proto-max-bulk-len`).
+/// Redis's default maximum bulk string length (`proto-max-bulk-len`).
 const BULK_BYTES_MAX: u64 = 512 << 20;
-/// The most arguments of a command: Redis's limit.
+/// The maximum number of arguments per command, as in Redis.
 const ARGS_MAX: i64 = i32::MAX as i64;
-/// Arguments and their length as long as the client has not said the password.
+/// The limits on argument count and length for an unauthenticated client.
 const UNAUTHENTICATED_ARGS_MAX: i64 = 10;
 pub(super) const UNAUTHENTICATED_BULK_BYTES_MAX: u64 = 16 << 10;
-/// Room for arguments that is reserved on a client's word alone.
+/// The maximum number of arguments to preallocate based on a client's declared count.
 const ARGS_RESERVED_MAX: usize = 64;
-/// From this size on a bulk string is received into an allocation of its own, which the keyspace can then take over.
+/// Bulk strings of at least this size are received into their own allocation, which the keyspace can take
+/// over without copying.
 const LARGE_BULK_BYTES: u64 = 32 << 10;
-/// A longer bulk string's allocation grows by this much at least, and doubles as bytes arrive, so that a length that is
-/// only claimed costs nothing.
+/// The minimum growth step for a large bulk string. The allocation doubles as data arrives, so a declared
+/// length alone costs no memory.
 const LARGE_BULK_FIRST_BYTES: usize = 256 << 10;
-/// It grows by no more at once, so that others are evicted bit by bit.
+/// The maximum growth step for a large bulk string, so that keys are evicted gradually.
 const LARGE_BULK_STEP_BYTES: usize = 1 << 20;
 
-/// What a client may ask to be received.
+/// The limits that apply to a client's requests.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestLimits {
-    /// Length of a bulk string.
+    /// The maximum length of a bulk string.
     pub bulk_bytes_max: u64,
-    /// The client has not said the password: only what it takes to say it is received.
+    /// The client has not authenticated, so only requests small enough for a login are accepted.
     pub unauthenticated: bool,
-    /// Long bulk strings get allocations of their own and leave the buffer.
+    /// Large bulk strings are moved out of the input buffer into their own allocations.
     pub received_into_place: bool,
-    /// Of a command whose bulk strings are longer together, nothing but its beginning is kept: the rest is passed over.
+    /// If a command's bulk strings total more than this, only its start is retained and the rest is
+    /// discarded.
     pub kept_bytes_max: u64,
 }
 
@@ -49,45 +51,46 @@ impl Default for RequestLimits {
     }
 }
 
-/// How far a call of [`Parser::advance`] came.
+/// The result of a call to [`Parser::advance`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// A command is complete; it took this many bytes.
+    /// A command is complete and occupies `consumed` bytes.
     Complete { consumed: usize },
-    /// More bytes are needed; of those given, the first `keep` must be given again, before the new ones.
+    /// More input is needed. The next call must pass the first `keep` bytes again, followed by the new input.
     Incomplete { keep: usize },
 }
 
-/// The most arguments of a command that is read in one go, and what it may take at most.
+/// The maximum argument count and size of a command on the fast path.
 const SHORT_ARGS_MAX: usize = 16;
 const SHORT_BYTES_MAX: u64 = (SHORT_ARGS_MAX * (SHORT_LENGTH_MAX + size_of::<Arg>())) as u64;
 const _: () = assert!((SHORT_LENGTH_MAX as u64) < LARGE_BULK_BYTES);
 
-/// Reads one connection's requests. The bytes stay with the caller: offsets are relative to the command's first byte.
+/// Parses the requests of one connection. The caller owns the buffer; offsets are relative to the command's
+/// first byte.
 #[derive(Debug, Default)]
 pub struct Parser {
     args: Vec<Arg>,
-    /// Arguments of the array still to come; `None` before its header.
+    /// The number of array elements still to parse, or `None` before the array header.
     remaining: Option<u32>,
-    /// Length of the bulk string that is being read.
+    /// The length of the bulk string that is being read.
     bulk_bytes: Option<u64>,
-    /// Next byte to read.
+    /// The offset of the next byte to read.
     cursor: usize,
-    /// A bulk string that is received into place.
+    /// The large bulk string that is being received into its own allocation.
     large: Option<Vec<u8>>,
-    /// Bytes of those that are complete.
+    /// The total size of the completed large bulk strings.
     large_bytes: usize,
-    /// What all bulk strings up to the present one take.
+    /// The declared size of all bulk strings so far, including the current one.
     announced_bytes: u64,
-    /// The command is too long to be kept.
+    /// Set while the rest of an oversized command is being discarded.
     surplus: Option<Box<Surplus>>,
 }
 
 impl Parser {
-    /// Go on with the command that starts at `bytes[0]`.
+    /// Continues parsing the command that starts at `bytes[0]`.
     ///
     /// # Errors
-    /// [`ProtocolError`] with Redis's words; the connection is of no use after it.
+    /// Returns a [`ProtocolError`] with Redis's message. The connection must then be closed.
     #[inline]
     pub fn advance(&mut self, bytes: &[u8], limits: &RequestLimits) -> Result<Progress, ProtocolError> {
         if self.remaining.is_none() {
@@ -120,13 +123,14 @@ impl Parser {
         self.bulks(bytes, limits)
     }
 
-    /// The command that [`Progress::Complete`] announced; `bytes` as given there. Empty for an empty array or line.
+    /// Returns the arguments after [`Progress::Complete`]; `bytes` must be the same input. They are empty for
+    /// an empty array or line.
     #[inline]
     pub fn args<'a>(&'a self, bytes: &'a [u8]) -> Args<'a> {
         Args { buffer: bytes, args: &self.args }
     }
 
-    /// Make ready for the next command.
+    /// Resets the parser for the next command.
     #[inline(always)]
     pub fn reset(&mut self) {
         self.args.clear();
@@ -142,7 +146,8 @@ impl Parser {
         }
     }
 
-    /// A bulk string that is being received into place, and the number of bytes it still lacks.
+    /// Returns the large bulk string that is being received and the number of bytes still missing. Grows its
+    /// allocation if it is full.
     pub fn large_in_progress(&mut self) -> Option<(&mut Vec<u8>, usize)> {
         let total = self.bulk_bytes? as usize;
         let large = self.large.as_mut()?;
@@ -154,42 +159,42 @@ impl Parser {
         Some((large, missing))
     }
 
-    /// Whether a bulk string is being received into place.
+    /// Returns whether a large bulk string is being received.
     #[inline]
     pub fn is_receiving(&self) -> bool {
         self.large.is_some()
     }
 
-    /// Whether the command that was announced is longer than it may be: only its first small arguments are there then, and
-    /// empty ones in the place of some others.
+    /// Returns whether the command exceeded its size limit. Only its first small arguments are then
+    /// available, and some others are replaced by empty strings.
     #[inline]
     pub fn is_cut(&self) -> bool {
         self.surplus.is_some()
     }
 
-    /// Bytes received of the current command that are no longer in the caller's buffer.
+    /// Returns the received bytes of the current command that are no longer in the caller's buffer.
     pub fn received_bytes(&self) -> usize {
         self.large_bytes + self.large.as_ref().map_or(0, Vec::len)
     }
 
-    /// Bytes allocated for the arguments that are received into place.
+    /// Returns the bytes allocated for large arguments.
     #[inline]
     pub fn large_capacity_bytes(&self) -> usize {
         self.large_bytes + self.large.as_ref().map_or(0, Vec::capacity)
     }
 
-    /// Bytes allocated for the positions of the arguments.
+    /// Returns the bytes allocated for the argument offsets.
     #[inline]
     pub fn index_bytes(&self) -> usize {
         self.args.capacity() * size_of::<Arg>()
     }
 
-    /// An upper bound of [`Parser::index_bytes`] for a request with `args_len` arguments.
+    /// Returns an upper bound on [`Parser::index_bytes`] for a request with `args_len` arguments.
     pub fn index_bytes_max(args_len: usize) -> usize {
         2 * args_len * size_of::<Arg>()
     }
 
-    /// Bytes held by the parser itself.
+    /// Returns the bytes allocated by the parser itself.
     pub fn memory_bytes(&self) -> usize {
         self.index_bytes()
             + self.large.as_ref().map_or(0, Vec::capacity)
@@ -201,8 +206,8 @@ impl Parser {
                 .sum::<usize>()
     }
 
-    /// Take a command that is there as a whole, with a few short arguments, as nearly all are: nothing has to be noted on
-    /// the way. Returns its length; `None`: it has to be read step by step, from its beginning.
+    /// Fast path for the common case: parses a complete command with a few short arguments, without saving
+    /// intermediate state. Returns its length, or `None` if it must be parsed incrementally from the start.
     #[inline(always)]
     fn take_short(&mut self, bytes: &[u8], limits: &RequestLimits) -> Option<usize> {
         let (count, mut at) = short_length(bytes, 0, b'*')?;
@@ -271,7 +276,8 @@ impl Parser {
         Ok(Progress::Complete { consumed: self.cursor })
     }
 
-    /// Keep no more of the command, whose next bulk string, of `length` bytes, begins at the cursor.
+    /// Truncates an oversized command and starts discarding the rest. Its next bulk string has `length` bytes
+    /// and starts at the cursor.
     #[cold]
     fn cut(&mut self, bytes: &[u8], length: u64, limits: &RequestLimits) -> Result<Progress, ProtocolError> {
         let remaining = self.remaining.unwrap_or(0);
@@ -291,7 +297,7 @@ impl Parser {
         self.pass_over(bytes, from, limits)
     }
 
-    /// Pass over what comes from `from` on; what lies before the cursor is kept.
+    /// Discards the command's input from offset `from`. The bytes before the cursor are retained.
     #[cold]
     fn pass_over(
         &mut self,
@@ -307,9 +313,10 @@ impl Parser {
         })
     }
 
-    /// Move what has arrived of a large bulk string out of the buffer; true when it is whole.
+    /// Moves the received part of a large bulk string out of the buffer. Returns true once the string is
+    /// complete.
     fn take_large(&mut self, bytes: &[u8], length: usize) -> bool {
-        // What follows gets its room when it comes.
+        // For a very large string, allocate only for the data that has arrived.
         let available = bytes.len() - self.cursor;
         let first_bytes = if length > LARGE_BULK_FIRST_BYTES { length.min(available) } else { length };
         let large = self.large.get_or_insert_with(|| Vec::with_capacity(first_bytes));
@@ -318,20 +325,21 @@ impl Parser {
         if large.len() < length {
             return false;
         }
-        // Bytes that were in the buffer are passed over there; those received into place never were in it.
+        // Skip only the bytes taken from the buffer. Those received directly into the allocation were never
+        // in it.
         self.cursor += taken;
         true
     }
 
     fn inline(&mut self, bytes: &[u8]) -> Result<Progress, ProtocolError> {
-        // As for Redis, the text ends at a NUL: a line with one in it is never whole.
+        // As in Redis, the search stops at a NUL, so a line that contains one is never complete.
         let Some(end) = memchr::memchr2(b'\n', 0, bytes).filter(|end| bytes[*end] == b'\n') else {
             if bytes.len() > LINE_BYTES_MAX {
                 return Err(INLINE_TOO_LONG);
             }
             return Ok(Progress::Incomplete { keep: bytes.len() });
         };
-        // Too long is too long, also when the whole line came in one piece.
+        // Apply the limit even if the entire line arrived in one read.
         if end > LINE_BYTES_MAX {
             return Err(INLINE_TOO_LONG);
         }
@@ -346,7 +354,7 @@ impl Parser {
 mod frames;
 mod lines;
 
-/// Read `$<length>\r\n` at a place: the length, and the place behind it.
+/// Parses `$<length>\r\n` at offset `at`. Returns the length and the offset after the header.
 #[inline]
 fn bulk_header(
     bytes: &[u8],

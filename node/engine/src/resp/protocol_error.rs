@@ -1,8 +1,8 @@
-//! What ends a connection: bytes that are no request, in Redis's words.
+//! Protocol errors, which close the connection. The messages match Redis's.
 
 use std::borrow::Cow;
 
-/// Why a stream of requests can't be read any further.
+/// The reason why a connection's input cannot be parsed any further.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProtocolError(pub Cow<'static, [u8]>);
 

@@ -1,18 +1,19 @@
-//! Messages that go to many clients: written once, whatever their protocol versions.
+//! Push messages, encoded once for any number of clients and for both RESP versions.
 
 use std::sync::Arc;
 
 use super::number::push_i64;
 use super::reply::{Protocol, Reply};
 
-/// A push of bulk strings. Only its first byte depends on the protocol version.
+/// An encoded push message without its type byte, which is the only part that depends on the protocol
+/// version.
 #[derive(Clone, Debug)]
 pub struct Push(Arc<Vec<u8>>);
 
 impl Push {
-    /// A push of these bulk strings.
+    /// Encodes a push message of bulk strings.
     pub fn of_bulks(bulks: &[&[u8]]) -> Self {
-        // Longest length line: `$`, ten digits, line break; as long a line break behind the bytes.
+        // The overhead per bulk string is at most 15 bytes: `$`, ten digits and two CRLFs.
         let length: usize = bulks.iter().map(|bulk| bulk.len() + 15).sum();
         let mut bytes = Vec::with_capacity(length + 8);
         push_i64(&mut bytes, bulks.len() as i64);
@@ -27,7 +28,8 @@ impl Push {
         Self(Arc::new(bytes))
     }
 
-    /// The confirmation of a subscription to a client of this protocol version; no name: of none.
+    /// Encodes a subscribe or unsubscribe confirmation for `protocol`. `name` is `None` if there was no
+    /// subscription.
     pub fn of_subscription(word: &str, name: Option<&[u8]>, count: usize, protocol: Protocol) -> Self {
         let mut reply = Reply::new(protocol);
         reply.push(3);
@@ -40,14 +42,14 @@ impl Push {
         Self::of_reply(&mut reply)
     }
 
-    /// What a client of this protocol version is told when keys have changed that it may have cached; no keys: all have.
+    /// Encodes an invalidation message for `protocol`. If `keys` is `None`, all keys are invalidated.
     pub fn of_invalidation(keys: Option<&[&[u8]]>, protocol: Protocol) -> Self {
         let mut reply = Reply::new(protocol);
         if protocol == Protocol::Resp3 {
             reply.push(2);
             reply.bulk(b"invalidate");
         } else {
-            // As if it had been published: such clients know no other messages.
+            // RESP2 clients can receive it only as a pub/sub message.
             reply.push(3);
             reply.bulk(b"message");
             reply.bulk(b"__redis__:invalidate");
@@ -62,7 +64,7 @@ impl Push {
         Self::of_reply(&mut reply)
     }
 
-    /// What a client is told whose invalidations were for a client that has gone.
+    /// Encodes the notice that a client's tracking redirect target has disconnected.
     pub fn of_broken_redirection(target_id: u64) -> Self {
         let mut reply = Reply::new(Protocol::Resp3);
         reply.push(2);
@@ -73,12 +75,12 @@ impl Push {
 
     fn of_reply(reply: &mut Reply) -> Self {
         let mut bytes = reply.take_all();
-        // The type comes in front of it again when it is written.
+        // Strip the type byte, which `write` adds for each client.
         bytes.remove(0);
         Self(Arc::new(bytes))
     }
 
-    /// Write the push; a large one is sent from where it lies.
+    /// Appends the message to `reply`. A large message is shared rather than copied.
     #[inline]
     pub fn write(&self, reply: &mut Reply) {
         let kind: &[u8] = if reply.protocol == Protocol::Resp3 { b">" } else { b"*" };

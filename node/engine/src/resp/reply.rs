@@ -1,4 +1,4 @@
-//! Replies, written in the connection's protocol version.
+//! Encodes replies in the connection's protocol version.
 
 use std::sync::Arc;
 
@@ -8,35 +8,35 @@ use super::memcached_binary::{RequestId, Response};
 use super::number::push_i64;
 use super::send_queue::{Mark, SendQueue};
 
-/// Values of at least this size are sent from where they lie.
+/// Values of at least this size are sent by reference instead of being copied.
 pub const SHARED_BYTES_MIN: usize = 16 << 10;
 
-/// What a connection speaks.
+/// The wire protocol of a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {
     #[default]
     Resp2,
     Resp3,
-    /// Lines of text. Commands write their replies as they are to be sent.
+    /// Memcached's text protocol. Commands write their replies as raw text.
     Memcached,
     /// Memcached's binary protocol.
     MemcachedBinary,
 }
 
 impl Protocol {
-    /// Whether this is one of memcached's protocols.
+    /// Returns whether this is one of memcached's protocols.
     #[inline]
     pub fn is_memcached(self) -> bool {
         matches!(self, Self::Memcached | Self::MemcachedBinary)
     }
 }
 
-/// An aggregate whose length is written when it is known.
+/// A placeholder for an aggregate header whose length is not known yet.
 #[derive(Clone, Copy, Debug)]
 #[must_use = "the aggregate has no header until `Reply::end` writes it"]
 pub struct Deferred(Mark);
 
-/// Writes one connection's replies.
+/// The reply encoder and output buffer of one connection.
 #[derive(Debug, Default)]
 pub struct Reply {
     pub queue: SendQueue,
@@ -46,12 +46,12 @@ pub struct Reply {
 }
 
 impl Reply {
-    /// A writer for a protocol version.
+    /// Creates an empty reply buffer for `protocol`.
     pub fn new(protocol: Protocol) -> Self {
         Self { protocol, ..Self::default() }
     }
 
-    /// A writer for the reply to `request`.
+    /// Creates an empty buffer for the reply to `request`.
     pub fn to_request(protocol: Protocol, request: RequestId) -> Self {
         Self { request, ..Self::new(protocol) }
     }
@@ -61,7 +61,7 @@ impl Reply {
         self.queue.tail()
     }
 
-    /// Whether replies are of RESP3.
+    /// Returns whether the connection uses RESP3.
     #[inline]
     pub fn is_resp3(&self) -> bool {
         self.protocol == Protocol::Resp3
@@ -79,13 +79,13 @@ impl Reply {
         out.extend_from_slice(b"\r\n");
     }
 
-    /// `+OK`.
+    /// Writes `+OK`.
     #[inline]
     pub fn ok(&mut self) {
         self.out().extend_from_slice(b"+OK\r\n");
     }
 
-    /// A simple string; must not hold line breaks.
+    /// Writes a simple string. `text` must not contain line breaks.
     pub fn simple(&mut self, text: &str) {
         let out = self.out();
         out.push(b'+');
@@ -93,17 +93,17 @@ impl Reply {
         out.extend_from_slice(b"\r\n");
     }
 
-    /// As [`Reply::simple`], for texts of a client's; line breaks become spaces.
+    /// Like [`Reply::simple`], for client-supplied text. Line breaks are replaced by spaces.
     pub fn simple_bytes(&mut self, text: &[u8]) {
         self.line(b'+', text);
     }
 
-    /// An error, its code first; line breaks become spaces.
+    /// Writes an error. `text` starts with the error code; line breaks are replaced by spaces.
     pub fn error(&mut self, text: &str) {
         self.error_bytes(text.as_bytes());
     }
 
-    /// As [`Reply::error`], for texts that quote a client's bytes.
+    /// Like [`Reply::error`], for a message that quotes client-supplied bytes.
     pub fn error_bytes(&mut self, text: &[u8]) {
         match self.protocol {
             Protocol::Resp2 | Protocol::Resp3 => return self.line(b'-', text),
@@ -123,13 +123,13 @@ impl Reply {
         out.extend_from_slice(b"\r\n");
     }
 
-    /// An integer.
+    /// Writes an integer.
     #[inline]
     pub fn integer(&mut self, value: i64) {
         self.header(b':', value);
     }
 
-    /// A bulk string.
+    /// Writes a bulk string.
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
         self.out().reserve(bytes.len() + 32);
@@ -139,12 +139,12 @@ impl Reply {
         out.extend_from_slice(b"\r\n");
     }
 
-    /// A bulk string holding an integer's decimal digits.
+    /// Writes an integer as a bulk string.
     pub fn bulk_integer(&mut self, value: i64) {
         self.bulk(itoa::Buffer::new().format(value).as_bytes());
     }
 
-    /// A bulk string that is sent from where it lies.
+    /// Writes a bulk string, sharing a large value instead of copying it.
     pub fn bulk_shared(&mut self, value: &Arc<Vec<u8>>) {
         if value.len() < SHARED_BYTES_MIN {
             return self.bulk(value);
@@ -154,41 +154,41 @@ impl Reply {
         self.out().extend_from_slice(b"\r\n");
     }
 
-    /// Null where a bulk string might be.
+    /// Writes a null bulk string.
     #[inline]
     pub fn null(&mut self) {
         let text: &[u8] = if self.is_resp3() { b"_\r\n" } else { b"$-1\r\n" };
         self.out().extend_from_slice(text);
     }
 
-    /// Null where an array might be.
+    /// Writes a null array.
     pub fn null_array(&mut self) {
         let text: &[u8] = if self.is_resp3() { b"_\r\n" } else { b"*-1\r\n" };
         self.out().extend_from_slice(text);
     }
 
-    /// Start an array of `count` elements.
+    /// Starts an array of `count` elements.
     #[inline]
     pub fn array(&mut self, count: usize) {
         self.header(b'*', count as i64);
     }
 
-    /// Start a map of `pairs` keys and values; a flat array in RESP2.
+    /// Starts a map of `pairs` key-value pairs (a flat array in RESP2).
     pub fn map(&mut self, pairs: usize) {
         if self.is_resp3() { self.header(b'%', pairs as i64) } else { self.header(b'*', 2 * pairs as i64) }
     }
 
-    /// Start a set; an array in RESP2.
+    /// Starts a set (an array in RESP2).
     pub fn set(&mut self, count: usize) {
         self.header(if self.is_resp3() { b'~' } else { b'*' }, count as i64);
     }
 
-    /// Start an out-of-band push; an array in RESP2.
+    /// Starts an out-of-band push message (an array in RESP2).
     pub fn push(&mut self, count: usize) {
         self.header(if self.is_resp3() { b'>' } else { b'*' }, count as i64);
     }
 
-    /// A truth value; 1 or 0 in RESP2.
+    /// Writes a boolean (1 or 0 in RESP2).
     pub fn boolean(&mut self, value: bool) {
         let text: &[u8] = match (self.is_resp3(), value) {
             (true, true) => b"#t\r\n",
@@ -199,7 +199,7 @@ impl Reply {
         self.out().extend_from_slice(text);
     }
 
-    /// A double; a bulk string in RESP2.
+    /// Writes a double (a bulk string in RESP2).
     pub fn double(&mut self, value: f64) {
         if !self.is_resp3() {
             let mut digits = Vec::new();
@@ -212,7 +212,7 @@ impl Reply {
         out.extend_from_slice(b"\r\n");
     }
 
-    /// An integer of any size, in digits; a bulk string in RESP2.
+    /// Writes a big number from its digits (a bulk string in RESP2).
     pub fn big_number(&mut self, digits: &[u8]) {
         if self.is_resp3() {
             self.line(b'(', digits);
@@ -221,12 +221,12 @@ impl Reply {
         }
     }
 
-    /// A text for people; a bulk string in RESP2.
+    /// Writes a verbatim string in `txt` format (a bulk string in RESP2).
     pub fn verbatim(&mut self, text: &[u8]) {
         self.verbatim_as(b"txt", text);
     }
 
-    /// A text of a format that has a name of three letters; a bulk string in RESP2.
+    /// Writes a verbatim string with a three-letter `format` (a bulk string in RESP2).
     pub fn verbatim_as(&mut self, format: &[u8], text: &[u8]) {
         if !self.is_resp3() {
             return self.bulk(text);
@@ -241,33 +241,33 @@ impl Reply {
         out.extend_from_slice(b"\r\n");
     }
 
-    /// Where replies are written to that are no RESP.
+    /// Returns the output buffer, for writing replies that are not RESP.
     #[inline]
     pub fn text(&mut self) -> &mut Vec<u8> {
         self.out()
     }
 
-    /// Bytes that are a reply already.
+    /// Appends bytes that are already encoded.
     pub fn raw(&mut self, bytes: &[u8]) {
         self.out().extend_from_slice(bytes);
     }
 
-    /// Bytes that are a reply already; many are sent from where they lie.
+    /// Appends bytes that are already encoded, sharing a large buffer instead of copying it.
     pub fn raw_shared(&mut self, bytes: &Arc<Vec<u8>>) {
         if bytes.len() < SHARED_BYTES_MIN { self.raw(bytes) } else { self.queue.push_shared(bytes) }
     }
 
-    /// Start an aggregate of yet unknown length; [`Reply::end`] completes it.
+    /// Starts an aggregate of unknown length. [`Reply::end`] writes its header later.
     pub fn begin(&mut self) -> Deferred {
         Deferred(self.mark())
     }
 
-    /// Write the header of an array begun with [`Reply::begin`].
+    /// Writes the header of an array started with [`Reply::begin`].
     pub fn end_array(&mut self, begun: Deferred, count: usize) {
         self.end(begun, b'*', count as i64);
     }
 
-    /// Write the header of a map of `pairs` begun with [`Reply::begin`].
+    /// Writes the header of a map of `pairs` pairs started with [`Reply::begin`].
     pub fn end_map(&mut self, begun: Deferred, pairs: usize) {
         if self.is_resp3() {
             self.end(begun, b'%', pairs as i64)
@@ -276,7 +276,7 @@ impl Reply {
         }
     }
 
-    /// Write the header of a set begun with [`Reply::begin`].
+    /// Writes the header of a set started with [`Reply::begin`].
     pub fn end_set(&mut self, begun: Deferred, count: usize) {
         self.end(begun, if self.is_resp3() { b'~' } else { b'*' }, count as i64);
     }
@@ -288,33 +288,33 @@ impl Reply {
         self.queue.insert(begun.0, header);
     }
 
-    /// The present end of the reply.
+    /// Returns a mark for the current end of the output.
     #[inline]
     pub fn mark(&self) -> Mark {
         self.queue.mark()
     }
 
-    /// True when nothing was written since `mark`.
+    /// Returns whether nothing has been written since `mark`.
     pub fn is_at(&self, mark: Mark) -> bool {
         self.queue.is_at(mark)
     }
 
-    /// Take everything away, in one piece; nothing of it may have been sent.
+    /// Removes and returns all output as one buffer. None of it may have been sent.
     pub fn take_all(&mut self) -> Vec<u8> {
         self.queue.take_since(Mark::default())
     }
 
-    /// Take everything back and keep the allocation; nothing of it may have been sent.
+    /// Discards all output but keeps the allocation. None of it may have been sent.
     pub fn truncate_all(&mut self) {
         self.queue.truncate(Mark::default());
     }
 
-    /// Take everything written since `mark` away, in one piece; nothing of it may have been sent.
+    /// Removes and returns the output since `mark` as one buffer. None of it may have been sent.
     pub fn take_since(&mut self, mark: Mark) -> Vec<u8> {
         self.queue.take_since(mark)
     }
 
-    /// Take back everything written since `mark`; nothing of it may have been sent.
+    /// Discards the output since `mark`. None of it may have been sent.
     pub fn truncate(&mut self, mark: Mark) {
         self.queue.truncate(mark);
     }
@@ -328,7 +328,7 @@ mod tests {
         let mut bytes = Vec::new();
         while !reply.queue.is_empty() {
             let piece: Vec<u8> = reply.queue.io_slices().iter().flat_map(|piece| piece.to_vec()).collect();
-            // Sent in small steps, as a slow client takes it.
+            // Consume the output in small steps, like a slow client.
             let step = piece.len().min(1_000);
             bytes.extend_from_slice(&piece[..step]);
             reply.queue.advance(step);

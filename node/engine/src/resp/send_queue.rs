@@ -1,18 +1,18 @@
-//! What waits to be sent on a connection; large values are not copied.
+//! A connection's output queue, which references large values instead of copying them.
 
 use std::collections::VecDeque;
 use std::io::IoSlice;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A reply buffer that grew beyond this is given back to the allocator once it is sent.
+/// A reply buffer that has grown beyond this size is freed once it has been sent.
 const BUFFER_KEPT_BYTES_MAX: usize = 64 << 10;
-/// From so many sent bytes on, the tail is moved to the front of its allocation.
+/// Once this many bytes of the tail have been sent, the rest may be moved to the front of its allocation.
 const SENT_BYTES_MIN: usize = 64 << 10;
-/// Pieces handed to one system call.
+/// Maximum number of buffers per vectored write.
 const IO_SLICES_MAX: usize = 64;
 
-/// A place in the queue that can be returned to.
+/// A position in the queue, for later truncation or insertion.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Mark {
     chunks: usize,
@@ -41,7 +41,7 @@ impl Chunk {
     }
 }
 
-/// Bytes on their way to a client: whole chunks first, then the tail that is being written.
+/// The unsent output of a connection: completed chunks, followed by the tail buffer that receives new writes.
 #[derive(Debug, Default)]
 pub struct SendQueue {
     chunks: VecDeque<Chunk>,
@@ -49,50 +49,50 @@ pub struct SendQueue {
     /// Bytes allocated for the chunks that are not shared.
     owned_chunk_bytes: usize,
     tail: Vec<u8>,
-    /// Bytes of the first piece that have been sent.
+    /// The number of bytes already sent from the first chunk, or from the tail if there are no chunks.
     sent: usize,
 }
 
 impl SendQueue {
-    /// Bytes that wait to be sent.
+    /// Returns the number of unsent bytes.
     #[inline]
     pub fn len(&self) -> usize {
         self.chunk_bytes + self.tail.len() - self.sent
     }
 
-    /// True when nothing waits.
+    /// Returns whether there is nothing to send.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Number of pieces beyond the tail, as CLIENT LIST's `oll` shows it.
+    /// Returns the number of chunks, excluding the tail (`oll` in CLIENT LIST).
     pub fn chunk_count(&self) -> usize {
         self.chunks.len()
     }
 
-    /// Bytes in the pieces beyond the tail.
+    /// Returns the size of the chunks, excluding the tail.
     pub fn chunk_bytes(&self) -> usize {
         self.chunk_bytes
     }
 
-    /// Room for replies in the tail, used or not.
+    /// Returns the capacity of the tail buffer.
     pub fn tail_capacity(&self) -> usize {
         self.tail.capacity()
     }
 
-    /// Bytes allocated for what waits, shared values included.
+    /// Returns the bytes allocated for the output, including shared values.
     pub fn memory_bytes(&self) -> usize {
         self.chunk_bytes + self.tail.capacity()
     }
 
-    /// Bytes allocated by the queue itself, without shared values.
+    /// Returns the bytes allocated by the queue itself, excluding shared values.
     #[inline]
     pub fn owned_bytes(&self) -> usize {
         self.owned_chunk_bytes + self.chunks.capacity() * size_of::<Chunk>() + self.tail.capacity()
     }
 
-    /// The large values that the queue refers to.
+    /// Returns the large values that the queue references.
     pub fn shared_values(&self) -> impl Iterator<Item = &Arc<Vec<u8>>> {
         self.chunks.iter().filter_map(|chunk| match chunk {
             Chunk::Bytes(_) => None,
@@ -100,18 +100,18 @@ impl SendQueue {
         })
     }
 
-    /// The only piece, when there is but one: the common case.
+    /// Returns the output as one slice if there are no chunks, which is the common case.
     #[inline]
     pub fn single(&self) -> Option<&[u8]> {
         self.chunks.is_empty().then(|| &self.tail[self.sent..])
     }
 
-    /// The first pieces, for a gathering system call.
+    /// Returns the first buffers, for a vectored write.
     pub fn io_slices(&self) -> Vec<IoSlice<'_>> {
         self.io_slices_within(usize::MAX)
     }
 
-    /// The first pieces, as far as they lie within the first `bytes_max` bytes.
+    /// Returns the first buffers, limited to `bytes_max` bytes in total.
     pub fn io_slices_within(&self, bytes_max: usize) -> Vec<IoSlice<'_>> {
         let pieces = self.chunks.iter().map(Chunk::bytes).chain(std::iter::once(self.tail.as_slice()));
         let (mut skip, mut left) = (self.sent, bytes_max);
@@ -127,7 +127,7 @@ impl SendQueue {
             .collect()
     }
 
-    /// Note that `count` more bytes have been sent.
+    /// Marks `count` more bytes as sent.
     pub fn advance(&mut self, count: usize) {
         self.sent += count;
         while let Some(first) = self.chunks.front() {
@@ -147,17 +147,17 @@ impl SendQueue {
                 self.tail = Vec::new();
             }
         } else if self.sent >= SENT_BYTES_MIN && 2 * self.sent >= self.tail.len() {
-            // A client that is never quite up to date would make the tail grow for ever.
+            // Compact the tail, or it would grow without bound for a client that never quite catches up.
             self.tail.drain(..std::mem::take(&mut self.sent));
         }
     }
 
-    /// Take the empty tail's allocation away, to lend it to the next connection.
+    /// Takes the tail's allocation if the queue is empty, so that the next connection can reuse it.
     pub fn take_buffer(&mut self) -> Option<Vec<u8>> {
         (self.is_empty() && self.tail.capacity() > 0).then(|| std::mem::take(&mut self.tail))
     }
 
-    /// Lend an empty buffer to a queue that has none.
+    /// Gives the queue an empty buffer if it has none.
     #[inline]
     pub fn lend_buffer(&mut self, buffer: Vec<u8>) {
         if self.tail.capacity() == 0 {
@@ -165,8 +165,9 @@ impl SendQueue {
         }
     }
 
-    /// Put other bytes in the places of some that wait. The places are counted from the first byte that waits now, in
-    /// order. However many there are, what is small is copied once, and large values are not.
+    /// Replaces ranges of the unsent output. The ranges are relative to the first unsent byte and must be in
+    /// order. Small data is copied only once regardless of the number of edits, and large values are not
+    /// copied.
     pub fn replace(&mut self, edits: &[(Range<usize>, Vec<u8>)]) {
         let mut old = std::mem::take(self);
         let mut at = 0;
@@ -180,7 +181,7 @@ impl SendQueue {
         self.take_over(&mut old, left);
     }
 
-    /// Take the first `count` bytes that wait in another queue.
+    /// Moves the first `count` unsent bytes of `from` to this queue.
     fn take_over(&mut self, from: &mut Self, mut count: usize) {
         while count > 0 {
             let first_bytes = from.chunks.front().map_or(usize::MAX, |first| first.bytes().len() - from.sent);
@@ -192,7 +193,7 @@ impl SendQueue {
                 from.chunk_bytes -= first.bytes().len();
                 from.owned_chunk_bytes -= first.owned_bytes();
                 self.push_chunk(first);
-                // Only the first piece of a queue may have been sent in part.
+                // Only the first chunk of a queue can be partly sent.
                 self.sent += sent;
                 count -= first_bytes;
             } else {
@@ -207,24 +208,24 @@ impl SendQueue {
         }
     }
 
-    /// Drop everything that waits.
+    /// Discards all unsent output.
     pub fn clear(&mut self) {
         *self = Self::default();
     }
 
-    /// Where bytes are written to.
+    /// Returns the buffer that receives new writes.
     #[inline]
     pub(super) fn tail(&mut self) -> &mut Vec<u8> {
         &mut self.tail
     }
 
-    /// Add bytes.
+    /// Appends bytes.
     #[inline]
     pub fn push(&mut self, bytes: &[u8]) {
         self.tail.extend_from_slice(bytes);
     }
 
-    /// Add a large value, which is sent from where it lies.
+    /// Appends a large value by reference.
     pub fn push_shared(&mut self, value: &Arc<Vec<u8>>) {
         self.push_chunk(Chunk::Shared(Arc::clone(value)));
     }
@@ -241,21 +242,21 @@ impl SendQueue {
         self.chunks.push_back(chunk);
     }
 
-    /// The present end.
+    /// Returns a mark for the current end of the queue.
     #[inline]
     pub fn mark(&self) -> Mark {
         Mark { chunks: self.chunks.len(), tail: self.tail.len() }
     }
 
-    /// True when nothing was written since `mark`.
+    /// Returns whether nothing has been written since `mark`.
     pub(super) fn is_at(&self, mark: Mark) -> bool {
         self.chunks.len() == mark.chunks && self.tail.len() == mark.tail
     }
 
-    /// Put bytes in front of what was written since `mark`; nothing of that may have been sent.
+    /// Inserts bytes at `mark`. Nothing after the mark may have been sent.
     pub fn insert(&mut self, mark: Mark, bytes: Vec<u8>) {
         let Mark { chunks, tail: at } = mark;
-        // A large value since then has made a chunk of what was the tail.
+        // If a large value was appended since the mark, the former tail is now a chunk.
         let (piece, in_chunk) = match self.chunks.get_mut(chunks) {
             Some(Chunk::Bytes(bytes)) => (bytes, true),
             Some(Chunk::Shared(_)) | None => (&mut self.tail, false),
@@ -268,7 +269,7 @@ impl SendQueue {
         }
     }
 
-    /// Take everything written since `mark` away, in one piece; nothing of it may have been sent.
+    /// Removes and returns the output since `mark` as one buffer. None of it may have been sent.
     pub(super) fn take_since(&mut self, mark: Mark) -> Vec<u8> {
         let pieces = self.chunks.range(mark.chunks..).map(Chunk::bytes);
         let mut skip = mark.tail;
@@ -281,7 +282,7 @@ impl SendQueue {
         bytes
     }
 
-    /// Take back everything written since `mark`; nothing of it may have been sent.
+    /// Discards the output since `mark`. None of it may have been sent.
     pub(super) fn truncate(&mut self, mark: Mark) {
         if self.chunks.len() > mark.chunks {
             let mut dropped = self.chunks.split_off(mark.chunks);

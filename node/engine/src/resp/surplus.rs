@@ -1,29 +1,29 @@
-//! Passing over the rest of a command that is too long to be kept, in memory that does not grow with it.
+//! Discards the rest of an oversized command in constant memory.
 
 use super::protocol_error::{INVALID_CRLF, ProtocolError};
 
-/// Bytes behind a bulk string.
+/// The terminator of a bulk string.
 const LINE_BREAK: &[u8] = b"\r\n";
 
-/// What is still to come of the command.
+/// Tracks how much of an oversized command remains to be discarded.
 #[derive(Debug)]
 pub(super) struct Surplus {
-    /// Of the present bulk string.
+    /// The remaining bytes of the current bulk string.
     bytes: u64,
-    /// Bulk strings, the present one included.
+    /// The remaining bulk strings, including the current one.
     strings: u32,
-    /// What has come between that string and the next.
+    /// The bytes received so far between the current bulk string and the next.
     line: Vec<u8>,
 }
 
 impl Surplus {
-    /// So many bulk strings are to come, the first of `bytes`.
+    /// Prepares to discard `strings` bulk strings, the first of which has `bytes` bytes.
     pub fn new(bytes: u64, strings: u32) -> Self {
         Self { bytes, strings, line: Vec::new() }
     }
 
-    /// Pass over what has come of the present string. Returns where the line break behind it ends, and whether it is one;
-    /// `None` if that is still to come.
+    /// Skips the received part of the current string and its terminator. Returns the offset after the
+    /// terminator and whether it is a CRLF, or `None` if more input is needed.
     pub fn pass_block(&mut self, bytes: &[u8]) -> Option<(usize, bool)> {
         let mut at = self.bytes.min(bytes.len() as u64) as usize;
         self.bytes -= at as u64;
@@ -34,15 +34,17 @@ impl Surplus {
         Some((at, self.line.starts_with(LINE_BREAK)))
     }
 
-    /// Skip the received part of a value that has no terminator. Returns where it ends; `None` if more is to come.
+    /// Skips the received part of a value that has no terminator. Returns its end offset, or `None` if more
+    /// input is needed.
     pub fn pass_value(&mut self, bytes: &[u8]) -> Option<usize> {
         let skipped = self.bytes.min(bytes.len() as u64);
         self.bytes -= skipped;
         (self.bytes == 0).then_some(skipped as usize)
     }
 
-    /// Pass over what has come of all of them. Returns where the command ends, or `None` if that is still to come. `header`
-    /// reads the line before a bulk string, if it is whole: the string's length comes first.
+    /// Skips the received part of the remaining bulk strings. Returns the command's end offset, or `None` if
+    /// more input is needed. `header` parses a complete bulk string header, and returns the length as the
+    /// first tuple element.
     pub fn pass(
         &mut self,
         bytes: &[u8],

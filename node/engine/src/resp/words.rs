@@ -1,15 +1,16 @@
-//! A command that is put together word by word.
+//! Builds a command one argument at a time.
 
 use std::sync::Arc;
 
 use super::args::{Arg, Args};
 
-/// Words of at least this size get an allocation of their own, which what keeps them can take over.
+/// Arguments of at least this size get their own allocation, which the keyspace can take over without
+/// copying.
 const OWN_BYTES_MIN: usize = 32 << 10;
 
-/// The words of one command, in allocations that are used again.
+/// A reusable buffer for the arguments of one command.
 ///
-/// They lie as a client would have sent them, so that they can be replicated in one piece.
+/// The arguments are laid out in RESP format, so that they can be replicated with a single copy.
 #[derive(Debug, Default)]
 pub struct Words {
     bytes: Vec<u8>,
@@ -17,14 +18,14 @@ pub struct Words {
 }
 
 impl Words {
-    /// Begin a new command.
+    /// Starts a new command.
     #[inline]
     pub fn clear(&mut self) {
         self.bytes.clear();
         self.args.clear();
     }
 
-    /// Add a word.
+    /// Appends an argument.
     #[inline]
     pub fn push(&mut self, word: &[u8]) {
         if word.len() >= OWN_BYTES_MIN || self.bytes.len() + word.len() > u32::MAX as usize {
@@ -41,13 +42,13 @@ impl Words {
         self.args.push(Arg { start, length: word.len() as u32, owned: None });
     }
 
-    /// The command so far.
+    /// Returns the arguments added so far.
     #[inline]
     pub fn args(&self) -> Args<'_> {
         Args { buffer: &self.bytes, args: &self.args }
     }
 
-    /// Bytes allocated for words.
+    /// Returns the bytes allocated for the arguments.
     pub fn capacity_bytes(&self) -> usize {
         let owned =
             self.args.iter().filter_map(|arg| arg.owned.as_ref()).map(|owned| Arc::as_ref(owned).len());

@@ -1,4 +1,4 @@
-//! What a certificate says of itself.
+//! Parses and inspects X.509 certificates.
 
 use std::time::Duration;
 
@@ -10,22 +10,22 @@ use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, SubjectAltName};
 use x509_cert::spki::{ObjectIdentifier, SubjectPublicKeyInfoRef};
 
-/// A certificate that has been read.
+/// A parsed X.509 certificate.
 pub struct Certificate(x509_cert::Certificate);
 
 impl Certificate {
-    /// Read one; `None`: it can't be.
+    /// Parses a DER certificate. Returns `None` if it is malformed.
     pub fn read(der: &[u8]) -> Option<Self> {
         Some(Self(x509_cert::Certificate::from_der(der).ok()?))
     }
 
-    /// The first common name of whom it is for.
+    /// Returns the subject's first common name.
     pub fn common_name(&self) -> Option<String> {
         let name = self.0.tbs_certificate().subject().common_name().ok()??;
         Some(name.value().into_owned())
     }
 
-    /// The URIs among the alternative names.
+    /// Returns the URIs among the subject alternative names.
     pub fn uris(&self) -> Vec<String> {
         let Ok(Some((_, names))) = self.0.tbs_certificate().get_extension::<SubjectAltName>() else {
             return Vec::new();
@@ -37,25 +37,27 @@ impl Certificate {
         names.0.into_iter().filter_map(uri).collect()
     }
 
-    /// Until when it is valid, since 1970.
+    /// Returns the expiry time, as a duration since the Unix epoch.
     pub fn valid_until(&self) -> Duration {
         self.0.tbs_certificate().validity().not_after.to_unix_duration()
     }
 
-    /// Whether it is valid at this time since 1970.
+    /// Returns whether the certificate is valid at `time`, a duration since the Unix epoch.
     pub fn is_valid_at(&self, time: Duration) -> bool {
         let begin = self.0.tbs_certificate().validity().not_before.to_unix_duration();
         (begin..=self.valid_until()).contains(&time)
     }
 
-    /// Whether it is of a form that chains of the web don't end with: without extensions, or one that may sign others.
+    /// Returns whether this is an X.509 v1 or CA certificate. WebPKI accepts neither as an end-entity
+    /// certificate.
     pub fn is_of_simple_form(&self) -> bool {
         let body = self.0.tbs_certificate();
         body.version() == Version::V1
             || matches!(body.get_extension::<BasicConstraints>(), Ok(Some((_, constraints))) if constraints.ca)
     }
 
-    /// Whether it may be used for this purpose: any, unless it names some.
+    /// Returns whether the extended key usage allows `purpose`. Without that extension, every purpose is
+    /// allowed.
     pub fn is_for(&self, purpose: ObjectIdentifier) -> bool {
         match self.0.tbs_certificate().get_extension::<ExtendedKeyUsage>() {
             Ok(None) => true,
@@ -64,20 +66,20 @@ impl Certificate {
         }
     }
 
-    /// Whether it names itself as its issuer.
+    /// Returns whether the certificate is self-issued.
     pub fn is_root(&self) -> bool {
         let body = self.0.tbs_certificate();
         body.issuer() == body.subject()
     }
 
-    /// Whether this public key is its own.
+    /// Returns whether `key` is the certificate's public key.
     pub fn has_key(&self, key: &SubjectPublicKeyInfoDer<'_>) -> bool {
         let own = &self.0.tbs_certificate().subject_public_key_info().subject_public_key;
         SubjectPublicKeyInfoRef::from_der(key)
             .is_ok_and(|key| key.subject_public_key.raw_bytes() == own.raw_bytes())
     }
 
-    /// Whether `issuer` has signed it.
+    /// Returns whether `issuer` signed this certificate.
     pub fn is_signed_by(&self, issuer: &Self, algorithms: &[&dyn SignatureVerificationAlgorithm]) -> bool {
         let (body, by) = (self.0.tbs_certificate(), issuer.0.tbs_certificate());
         let Ok(signed) = body.to_der() else { return false };
@@ -89,7 +91,7 @@ impl Certificate {
                 .any(|algorithm| issuer.verifies(*algorithm, &signed, self.0.signature().raw_bytes()))
     }
 
-    /// Whether its key has made this signature.
+    /// Verifies a signature with the certificate's public key.
     pub fn verifies(
         &self,
         algorithm: &dyn SignatureVerificationAlgorithm,
@@ -102,7 +104,7 @@ impl Certificate {
     }
 }
 
-/// An algorithm's name as rustls has it: without the sequence around it.
+/// Encodes an algorithm identifier as rustls does: DER without the outer SEQUENCE.
 fn inner(algorithm: &impl Encode) -> Option<Vec<u8>> {
     let der = algorithm.to_der().ok()?;
     Some(AnyRef::from_der(&der).ok()?.value().to_vec())

@@ -1,4 +1,4 @@
-//! Block ciphers that private keys are encrypted with, by OpenSSL's names for them.
+//! The block ciphers for encrypted private keys, under their OpenSSL names.
 
 use aes::{Aes128, Aes192, Aes256};
 use aria::{Aria128, Aria192, Aria256};
@@ -10,14 +10,14 @@ use des::{Des, TdesEde2, TdesEde3};
 use rc2::Rc2;
 use sm4::Sm4;
 
-/// Decrypts data with a key and a first block; `None`: not with this key.
+/// Decrypts data given a key and an IV. Returns `None` if decryption fails, as with a wrong key.
 type Decrypt = fn(&[u8], &[u8], &[u8]) -> Option<Vec<u8>>;
 
-/// A cipher with chained blocks.
+/// A block cipher in CBC mode.
 pub struct Cipher {
-    /// In a header of a file.
+    /// The name used in a PEM `DEK-Info` header.
     name: &'static str,
-    /// In ASN.1; empty: it has none there.
+    /// The ASN.1 object identifier, or empty if there is none.
     oid: &'static str,
     pub key_bytes: usize,
     pub iv_bytes: usize,
@@ -61,17 +61,17 @@ fn decrypt<C: BlockCipherDecrypt + KeyInit>(key: &[u8], iv: &[u8], data: &[u8]) 
 }
 
 impl Cipher {
-    /// The cipher that a header names.
+    /// Looks up a cipher by its name in a PEM header.
     pub fn by_name(name: &str) -> Option<&'static Self> {
         const { &CIPHERS }.iter().find(|cipher| cipher.name.eq_ignore_ascii_case(name))
     }
 
-    /// The cipher of a name in ASN.1, with its numbers.
+    /// Looks up a cipher by its OID in dotted notation.
     pub fn by_oid(oid: &str) -> Option<&'static Self> {
         const { &CIPHERS }.iter().find(|cipher| cipher.oid == oid)
     }
 
-    /// What was encrypted; `None`: not with this key.
+    /// Decrypts `data`. Returns `None` if decryption fails, as with a wrong key.
     pub fn decrypt(&self, key: &[u8], iv: &[u8], data: &[u8]) -> Option<Vec<u8>> {
         (self.decrypt)(key, iv, data)
     }

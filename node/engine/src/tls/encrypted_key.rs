@@ -1,4 +1,4 @@
-//! Private keys that a password protects, in the forms that OpenSSL has written over the years.
+//! Decrypts password-protected private keys in OpenSSL's current and legacy formats.
 
 use md5::Md5;
 use pbkdf2::pbkdf2_hmac;
@@ -10,15 +10,15 @@ use x509_cert::spki::AlgorithmIdentifierRef;
 
 use super::ciphers::Cipher;
 
-/// Why a key can't be read.
+/// The reason why a key cannot be decrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
     WrongPassword,
-    /// The way in which it is encrypted is not known, or the file is damaged.
+    /// The encryption scheme is unknown, or the file is corrupt.
     UnknownForm,
 }
 
-/// A cipher with what it needs to decrypt.
+/// A cipher with its derived key and IV.
 struct Opened {
     cipher: &'static Cipher,
     key: Vec<u8>,
@@ -28,16 +28,17 @@ struct Opened {
 impl Opened {
     fn decrypt(&self, data: &[u8]) -> Result<Vec<u8>, Failure> {
         let key = self.cipher.decrypt(&self.key, &self.iv, data);
-        // One wrong password in some hundred leaves what may have been encrypted.
+        // About one wrong password in a few hundred yields valid padding, so also check that the result is
+        // DER.
         let is_key = |key: &Vec<u8>| AnyRef::from_der(key).is_ok_and(|any| any.tag() == Tag::Sequence);
         key.filter(is_key).ok_or(Failure::WrongPassword)
     }
 }
 
-/// The key in a block `ENCRYPTED PRIVATE KEY`, as PKCS#8 has it.
+/// Decrypts the contents of a PKCS#8 `ENCRYPTED PRIVATE KEY` block.
 ///
 /// # Errors
-/// It can't be read.
+/// Fails if the password is wrong or the format is unknown.
 pub fn decrypt_pkcs8(encrypted: &[u8], pass: &[u8]) -> Result<Vec<u8>, Failure> {
     let parts = AnyRef::from_der(encrypted).and_then(|any| {
         any.sequence(|reader| {
@@ -50,10 +51,10 @@ pub fn decrypt_pkcs8(encrypted: &[u8], pass: &[u8]) -> Result<Vec<u8>, Failure> 
     opened.ok_or(Failure::UnknownForm)?.decrypt(data.as_bytes())
 }
 
-/// The key in a block with a header `DEK-Info`, which names the cipher and its first block.
+/// Decrypts a legacy PEM key whose `DEK-Info` header, `info`, gives the cipher and the IV.
 ///
 /// # Errors
-/// It can't be read.
+/// Fails if the password is wrong or the format is unknown.
 pub fn decrypt_with_header(info: &str, encrypted: &[u8], pass: &[u8]) -> Result<Vec<u8>, Failure> {
     open_header(info, pass).ok_or(Failure::UnknownForm)?.decrypt(encrypted)
 }
@@ -73,10 +74,10 @@ fn open_header(info: &str, pass: &[u8]) -> Option<Opened> {
     Some(Opened { cipher, key, iv })
 }
 
-/// A function that makes a key of a password, a salt and a number of rounds.
+/// A key derivation function that takes a password, a salt and an iteration count.
 type Derive = fn(&[u8], &[u8], u32, &mut [u8]);
 
-/// PBKDF2's functions by their names in ASN.1; the first is meant if none is named.
+/// The PBKDF2 variants by the OID of their HMAC. The first is the default.
 const PBKDF2_HASHES: [(&str, Derive); 8] = [
     ("1.2.840.113549.2.7", pbkdf2_hmac::<Sha1>),
     ("1.2.840.113549.2.6", pbkdf2_hmac::<Md5>),
@@ -128,7 +129,7 @@ fn open_pbes2(scheme: AlgorithmIdentifierRef<'_>, pass: &[u8]) -> Option<Opened>
     Some(Opened { cipher, key, iv })
 }
 
-/// How a scheme before PBES2 makes keys.
+/// The key derivation function of a legacy (pre-PBES2) scheme.
 #[derive(Clone, Copy)]
 enum OldWay {
     Pkcs12,
@@ -136,7 +137,7 @@ enum OldWay {
     Sha1,
 }
 
-/// The schemes before PBES2 by their names in ASN.1.
+/// The legacy (pre-PBES2) schemes by OID.
 const OLD_SCHEMES: [(&str, OldWay, &str); 8] = [
     ("1.2.840.113549.1.12.1.3", OldWay::Pkcs12, "DES-EDE3-CBC"),
     ("1.2.840.113549.1.12.1.4", OldWay::Pkcs12, "DES-EDE-CBC"),
@@ -167,7 +168,7 @@ fn open_old_scheme(scheme: AlgorithmIdentifierRef<'_>, pass: &[u8]) -> Option<Op
     Some(Opened { cipher, key, iv })
 }
 
-/// A key and a first block of eight bytes each. Source: RFC 8018, "PBKDF1".
+/// Derives a key and an IV of eight bytes each. Source: RFC 8018, "PBKDF1".
 fn pbkdf1<D: Digest>(pass: &[u8], salt: &[u8], rounds: u32) -> (Vec<u8>, Vec<u8>) {
     let first = D::digest([pass, salt].concat());
     let hash = (1..rounds).fold(first, |hash, _| D::digest(hash));
@@ -188,7 +189,7 @@ fn pkcs12_derive(pass: &[u8], salt: &[u8], rounds: u32, purpose: u8, length: usi
         let first = Sha1::new().chain_update([purpose; BLOCK_BYTES]).chain_update(&input).finalize();
         let hash = (1..rounds).fold(first, |hash, _| Sha1::digest(hash));
         derived.extend_from_slice(&hash);
-        // Each block is a number, which grows by the hash, repeated to its length, and by one.
+        // Treat each block as a big-endian integer, and add one plus the hash repeated to the block's length.
         for block in input.chunks_exact_mut(BLOCK_BYTES) {
             let mut carry = 1;
             for (index, byte) in block.iter_mut().enumerate().rev() {

@@ -1,4 +1,4 @@
-//! Certificates and keys, as they lie in files.
+//! Loads certificates and private keys from PEM files.
 
 use std::fs;
 use std::io;
@@ -11,17 +11,17 @@ use x509_cert::der::{Decode, Reader, SliceReader};
 use super::encrypted_key::{Failure, decrypt_pkcs8, decrypt_with_header};
 use super::pem;
 
-/// What OpenSSL has called blocks with a certificate.
+/// The PEM labels that OpenSSL has used for certificates.
 const CERTIFICATES: [&str; 3] = ["CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE"];
 const ENCRYPTED_KEY: &str = "ENCRYPTED PRIVATE KEY";
 const KEYS: [&str; 4] = [ENCRYPTED_KEY, "PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY"];
 
 const DAMAGED: &str = "its text is damaged";
 
-/// The certificates in a file, in order.
+/// Reads all certificates in a file, in order.
 ///
 /// # Errors
-/// Why there are none, for the administrator.
+/// Returns a message for the administrator if the file is unreadable, corrupt or has no certificate.
 pub fn read_certificates(path: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let failed = |reason: &str| format!("Failed to load certificate: {path}: {reason}");
     let bytes = fs::read(path).map_err(|error| failed(&reason_of(&error)))?;
@@ -38,7 +38,8 @@ fn certificates_in(file: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
     certificates.map(|block| Some(first_element(block.bytes()?)?.into())).collect()
 }
 
-/// A certificate without what OpenSSL writes behind one that is trusted: what for.
+/// Returns the first DER element, which drops the trust settings that OpenSSL appends to a trusted
+/// certificate.
 fn first_element(mut bytes: Vec<u8>) -> Option<Vec<u8>> {
     let mut reader = SliceReader::new(&bytes).ok()?;
     AnyRef::decode(&mut reader).ok()?;
@@ -47,10 +48,10 @@ fn first_element(mut bytes: Vec<u8>) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-/// The private key in a file, which `pass` decrypts if it is encrypted.
+/// Reads the private key in a file, decrypting it with `pass` if it is encrypted.
 ///
 /// # Errors
-/// Why there is none, for the administrator.
+/// Returns a message for the administrator if the key is missing, unreadable or cannot be decrypted.
 pub fn read_key(path: &str, pass: &[u8], pass_setting: &str) -> Result<PrivateKeyDer<'static>, String> {
     let failed = |reason: &str| format!("Failed to load private key: {path}: {reason}");
     let bytes = fs::read(path).map_err(|error| failed(&reason_of(&error)))?;
@@ -81,10 +82,10 @@ pub fn read_key(path: &str, pass: &[u8], pass_setting: &str) -> Result<PrivateKe
     })
 }
 
-/// The certificates that others' certificates are checked against: those of a file, and those of all files of a directory.
+/// Reads the CA certificates from `file` and from all files in `directory`.
 ///
 /// # Errors
-/// Why there are none, for the administrator.
+/// Returns a message for the administrator if a given path is unreadable or has no certificate.
 pub fn read_authorities(file: &str, directory: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let mut found = if file.is_empty() { Vec::new() } else { authorities_in(file)? };
     if !directory.is_empty() {
@@ -104,7 +105,7 @@ pub fn read_authorities(file: &str, directory: &str) -> Result<Vec<CertificateDe
     Ok(found)
 }
 
-/// Such directories have other files beside certificates.
+/// Returns whether `path` is a file that contains a certificate. CA directories also contain other files.
 fn has_certificate(path: &Path) -> bool {
     path.is_file()
         && fs::read(path).is_ok_and(|bytes| certificates_in(&bytes).is_some_and(|found| !found.is_empty()))
@@ -114,7 +115,7 @@ fn authorities_in(path: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     read_certificates(path).map_err(|reason| reason.replace("load certificate:", "load CA certificate:"))
 }
 
-/// The system's words, without its number.
+/// Returns the error message without its "(os error N)" suffix.
 fn reason_of(error: &io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error").next().unwrap_or_default().to_owned()

@@ -1,21 +1,21 @@
-//! Which links with other servers use TLS.
+//! Decides which outgoing links to other servers use TLS.
 
 use std::net::TcpStream;
 use std::sync::Arc;
 
 use rustls::ClientConfig;
 
-/// How a node speaks on links that it makes.
+/// The TLS configuration for a node's outgoing links.
 #[derive(Clone, Debug, Default)]
 pub struct LinkSecurity {
-    /// `None`: in the clear.
+    /// `None` means plaintext.
     pub connector: Option<Arc<ClientConfig>>,
-    /// What does not leave this machine is in the clear.
+    /// Links within this machine use plaintext.
     pub spares_own_host: bool,
 }
 
 impl LinkSecurity {
-    /// What to speak TLS with on this connection, if it is to be spoken there.
+    /// Returns the TLS client configuration for this connection, or `None` if it uses plaintext.
     pub fn connector_for(&self, stream: &TcpStream) -> Option<Arc<ClientConfig>> {
         let ends = (stream.local_addr().ok()?.ip(), stream.peer_addr().ok()?.ip());
         self.connector.clone().filter(|_| !self.spares_own_host || ends.0 != ends.1)

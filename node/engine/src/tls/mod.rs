@@ -1,8 +1,8 @@
-//! TLS: who may speak it with this node, and the bytes of such a connection.
+//! TLS: configuration, certificate verification and encrypted connections.
 //!
-//! A [`TlsSettings`] becomes a [`TlsSetup`]: what accepts connections, and what makes them. A [`Transport`] is how a
-//! connection is spoken on: in the clear, by TLS, or by what its first byte will say. A [`TlsStream`] turns the records of
-//! one connection into what they say, and the reverse.
+//! A [`TlsSetup`] is built from the [`TlsSettings`] and holds the server and client configurations. A
+//! connection's [`Transport`] is plaintext, TLS, or undecided until its first byte arrives. A [`TlsStream`]
+//! encrypts and decrypts the records of one connection.
 
 mod certificate;
 mod ciphers;
@@ -24,5 +24,5 @@ pub use setup::TlsSetup;
 pub use stream::TlsStream;
 pub use transport::{TEXT_REFUSED, Text, Transport};
 
-/// The error of [`Transport::receive`] for text on a connection that has to be TLS.
+/// The error that [`Transport::receive`] returns for plaintext on a connection that requires TLS.
 const TEXT: rustix::io::Errno = rustix::io::Errno::PROTO;

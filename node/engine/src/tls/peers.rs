@@ -1,4 +1,4 @@
-//! What rustls asks of a handshake's other side, answered by a [`Trust`].
+//! The rustls certificate verifiers for servers and clients, both backed by a [`Trust`].
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 use super::trust::{Role, Trust};
 
-/// Signatures are checked alike for both roles.
+/// Implements the signature verification methods, which are the same for both verifiers.
 macro_rules! signatures {
     () => {
         fn verify_tls12_signature(
@@ -36,7 +36,7 @@ macro_rules! signatures {
     };
 }
 
-/// Checks servers that this node connects to.
+/// Verifies the servers that this node connects to.
 #[derive(Debug)]
 pub struct Servers {
     pub trust: Arc<Trust>,
@@ -58,11 +58,11 @@ impl ServerCertVerifier for Servers {
     signatures!();
 }
 
-/// Checks clients.
+/// Verifies client certificates.
 #[derive(Debug)]
 pub struct Clients {
     pub trust: Arc<Trust>,
-    /// Whether each has to show a certificate.
+    /// Whether every client must present a certificate.
     pub is_mandatory: bool,
 }
 

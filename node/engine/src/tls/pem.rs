@@ -1,4 +1,4 @@
-//! Files of certificates and keys: blocks of text between lines with BEGIN and END.
+//! Parses PEM files, which hold certificates and keys as base64 blocks between BEGIN and END lines.
 
 use base64ct::{Base64, Encoding};
 
@@ -6,32 +6,31 @@ const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
 const DASHES: &str = "-----";
 
-/// One block.
+/// A PEM block.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Block {
-    /// What it is, as `CERTIFICATE`.
+    /// The block type, such as `CERTIFICATE`.
     pub label: String,
-    /// Lines with a name in front of what it says.
+    /// The `Name: value` header lines.
     headers: Vec<(String, String)>,
     base64: String,
 }
 
 impl Block {
-    /// What a header says.
+    /// Returns the value of a header.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(known, _)| known == name).map(|(_, text)| text.as_str())
     }
 
-    /// What the text stands for; `None`: it is damaged.
+    /// Decodes the block's contents. Returns `None` if the base64 is invalid.
     pub fn bytes(&self) -> Option<Vec<u8>> {
         Base64::decode_vec(&self.base64).ok()
     }
 }
 
-/// The blocks in a file, whatever stands between them; `None`: one has no end.
+/// Parses the blocks in a file, ignoring any text between them. Returns `None` if a block is unterminated.
 ///
-/// Lines may end as on any system, and byte-order marks, which editors leave, also in the middle of joined files, are no part of
-/// a line.
+/// All line endings are accepted. Byte-order marks are ignored, even in the middle of concatenated files.
 pub fn blocks(file: &[u8]) -> Option<Vec<Block>> {
     let text = text_of(file).replace('\u{feff}', "\n");
     let (mut blocks, mut open) = (Vec::new(), None::<Block>);
@@ -52,7 +51,7 @@ pub fn blocks(file: &[u8]) -> Option<Vec<Block>> {
     open.is_none().then_some(blocks)
 }
 
-/// The text of a file, also of one in UTF-16, as some shells write it.
+/// Decodes a file as UTF-8, or as UTF-16 (which some shells write) if it has that byte-order mark.
 fn text_of(file: &[u8]) -> String {
     let decode = |unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = file.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();

@@ -1,27 +1,27 @@
-//! The settings whose names begin with `tls-`.
+//! The `tls-*` settings.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::time::SystemTime;
 
-/// When a file was changed, which one it is, and how long.
+/// A file's modification time, inode and size.
 pub type FileStamp = (SystemTime, u64, u64);
 
-/// Whether clients have to show a certificate.
+/// Whether clients must present a certificate (`tls-auth-clients`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AuthClients {
     No,
     #[default]
     Yes,
-    /// One that is shown has to be valid.
+    /// A certificate is optional, but must be valid if presented.
     Optional,
 }
 
 impl AuthClients {
-    /// As the setting names them.
+    /// The setting's accepted values.
     pub const NAMES: &'static [&'static str] = &["no", "yes", "optional"];
 
-    /// The word for it.
+    /// Returns the setting value for this variant.
     pub fn name(self) -> &'static str {
         Self::NAMES[self as usize]
     }
@@ -32,21 +32,21 @@ impl AuthClients {
     }
 }
 
-/// What of a client's certificate names the user that the client is.
+/// The field of a client certificate that holds the ACL user name (`tls-auth-clients-user`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClientUser {
     CommonName,
-    /// A URI among the alternative names.
+    /// A URI among the subject alternative names.
     Uri,
     #[default]
     Off,
 }
 
 impl ClientUser {
-    /// As the setting names them.
+    /// The setting's accepted values.
     pub const NAMES: &'static [&'static str] = &["CN", "URI", "off"];
 
-    /// The word for it.
+    /// Returns the setting value for this variant.
     pub fn name(self) -> &'static str {
         Self::NAMES[self as usize]
     }
@@ -57,15 +57,15 @@ impl ClientUser {
     }
 }
 
-/// What the settings say.
+/// The values of the `tls-*` settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsSettings {
-    /// A port of a node alone that takes TLS only; 0: none.
+    /// The TLS-only port of a standalone node, or 0 for none.
     pub port: i64,
     pub cert_file: String,
     pub key_file: String,
     pub key_file_pass: Vec<u8>,
-    /// What this node shows where it connects itself; empty: the same as to its clients.
+    /// The certificate for outgoing connections. If empty, the server certificate is used.
     pub client_cert_file: String,
     pub client_key_file: String,
     pub client_key_file_pass: Vec<u8>,
@@ -73,23 +73,24 @@ pub struct TlsSettings {
     pub ca_cert_dir: String,
     pub auth_clients: AuthClients,
     pub auth_clients_user: ClientUser,
-    /// Versions, with spaces between them; empty: all that are known.
+    /// Space-separated protocol versions. Empty allows all supported versions.
     pub protocols: String,
-    /// Those of TLS 1.3, with colons between them; empty: all that are known.
+    /// Colon-separated TLS 1.3 cipher suites. Empty allows all supported suites.
     pub ciphersuites: String,
-    /// Those of older versions, as a cipher list of OpenSSL; empty: all that are known.
+    /// The cipher suites for older versions, as an OpenSSL cipher list. Empty allows all supported suites.
     pub ciphers: String,
     pub prefer_server_ciphers: bool,
     pub session_caching: bool,
-    /// Seconds between two looks whether files have changed; 0: they are read when a setting names them.
+    /// Seconds between checks for changed files. With 0, the files are read only when they are configured.
     pub auto_reload_interval: i64,
-    /// A node alone follows its primary by TLS.
+    /// A standalone replica connects to its primary over TLS.
     pub replication: bool,
-    /// Links to other hosts use TLS; `None`: as [`TlsSettings::secures_links`] says.
+    /// Whether links to other hosts use TLS. For the default, see [`TlsSettings::secures_links`].
     pub cluster: Option<bool>,
-    /// Only this machine may speak in the clear; `None`: as [`TlsSettings::refuses_text`] says.
+    /// Whether plaintext is accepted only from this machine. For the default, see
+    /// [`TlsSettings::refuses_text`].
     pub required: Option<bool>,
-    /// The node is a cluster's member: its own port takes TLS as well.
+    /// The node is a cluster member, so its regular port also accepts TLS.
     pub is_member: bool,
 }
 
@@ -122,7 +123,7 @@ impl Default for TlsSettings {
 }
 
 impl TlsSettings {
-    /// The files that it names, each with what is another when it has been written or replaced.
+    /// Returns the configured paths, each with a stamp that changes when the file is written or replaced.
     pub fn files(&self) -> Vec<(String, Option<FileStamp>)> {
         let named = [
             &self.cert_file,
@@ -139,23 +140,24 @@ impl TlsSettings {
         named.into_iter().map(|path| (path.clone(), stamp(path))).collect()
     }
 
-    /// Whether clients can speak TLS.
+    /// Returns whether clients can connect with TLS.
     pub fn is_accepted(&self) -> bool {
         self.port != 0 || (self.is_member && !self.cert_file.is_empty())
     }
 
-    /// Whether links to other hosts use TLS: in a cluster that can check certificates, unless something else is said.
+    /// Returns whether links to other hosts use TLS. By default they do in a cluster that has a certificate
+    /// and a CA.
     pub fn secures_links(&self) -> bool {
         self.cluster.unwrap_or(self.is_member && !self.cert_file.is_empty() && self.has_authorities())
     }
 
-    /// Whether there is something to check certificates against.
+    /// Returns whether a CA file or directory is configured.
     pub fn has_authorities(&self) -> bool {
         !self.ca_cert_file.is_empty() || !self.ca_cert_dir.is_empty()
     }
 
-    /// Whether text in the clear is taken from this machine only: in a cluster with a certificate, unless something else
-    /// is said.
+    /// Returns whether plaintext from other machines is rejected. By default it is in a cluster that has a
+    /// certificate.
     pub fn refuses_text(&self) -> bool {
         self.is_accepted() && self.required.unwrap_or(self.is_member)
     }

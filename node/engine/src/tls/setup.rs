@@ -1,4 +1,4 @@
-//! From settings to what accepts and makes connections.
+//! Builds the rustls server and client configurations from the settings.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -23,24 +23,24 @@ while tls-auth-clients is 'no'";
 const WRONG_PROTOCOLS: &str =
     "Invalid tls-protocols specified. Use a combination of 'TLSv1.2' and 'TLSv1.3'.";
 
-/// What the present settings and files have become.
+/// The TLS configurations built from the current settings and files.
 #[derive(Clone, Debug, Default)]
 pub struct TlsSetup {
-    /// For clients; `None`: they speak in the clear.
+    /// The configuration for incoming clients. `None` means plaintext only.
     pub acceptor: Option<Arc<ServerConfig>>,
-    /// For links that this node makes; `None`: they are in the clear.
+    /// The configuration for outgoing links. `None` means plaintext.
     pub connector: Option<Arc<ClientConfig>>,
-    /// What the administrator should know, though it works.
+    /// Non-fatal problems to report to the administrator.
     pub warnings: Vec<String>,
-    /// The files as they were when they were read, or when that failed last.
+    /// The stamps of the files at the last attempt to load them, successful or not.
     pub files: Vec<(String, Option<FileStamp>)>,
 }
 
 impl TlsSetup {
-    /// Read the files that the settings name, if TLS is to be used.
+    /// Loads the configured files, if TLS is enabled.
     ///
     /// # Errors
-    /// What is wrong with them, in Redis's words where it has any.
+    /// Returns a message for an invalid setting or file, using Redis's wording where it has one.
     pub fn new(settings: &TlsSettings) -> Result<Self, String> {
         let (accepts, connects) = (settings.is_accepted(), settings.secures_links() || settings.replication);
         let mut warnings = Vec::new();
@@ -104,7 +104,7 @@ impl TlsSetup {
     }
 }
 
-/// A certificate and its key, as settings name them.
+/// The configured certificate and key files, with the names of their settings.
 struct Identity<'a> {
     files: [&'a String; 2],
     pass: &'a [u8],
@@ -170,7 +170,7 @@ fn acceptor(
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     config.ignore_client_order = settings.prefer_server_ciphers;
-    // What a session needs to be taken up again, the client keeps: it costs this node nothing.
+    // Resume sessions only through tickets, which the client stores, so that they cost this node no memory.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     if settings.session_caching {
         config.ticketer = ring::Ticketer::new()?;
@@ -181,7 +181,7 @@ fn acceptor(
     Ok(config)
 }
 
-/// The versions that `tls-protocols` names. Older ones are not spoken, also if they are named beside these.
+/// Parses `tls-protocols`. Versions before TLS 1.2 are ignored even if they are listed.
 fn versions(names: &str) -> Result<Vec<&'static SupportedProtocolVersion>, String> {
     let mut versions = Vec::new();
     for name in names.split(' ').filter(|name| !name.is_empty()) {

@@ -1,4 +1,4 @@
-//! One connection's records: what they say, and how what is sent is written.
+//! Encrypts and decrypts the TLS records of one connection.
 
 use std::io::{self, BufRead, IoSlice, Write};
 use std::mem::MaybeUninit;
@@ -13,42 +13,42 @@ use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerCon
 use super::certificate::Certificate;
 use super::settings::ClientUser;
 
-/// Bytes taken from a socket at once, and the fewest: a record tells its end only when it is whole.
+/// The maximum and minimum size of one socket read. A record can be decrypted only once it is complete.
 const WIRE_BYTES_MAX: usize = 64 << 10;
 const WIRE_BYTES_MIN: usize = 4 << 10;
-/// What a connection takes that sends and receives nothing, in bytes; measured.
+/// The measured memory usage of an idle connection, in bytes.
 const IDLE_BYTES: usize = 8 << 10;
 
-/// A connection that speaks TLS, in either role. The socket is its owner's.
+/// A client-side or server-side TLS connection. The caller owns the socket.
 #[derive(Debug)]
 pub struct TlsStream {
     connection: Connection,
-    /// What was said beyond what there was room for, from `unread_from` on. Records are taken in whole, and rustls does not
-    /// keep more than one.
+    /// Decrypted data that did not fit into the caller's buffer, starting at `unread_from`. Records are
+    /// decrypted completely, and rustls buffers only one.
     unread: Vec<u8>,
     unread_from: usize,
-    /// Nothing more comes; what came before it is still to be read.
+    /// No more input will arrive, but earlier data may still be unread.
     has_ended: bool,
-    /// Nobody reads any more what is sent.
+    /// A write has failed, so nothing more can be sent.
     is_cut: bool,
-    /// What was wrong, if something was.
+    /// The TLS error that ended the connection, if any.
     problem: Option<rustls::Error>,
 }
 
 impl TlsStream {
-    /// The side that was connected to.
+    /// Creates the server side of a connection.
     ///
     /// # Errors
-    /// The system has no random numbers.
+    /// Fails if the system's random number generator is unavailable.
     pub fn accept(config: Arc<ServerConfig>) -> Result<Self, String> {
         let connection = ServerConnection::new(config).map_err(|error| error.to_string())?;
         Ok(Self::new(connection.into()))
     }
 
-    /// The side that connects, with a host's name or address.
+    /// Creates the client side of a connection to `host`, a DNS name or an IP address.
     ///
     /// # Errors
-    /// The host can't be one, or the system has no random numbers.
+    /// Fails if `host` is invalid or the system's random number generator is unavailable.
     pub fn connect(config: Arc<ClientConfig>, host: &str) -> Result<Self, String> {
         let name = ServerName::try_from(host.to_owned()).map_err(|error| error.to_string())?;
         let connection = ClientConnection::new(config, name).map_err(|error| error.to_string())?;
@@ -66,22 +66,22 @@ impl TlsStream {
         }
     }
 
-    /// Whether the two sides have yet to agree on keys.
+    /// Returns whether the handshake is still in progress.
     pub fn is_handshaking(&self) -> bool {
         self.connection.is_handshaking()
     }
 
-    /// Whether there is something to read though the socket may have nothing.
+    /// Returns whether there is buffered data or an EOF to read, even if the socket is not readable.
     pub fn has_unread(&self) -> bool {
         !self.unread.is_empty() || self.has_ended
     }
 
-    /// Whether records wait for room in the socket.
+    /// Returns whether encrypted records are waiting for the socket to become writable.
     pub fn has_unsent(&self) -> bool {
         self.connection.wants_write() && !self.is_cut
     }
 
-    /// What the certificate that the other side has shown names as a user, the likeliest first.
+    /// Returns the user names in the peer's certificate, in order of preference.
     pub fn users_named(&self, by: ClientUser) -> Vec<String> {
         let shown = self.connection.peer_certificates().and_then(|chain| chain.first());
         let Some(certificate) = shown.and_then(|shown| Certificate::read(shown)) else { return Vec::new() };
@@ -92,21 +92,22 @@ impl TlsStream {
         }
     }
 
-    /// What was wrong with what the other side has sent.
+    /// Returns the TLS error caused by the peer's input, if any.
     pub fn problem(&self) -> Option<String> {
         self.problem.as_ref().map(ToString::to_string)
     }
 
-    /// Memory that it takes, in bytes, roughly.
+    /// Returns the approximate memory usage in bytes.
     pub fn memory_bytes(&self) -> usize {
         size_of::<Self>() + IDLE_BYTES + self.unread.capacity()
     }
 
-    /// Read from the socket once; give `take` up to `room` bytes of what was said. Returns how many, 0 at the end.
+    /// Reads from the socket once and passes up to `room` decrypted bytes to `take`. Returns their number, or
+    /// 0 at EOF.
     ///
     /// # Errors
-    /// As `recv` has them: [`Errno::AGAIN`] if nothing was said. [`Errno::CONNABORTED`]: that was no TLS, or the other side
-    /// is none that may connect.
+    /// The errors of `recv`, including [`Errno::AGAIN`] if no decrypted data is available.
+    /// [`Errno::CONNABORTED`] means that the input is not valid TLS or the peer is not authorised.
     pub fn receive(
         &mut self,
         socket: &OwnedFd,
@@ -121,7 +122,7 @@ impl TlsStream {
             return self.end();
         }
         let mut wire = [const { MaybeUninit::uninit() }; WIRE_BYTES_MAX];
-        // No more than fits, so that what was begun before is all that may be left over.
+        // Read no more than fits, so that only a previously started record can leave excess data.
         let wanted = room.clamp(WIRE_BYTES_MIN, WIRE_BYTES_MAX);
         let ((received, _), _) = net::recv(socket, &mut wire[..wanted], RecvFlags::DONTWAIT)?;
         if received.is_empty() {
@@ -130,8 +131,8 @@ impl TlsStream {
         self.feed(socket, received, room, take)
     }
 
-    /// The same with what was received already. What a client says right behind its handshake is for the next call: who it is
-    /// has to be known first.
+    /// Like [`TlsStream::receive`], for bytes that were already read. Data that directly follows a client's
+    /// handshake is held until the next call, so that the client can be authenticated first.
     pub fn feed(
         &mut self,
         socket: &OwnedFd,
@@ -141,7 +142,7 @@ impl TlsStream {
     ) -> Result<usize, Errno> {
         let is_greeting = self.is_handshaking() && matches!(self.connection, Connection::Server(_));
         let taken = self.decrypt(wire, if is_greeting { 0 } else { room }, take);
-        // Answers of the handshake, or what was wrong. What fails here fails again when something is sent.
+        // Send handshake responses or alerts. An error here recurs on the next send.
         let _ = self.flush(socket);
         if taken > 0 {
             Ok(taken)
@@ -152,11 +153,11 @@ impl TlsStream {
         }
     }
 
-    /// Take in records, and give out up to `room` bytes of what they say; how many that were.
+    /// Decrypts records and passes up to `room` bytes to `take`. Returns the number of bytes passed.
     pub fn decrypt(&mut self, mut wire: &[u8], room: usize, take: &mut dyn FnMut(&[u8])) -> usize {
         let mut taken = 0;
         while !wire.is_empty() && !self.has_ended {
-            // That much is refused only if a record is longer than may be.
+            // rustls refuses input here only if a record exceeds the maximum length.
             let state = match self.connection.read_tls(&mut wire) {
                 Ok(0) => Err(rustls::Error::General("a record is too long".to_owned())),
                 Ok(_) => self.connection.process_new_packets(),
@@ -190,7 +191,7 @@ impl TlsStream {
         if self.problem.is_some() { Err(Errno::CONNABORTED) } else { Ok(0) }
     }
 
-    /// Give out what is left of earlier records.
+    /// Passes the data left over from earlier records to `take`.
     fn hand_out(&mut self, room: usize, take: &mut dyn FnMut(&[u8])) -> usize {
         let left = &self.unread[self.unread_from..];
         let count = left.len().min(room);
@@ -204,43 +205,45 @@ impl TlsStream {
         count
     }
 
-    /// Encrypt these pieces, as far as not too much waits for the socket, and send; how many bytes that were.
+    /// Encrypts as much of `pieces` as the send buffer allows and sends it. Returns the number of plaintext
+    /// bytes accepted.
     ///
     /// # Errors
-    /// As `send` has them: [`Errno::AGAIN`] while the socket has no room.
+    /// The errors of `send`, including [`Errno::AGAIN`] while the socket is full.
     pub fn send(&mut self, socket: &OwnedFd, pieces: &[IoSlice<'_>]) -> Result<usize, Errno> {
         self.flush(socket)?;
         let count = self.encrypt(pieces)?;
         match self.flush(socket) {
-            // They are taken, and leave when there is room.
+            // The bytes are buffered and will be sent when the socket becomes writable.
             Ok(()) | Err(Errno::AGAIN) if count > 0 => Ok(count),
             Ok(()) => Err(Errno::AGAIN),
             Err(error) => Err(error),
         }
     }
 
-    /// Encrypt these pieces, as far as not too much waits; how many bytes that were.
+    /// Encrypts as much of `pieces` as the send buffer allows. Returns the number of plaintext bytes
+    /// accepted.
     ///
     /// # Errors
-    /// [`Errno::PIPE`]: the connection is over.
+    /// Returns [`Errno::PIPE`] if the connection is closed.
     pub fn encrypt(&mut self, pieces: &[IoSlice<'_>]) -> Result<usize, Errno> {
         self.connection.writer().write_vectored(pieces).map_err(|_| Errno::PIPE)
     }
 
-    /// Records that are to be sent, for who sends them himself.
+    /// Takes the pending encrypted records, for a caller that writes to the socket itself.
     pub fn take_records(&mut self) -> Vec<u8> {
         let mut records = Vec::new();
         while self.connection.wants_write() {
-            // A vector takes everything.
+            // Writing to a `Vec` cannot fail.
             let _ = self.connection.write_tls(&mut records);
         }
         records
     }
 
-    /// Send the records that wait.
+    /// Sends the pending encrypted records.
     ///
     /// # Errors
-    /// As `send` has them.
+    /// The errors of `send`.
     pub fn flush(&mut self, socket: &OwnedFd) -> Result<(), Errno> {
         while self.connection.wants_write() && !self.is_cut {
             if let Err(error) = self.connection.write_tls(&mut Socket(socket)) {
@@ -252,15 +255,15 @@ impl TlsStream {
         if self.is_cut { Err(Errno::PIPE) } else { Ok(()) }
     }
 
-    /// Say that nothing more is sent, if the socket has room for that.
+    /// Sends a `close_notify` alert if the socket has space for it.
     pub fn close(&mut self, socket: &OwnedFd) {
         self.connection.send_close_notify();
-        // Who does not hear it sees the end of the connection.
+        // A peer that misses the alert still sees the connection close.
         let _ = self.flush(socket);
     }
 }
 
-/// A socket that is never waited for.
+/// A non-blocking `Write` adapter for a socket.
 struct Socket<'a>(&'a OwnedFd);
 
 const FLAGS: SendFlags = SendFlags::NOSIGNAL.union(SendFlags::DONTWAIT);

@@ -1,10 +1,10 @@
-//! The cipher suites that the settings allow.
+//! Selects the cipher suites that the settings allow.
 
 use rustls::crypto::{CryptoProvider, ring};
 
 use super::settings::TlsSettings;
 
-/// The provider of all encryption, with the suites that `tls-ciphersuites` and `tls-ciphers` allow.
+/// Returns the crypto provider, restricted to the suites that `tls-ciphersuites` and `tls-ciphers` allow.
 pub fn provider(settings: &TlsSettings) -> Result<CryptoProvider, String> {
     #[expect(deprecated, reason = "the one that it names instead needs more than a C compiler to be built")]
     let mut provider = ring::default_provider();
@@ -23,17 +23,17 @@ pub fn provider(settings: &TlsSettings) -> Result<CryptoProvider, String> {
     Ok(provider)
 }
 
-/// OpenSSL's name of a suite of TLS 1.2, such as `ECDHE-RSA-AES128-GCM-SHA256`.
+/// Returns the OpenSSL name of a TLS 1.2 suite, such as `ECDHE-RSA-AES128-GCM-SHA256`.
 fn openssl_name(name: &str) -> String {
     let name =
         name.trim_start_matches("TLS_").replace("_WITH_", "-").replace("AES_", "AES").replace('_', "-");
     name.replace("POLY1305-SHA256", "POLY1305")
 }
 
-/// Whether a cipher list of OpenSSL has a suite, given by its name there.
+/// Returns whether an OpenSSL cipher list includes `suite`, given by its OpenSSL name.
 ///
-/// Only suites are asked for that exchange keys by ECDHE and encrypt with authentication, so most words of such lists
-/// mean all of them or none.
+/// All supported suites use ECDHE key exchange and authenticated encryption, so most keywords match either
+/// all of them or none.
 fn allows(list: &str, suite: &str) -> bool {
     let mut is_allowed = false;
     for entry in list.split([':', ',', ' ', ';']).filter(|entry| !entry.is_empty()) {

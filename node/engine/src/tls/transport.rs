@@ -1,4 +1,4 @@
-//! How a connection is spoken on.
+//! The transport of a connection: plaintext or TLS, detected from its first byte.
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -12,32 +12,32 @@ use super::stream::TlsStream;
 
 /// The first byte of a TLS handshake. No command begins with it.
 const HANDSHAKE: u8 = 0x16;
-/// What those hear who speak in the clear and may not.
+/// The error for a plaintext client on a connection that requires TLS.
 pub const TEXT_REFUSED: &str = "ERR this port takes TLS connections only: use rediss://, or redis-cli --tls";
 
-/// What a relay says of a client that it brings from another host begins with one of these: a client of memcached's protocol is
-/// introduced with one word more. The client itself then speaks as it likes.
+/// The prefixes of a relay's handshake for a client on another host. The handshake for a memcached client has
+/// one more argument. Afterwards the relayed client chooses its own transport.
 const INTRODUCTIONS: [&[u8]; 2] = [
     b"*5\r\n$4\r\nAUTH\r\n$19\r\ninternal connection\r\n$5\r\nRELAY\r\n",
     b"*6\r\n$4\r\nAUTH\r\n$19\r\ninternal connection\r\n$5\r\nRELAY\r\n",
 ];
 
-/// Who may speak in the clear on a connection.
+/// Whether plaintext is allowed on a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Text {
     Taken,
-    /// A relay may introduce a client.
+    /// Plaintext is allowed only for a relay's handshake.
     OfRelays,
     Refused,
 }
 
-/// How what is sent and received on a connection is to be read.
+/// How the bytes of a connection are encoded.
 #[derive(Debug, Default)]
 pub enum Transport {
-    /// In the clear.
+    /// Plaintext.
     #[default]
     Clear,
-    /// Nothing has come so far, and the first byte will say.
+    /// Nothing has been received yet. The first byte determines the transport.
     Unknown {
         acceptor: Arc<ServerConfig>,
         text: Text,
@@ -46,13 +46,14 @@ pub enum Transport {
 }
 
 impl Transport {
-    /// Whether the system's own calls do.
+    /// Returns whether the connection is plaintext, so that the socket can be read and written directly.
     #[inline]
     pub fn is_clear(&self) -> bool {
         matches!(self, Self::Clear)
     }
 
-    /// Whether it has yet to be told who speaks: what comes now may cost as much as a thousand commands.
+    /// Returns whether protocol detection or the handshake is pending. The next read may then cost as much as
+    /// a thousand commands.
     #[inline]
     pub fn is_opening(&self) -> bool {
         match self {
@@ -62,7 +63,7 @@ impl Transport {
         }
     }
 
-    /// Whether the other side would have had to say something by now.
+    /// Returns whether the peer must complete a handshake, so that the handshake timeout applies.
     pub fn is_awaited(&self) -> bool {
         match self {
             Self::Unknown { text, .. } => *text != Text::Taken,
@@ -70,27 +71,28 @@ impl Transport {
         }
     }
 
-    /// Whether there is something to read though the socket may have nothing.
+    /// Returns whether there is buffered data or an EOF to read, even if the socket is not readable.
     #[inline]
     pub fn has_unread(&self) -> bool {
         matches!(self, Self::Tls(stream) if stream.has_unread())
     }
 
-    /// Whether records wait for room in the socket.
+    /// Returns whether encrypted records are waiting for the socket to become writable.
     #[inline]
     pub fn has_unsent(&self) -> bool {
         matches!(self, Self::Tls(stream) if stream.has_unsent())
     }
 
-    /// Memory that it takes beside itself, in bytes.
+    /// Returns the transport's heap usage in bytes.
     pub fn memory_bytes(&self) -> usize {
         if let Self::Tls(stream) = self { stream.memory_bytes() } else { 0 }
     }
 
-    /// Read once; give `take` up to `room` bytes. Returns how many, 0 at the end.
+    /// Reads once and passes up to `room` bytes to `take`. Returns their number, or 0 at EOF.
     ///
     /// # Errors
-    /// As `recv` has them; [`Transport::is_text`] is true for text where there has to be TLS.
+    /// The errors of `recv`. Plaintext on a connection that requires TLS gives an error for which
+    /// [`Transport::is_text`] is true.
     #[cold]
     pub fn receive(
         &mut self,
@@ -125,7 +127,7 @@ impl Transport {
         }
     }
 
-    /// Say that nothing more is sent, before the socket is closed.
+    /// Sends a TLS `close_notify` alert, if applicable, before the socket is closed.
     #[inline]
     pub fn close(&mut self, socket: &OwnedFd) {
         if let Self::Tls(stream) = self {
@@ -133,13 +135,13 @@ impl Transport {
         }
     }
 
-    /// Whether this is how [`Transport::receive`] refuses text.
+    /// Returns whether `error` means that [`Transport::receive`] rejected plaintext.
     pub fn is_text(error: Errno) -> bool {
         error == TEXT
     }
 }
 
-/// Read of a connection of which nothing is known.
+/// The size of the first read, while the transport is still unknown.
 const FIRST_BYTES_MAX: usize = 4 << 10;
 
 #[cfg(test)]

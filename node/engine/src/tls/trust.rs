@@ -1,8 +1,8 @@
-//! Whose certificates are trusted.
+//! Verifies peer certificates against the configured CAs.
 //!
-//! Chains as the web has them are rustls's to check. Redis's users often have simpler ones, which it refuses and OpenSSL
-//! takes: of version 1, as `openssl x509 -req` makes them, or one that vouches for itself, on all hosts. Such a certificate
-//! has to be one of the authorities, or signed by one without others between them.
+//! rustls verifies standard WebPKI chains. Redis users often have simpler certificates that OpenSSL accepts
+//! but rustls rejects: X.509 v1 certificates as created by `openssl x509 -req`, or one self-signed
+//! certificate shared by all hosts. Such a certificate must be one of the CAs, or be signed directly by one.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use x509_cert::spki::ObjectIdentifier;
 
 use super::certificate::Certificate;
 
-/// What the other side is on its connection.
+/// The peer's role in the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     Client,
@@ -31,21 +31,21 @@ impl Role {
     }
 }
 
-/// The authorities, and what checks signatures.
+/// The trusted CA certificates and the crypto provider that verifies signatures.
 #[derive(Debug)]
 pub struct Trust {
     authorities: Vec<CertificateDer<'static>>,
     roots: Arc<RootCertStore>,
     provider: Arc<CryptoProvider>,
-    /// Checks clients with chains as the web has them.
+    /// The verifier for clients with standard WebPKI chains.
     clients: Option<Arc<dyn ClientCertVerifier>>,
 }
 
 impl Trust {
-    /// Trust who these authorities vouch for.
+    /// Creates a trust store from CA certificates.
     ///
     /// # Errors
-    /// One can't be read.
+    /// Fails if a certificate is invalid.
     pub fn new(
         authorities: Vec<CertificateDer<'static>>,
         provider: Arc<CryptoProvider>,
@@ -66,12 +66,12 @@ impl Trust {
         Ok(Self { authorities, roots, provider, clients })
     }
 
-    /// What checks clients with chains as the web has them, if there are authorities.
+    /// Returns the verifier for standard WebPKI client chains, if any CA is configured.
     pub fn clients(&self) -> Option<&Arc<dyn ClientCertVerifier>> {
         self.clients.as_ref()
     }
 
-    /// Add the authorities between a certificate and its root, as far as they are known: others may know the root alone.
+    /// Appends the known intermediate CAs to a chain, because peers may have only the root.
     pub fn complete(&self, chain: &mut Vec<CertificateDer<'static>>) {
         let algorithms = self.provider.signature_verification_algorithms.all;
         while let Some(last) = chain.last().and_then(|last| Certificate::read(last))
@@ -85,8 +85,8 @@ impl Trust {
         }
     }
 
-    /// Check the certificate that the other side shows, whatever name is in it: as in Redis, since nodes are reached by
-    /// addresses.
+    /// Verifies the peer's certificate. As in Redis, the host name is not checked, because nodes are reached
+    /// by address.
     pub fn check(
         &self,
         shown: &CertificateDer<'_>,
@@ -133,7 +133,7 @@ impl Trust {
         if is_trusted { Ok(()) } else { Err(CertificateError::UnknownIssuer.into()) }
     }
 
-    /// Check that the other side has the key of its certificate.
+    /// Verifies the handshake signature, which proves that the peer has the certificate's private key.
     pub fn check_signature(
         &self,
         message: &[u8],
@@ -149,7 +149,8 @@ impl Trust {
         let scheme = signature.scheme;
         let known = algorithms.mapping.iter().find(|(known, _)| *known == scheme);
         let fitting = known.map_or(&[][..], |(_, fitting)| *fitting);
-        // In TLS 1.3 a scheme means one algorithm, and old ones are for certificates only.
+        // In TLS 1.3 each scheme maps to exactly one algorithm, and legacy schemes are valid only in
+        // certificates.
         let fitting = if is_tls13 { &fitting[..fitting.len().min(1)] } else { fitting };
         let is_valid = !(is_tls13 && ONLY_BEFORE_TLS13.contains(&scheme))
             && fitting.iter().any(|each| certificate.verifies(*each, message, signature.signature()));
@@ -160,7 +161,7 @@ impl Trust {
         }
     }
 
-    /// How the other side may sign.
+    /// Returns the signature schemes that the peer may use.
     pub fn schemes(&self) -> Vec<SignatureScheme> {
         self.provider.signature_verification_algorithms.supported_schemes()
     }
@@ -172,7 +173,7 @@ const ONLY_BEFORE_TLS13: &[SignatureScheme] = &[
     SignatureScheme::RSA_PKCS1_SHA512,
 ];
 
-/// The certificate, if it is of a form that rustls refuses.
+/// Returns the parsed certificate if it is of a kind that rustls rejects (X.509 v1 or a CA).
 fn simple(shown: &CertificateDer<'_>) -> Option<Certificate> {
     Certificate::read(shown).filter(Certificate::is_of_simple_form)
 }

@@ -1,34 +1,36 @@
-//! Prefixes whose keys clients hear of whether they have read them or not.
+//! Broadcast tracking (BCAST): invalidations for all keys with a prefix, whether or not the client has read
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::clients::TrackingId;
 
-/// Who has changed a key, when that matters: clients that do not want to hear of their own changes.
+/// The tracking client that changed a key, if any. NOLOOP needs it.
 type Author = Option<TrackingId>;
 
-/// Those who want to hear of a prefix, and what they are yet to hear.
+/// The clients that track one prefix, and its pending invalidations.
 #[derive(Debug, Default)]
 pub struct Audience {
     pub clients: BTreeSet<TrackingId>,
-    /// `None` stands for several authors as well.
+    /// The changed keys and their writers. The writer is also `None` if there were several.
     pub changed: BTreeMap<Box<[u8]>, Author>,
 }
 
-/// The keys with a prefix that have changed, and the clients that are to hear of them.
+/// The changed keys of one prefix, and the clients to notify.
 #[derive(Debug)]
 pub struct News {
     pub clients: Vec<TrackingId>,
     pub changed: BTreeMap<Box<[u8]>, Author>,
 }
 
-/// All prefixes.
+/// The table of tracked prefixes.
 #[derive(Debug, Default)]
 pub struct Prefixes {
     audiences: BTreeMap<Box<[u8]>, Audience>,
-    /// How many prefixes have this length: a key is looked up once for each length, however many prefixes there are.
+    /// The number of prefixes of each length. A key needs only one lookup per distinct length, regardless of
+    /// the number of prefixes.
     lengths: BTreeMap<usize, usize>,
-    /// Whether there are changes to be told.
+    /// Whether any invalidations are pending.
     pub has_news: bool,
 }
 
@@ -63,7 +65,7 @@ impl Prefixes {
         }
     }
 
-    /// Note that a key was changed.
+    /// Records a changed key for every prefix that matches it.
     pub fn note(&mut self, key: &[u8], author: Author) {
         for length in self.lengths.keys().take_while(|length| **length <= key.len()) {
             let Some(audience) = self.audiences.get_mut(&key[..*length]) else { continue };
@@ -78,7 +80,7 @@ impl Prefixes {
         }
     }
 
-    /// What there is to tell, in the order of the prefixes.
+    /// Takes the pending invalidations, in prefix order.
     pub fn take_news(&mut self) -> Vec<News> {
         self.has_news = false;
         let changed = self.audiences.values_mut().filter(|audience| !audience.changed.is_empty());

@@ -1,8 +1,8 @@
-//! An invalidation, which is written at most once for each protocol version, however many clients get it.
+//! An invalidation message, encoded at most once per protocol version regardless of the number of recipients.
 
 use crate::resp::{Protocol, Push};
 
-/// Changed keys, or `None`: all that there are.
+/// An invalidation message for the given keys, or for all keys if there is no list.
 #[derive(Debug)]
 pub struct Message<'k> {
     keys: Option<Vec<&'k [u8]>>,
@@ -15,7 +15,7 @@ impl<'k> Message<'k> {
         Self { keys, resp2: None, resp3: None }
     }
 
-    /// The message for clients of this protocol version.
+    /// Returns the message encoded for `protocol`.
     pub fn push(&mut self, protocol: Protocol) -> &Push {
         let written = if protocol == Protocol::Resp3 { &mut self.resp3 } else { &mut self.resp2 };
         written.get_or_insert_with(|| Push::of_invalidation(self.keys.as_deref(), protocol))

@@ -1,8 +1,10 @@
-//! Client-side caching: what clients have read, and who has to hear that it has changed.
+//! Client-side caching: tracks the keys that clients have read and finds the recipients of invalidation
+//! messages.
 //!
-//! By default the keys that a client reads are remembered, by name only, whichever database they are in; it hears of the next
-//! change of each, once. With BCAST nothing is remembered: the client hears of all changes of keys with its prefixes, at the
-//! end of each batch of requests. Changes come here from `settle`, like those for WATCH and for blocked clients.
+//! By default the server records the keys that a client reads, by name only and regardless of the database.
+//! The client gets one invalidation on the next change of each key. With BCAST nothing is recorded: the
+//! client gets invalidations for all keys with its prefixes at the end of each batch of requests. Changes
+//! arrive here from `settle`, like those for WATCH and blocked clients.
 
 mod broadcast;
 mod message;
@@ -28,20 +30,20 @@ use crate::resp::{Args, Protocol};
 use crate::segmented::{Hashed, Segmented};
 use broadcast::Prefixes;
 
-/// Keys that are forgotten at once when there are more than `tracking-table-max-keys`.
+/// Maximum number of keys evicted at once when the table exceeds `tracking-table-max-keys`.
 pub const FORGOTTEN_AT_ONCE_MAX: usize = 100;
 
-/// The same, as far as messages need it.
+/// The part of a client's tracking state that is needed to route invalidations.
 #[derive(Clone, Copy, Debug)]
 struct Tracker {
     client: ClientKey,
     no_loop: bool,
     redirection: Option<Redirection>,
-    /// The client that gets the messages has gone, and a message was lost.
+    /// The redirect target has disconnected, and an invalidation was lost.
     is_broken: bool,
 }
 
-/// A key that clients have read.
+/// A tracked key and the clients that have read it.
 #[derive(Debug)]
 struct TrackedKey {
     hash: u64,
@@ -55,7 +57,8 @@ impl Hashed for TrackedKey {
     }
 }
 
-/// A client whose command is running, if it tracks or gets another's messages: it is not among the others then.
+/// The running client, if it uses tracking or is a redirect target. It is needed because that client is out
+/// of the client table.
 #[derive(Clone, Copy, Debug)]
 pub struct Author {
     client: ClientKey,
@@ -64,55 +67,55 @@ pub struct Author {
     is_subscriber: bool,
 }
 
-/// All that clients have read or want to hear of.
+/// The tracking table: tracked keys, prefixes and clients.
 #[derive(Debug, Default)]
 pub struct Tracking {
     last_id: TrackingId,
     trackers: HashMap<TrackingId, Tracker>,
     keys: Segmented<TrackedKey>,
-    /// How many times a key is remembered for a client.
+    /// The total number of (key, client) pairs.
     items: usize,
-    /// Which keys clients hear of whether they have read them or not.
+    /// The BCAST prefixes.
     pub prefixes: Prefixes,
     author: Option<Author>,
-    /// Whether a client's messages have ever been lost: few ask.
+    /// Whether any redirection has ever broken. This is rare, so the flag usually saves a lookup.
     has_broken: bool,
 }
 
 impl Tracking {
-    /// Number of clients that track.
+    /// Returns the number of tracking clients.
     pub fn clients_len(&self) -> usize {
         self.trackers.len()
     }
 
-    /// Number of keys that are remembered.
+    /// Returns the number of tracked keys.
     pub fn keys_len(&self) -> usize {
         self.keys.len()
     }
 
-    /// How many times they are remembered for a client.
+    /// Returns the total number of (key, client) pairs.
     pub fn items_len(&self) -> usize {
         self.items
     }
 
-    /// Number of prefixes.
+    /// Returns the number of BCAST prefixes.
     pub fn prefixes_len(&self) -> usize {
         self.prefixes.len()
     }
 
-    /// Whether a client tracks.
+    /// Returns whether any client uses tracking.
     #[inline]
     pub fn is_on(&self) -> bool {
         !self.trackers.is_empty()
     }
 
-    /// Whether somebody may want to hear of a key.
+    /// Returns whether a change to `key` may need an invalidation.
     #[inline]
     pub fn wants(&self, key: &HashedKey<'_>) -> bool {
         !self.prefixes.is_empty() || self.keys.find(key.hash, |tracked| *tracked.name == *key.bytes).is_some()
     }
 
-    /// Whether a client's messages go to another one that has gone.
+    /// Returns whether a client's redirect target has disconnected.
     pub fn is_broken(&self, id: TrackingId) -> bool {
         self.has_broken && self.trackers.get(&id).is_some_and(|tracker| tracker.is_broken)
     }
@@ -126,8 +129,8 @@ impl Tracking {
         *items = *items + tracked.readers.count() - before;
     }
 
-    /// A key was changed: it is forgotten, and this is who has read it. Who wants to hear of all keys that begin so is told at
-    /// the end of the batch.
+    /// Handles a changed key: removes it from the table and returns its readers. BCAST clients are notified
+    /// at the end of the batch.
     pub fn changed(&mut self, key: &HashedKey<'_>) -> Option<Readers> {
         if !self.prefixes.is_empty() {
             self.prefixes.note(key.bytes, self.author());
@@ -137,24 +140,24 @@ impl Tracking {
         Some(removed.readers)
     }
 
-    /// Forget a key that a random number chooses; its name, and who has read it.
+    /// Evicts a random key from the table and returns its name and readers.
     pub fn forget_any(&mut self, random: u64) -> Option<(Box<[u8]>, Readers)> {
         let removed = self.keys.take_any(random)?;
         self.items -= removed.readers.count();
         Some((removed.name, removed.readers))
     }
 
-    /// The client whose command is running, if it tracks.
+    /// Returns the tracking id of the running client, if it uses tracking.
     pub fn author(&self) -> Option<TrackingId> {
         self.author.and_then(|author| author.id)
     }
 
-    /// All clients that track.
+    /// Returns the ids of all tracking clients.
     pub fn ids(&self) -> Vec<TrackingId> {
         self.trackers.keys().copied().collect()
     }
 
-    /// Begin to track for a client, or change what it has asked for.
+    /// Enables tracking for a client, or updates its options.
     pub fn begin(&mut self, session: &mut Session, mut asked: ClientTracking) {
         match &session.tracking {
             Some(known) => asked.id = known.id,
@@ -171,7 +174,7 @@ impl Tracking {
         session.flags.insert(SessionFlags::TRACKING);
     }
 
-    /// Track nothing for a client any more. What was remembered for it is forgotten when it changes.
+    /// Disables tracking for a client. Its entries are removed lazily, when their keys change.
     pub fn end(&mut self, session: &mut Session) {
         session.flags.remove(SessionFlags::TRACKING | SessionFlags::TRACKING_BROKEN);
         let Some(known) = session.tracking.take() else { return };
@@ -182,7 +185,7 @@ impl Tracking {
         }
     }
 
-    /// The command of a client runs that tracks, or gets another's messages.
+    /// Records the start of a command from a tracking client or redirect target.
     pub fn begin_command(&mut self, session: &Session, protocol: Protocol) {
         self.author = Some(Author {
             client: session.key,
@@ -192,7 +195,7 @@ impl Tracking {
         });
     }
 
-    /// It is over: CLIENT CACHING was about that command, or about the transaction that it belongs to.
+    /// Records the end of the command. CLIENT CACHING applied only to that command, or to its transaction.
     pub fn end_command(&mut self, session: &mut Session, spec: &CommandSpec) {
         self.author = None;
         if session.tracking.as_ref().is_some_and(|tracking| self.is_broken(tracking.id)) {
@@ -207,7 +210,7 @@ impl Tracking {
         }
     }
 
-    /// Remember what a client has read by a command that was run.
+    /// Records the keys that a client has read with the command that just ran.
     pub fn remember_read(
         &mut self,
         session: &Session,
@@ -217,7 +220,7 @@ impl Tracking {
         first_key: Option<FirstKey>,
     ) {
         let Some(asked) = &session.tracking else { return };
-        // Scripts read by commands of their own.
+        // Scripts are skipped because the commands that they call are tracked individually.
         let is_wanted = match asked.mode {
             TrackingMode::Read => true,
             TrackingMode::OptIn => asked.caching,
@@ -231,7 +234,7 @@ impl Tracking {
         {
             return;
         }
-        // What can't be found was not read.
+        // If the keys cannot be extracted, the command read nothing.
         let _ = for_each_key(spec, args, |_, index| {
             let bytes = args.get(index);
             let key = match first_key.filter(|key| key.index == index) {
@@ -242,13 +245,14 @@ impl Tracking {
         });
     }
 
-    /// Forget all keys that are remembered. A million of them take long: another thread frees them.
+    /// Clears the tracked keys. A large table is freed on another thread, because freeing a million keys is
+    /// slow.
     pub fn forget_all(&mut self) {
         self.items = 0;
         let keys = std::mem::take(&mut self.keys);
         if keys.len() > FORGOTTEN_AT_ONCE_MAX {
             let freeing = std::thread::Builder::new().name("pycluster-free".to_owned());
-            // A system that has no thread to give has freed them here.
+            // If the thread cannot be spawned, the keys are dropped here instead.
             let _ = freeing.spawn(move || drop(keys));
         }
     }

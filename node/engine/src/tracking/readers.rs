@@ -1,14 +1,14 @@
-//! Who has read a key: numbers of trackings, a few or thousands of them.
+//! The set of clients that have read a key, efficient for both a few and thousands of them.
 
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 
 use crate::clients::TrackingId;
 
-/// More numbers than this are found by their hashes.
+/// Larger sets use a hash table instead of a vector.
 const FEW_MAX: usize = 32;
 
-/// A set of such numbers.
+/// A set of tracking ids.
 #[derive(Debug, Default)]
 pub struct Readers {
     few: Vec<TrackingId>,
@@ -16,13 +16,14 @@ pub struct Readers {
 }
 
 impl Readers {
-    /// How many there are.
+    /// Returns the number of ids.
     pub fn count(&self) -> usize {
         self.many.as_ref().map_or(self.few.len(), |many| many.len())
     }
 
-    /// Add one; false if it is there already. Before room is made, those go for which `is_alive` is false: a key that is
-    /// never written would collect the numbers of all clients there ever were.
+    /// Adds an id, and returns false if it was already present. Before the set grows, ids for which
+    /// `is_alive` is false are removed; otherwise a key that is never written would accumulate the id of
+    /// every past client.
     #[inline]
     pub fn insert(&mut self, id: TrackingId, is_alive: impl Fn(TrackingId) -> bool) -> bool {
         match &mut self.many {
@@ -56,13 +57,13 @@ impl Readers {
         }
     }
 
-    /// All of them, in the order in which they came while they are few.
+    /// Iterates over the ids, in insertion order while the set is small.
     pub fn iter(&self) -> impl Iterator<Item = TrackingId> {
         self.few.iter().chain(self.many.iter().flat_map(|many| many.iter())).copied()
     }
 }
 
-/// Numbers follow each other: a multiplication spreads them.
+/// Ids are sequential, so a multiplicative hash spreads them well.
 fn hash(id: TrackingId) -> u64 {
     u64::from(id).wrapping_mul(0x9E37_79B9_7F4A_7C15)
 }
@@ -81,7 +82,7 @@ mod tests {
         let mut all: Vec<_> = readers.iter().collect();
         all.sort_unstable();
         assert!(all.into_iter().eq(0..1_000));
-        // One client at a time, a million of them: the set does not grow.
+        // A million short-lived clients must not make the set grow.
         for id in 1_000..1_001_000 {
             readers.insert(id, |other| other + 10 > id);
         }

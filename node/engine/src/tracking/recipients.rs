@@ -1,22 +1,22 @@
-//! Who gets the messages for a client that tracks: itself, or another one.
+//! Determines the recipient of a tracking client's invalidations: the client itself or its redirect target.
 
 use super::Tracking;
 use crate::clients::{ClientKey, Clients, Redirection, SessionFlags, TrackingId};
 use crate::resp::Protocol;
 
-/// Who gets a message.
+/// The recipient of an invalidation message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recipient {
-    /// Nobody: the client has made the change itself and does not want to hear of that, or can't be told.
+    /// No message is sent: NOLOOP applies, or the connection cannot receive push messages.
     Nobody,
-    /// This client, in its protocol.
+    /// Send the message to this client in this protocol.
     Client(ClientKey, Protocol),
-    /// The client of this number should, and has gone: this one, which tracks, is to know.
+    /// The redirect target `target_id` has disconnected, so notify the tracking `client` instead.
     Lost { target_id: u64, client: ClientKey },
 }
 
 impl Tracking {
-    /// Who is sent an invalidation for a client that tracks, when this `author` has made the change.
+    /// Returns the recipient of an invalidation for tracking client `id`, for a change made by `author`.
     pub fn recipient(
         &mut self,
         clients: &mut Clients,
@@ -57,12 +57,12 @@ impl Tracking {
         }
     }
 
-    /// Whether a client does not want to hear of its own changes.
+    /// Returns whether a client has set NOLOOP.
     pub fn omits_own(&self, id: TrackingId) -> bool {
         self.trackers.get(&id).is_some_and(|tracker| tracker.no_loop)
     }
 
-    /// A client's protocol, and whether it has subscribed to something; `None` if it has gone.
+    /// Returns a client's protocol and whether it has subscriptions, or `None` if it has disconnected.
     fn listener(&self, clients: &Clients, key: ClientKey) -> Option<(Protocol, bool)> {
         match self.author {
             Some(author) if author.client == key => Some((author.protocol, author.is_subscriber)),

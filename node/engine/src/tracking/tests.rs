@@ -3,11 +3,11 @@ use std::collections::HashMap;
 use crate::clock::Rng;
 use crate::testing::{Host, Wire};
 
-/// A client that keeps what it has read until it hears that it has changed.
+/// A client that caches the values it reads until they are invalidated.
 struct CachingClient {
     wire: Wire,
     cache: HashMap<String, String>,
-    /// It may keep keys that begin with one of these.
+    /// The client caches only keys that start with one of these characters.
     prefixes: &'static str,
 }
 
@@ -31,8 +31,9 @@ impl CachingClient {
         assert_eq!(self.apply(&received, None), "");
     }
 
-    /// Drop what is invalid, and keep the reply as the value of the key that was `read`. Messages stand before the reply and
-    /// behind it; those behind may be about this very key. Returns what is no such message.
+    /// Applies the invalidations in `received` and caches the reply as the value of the key `read`.
+    /// Invalidations can precede or follow the reply, and a following one may be for that same key. Returns
+    /// the output that is not an invalidation.
     fn apply(&mut self, received: &str, read: Option<&str>) -> String {
         let mut lines = received.split_terminator("\r\n");
         let mut others = String::new();
@@ -81,7 +82,7 @@ fn a_cache_never_holds_what_is_older_than_the_server_once_it_has_listened() {
             24..=28 => {
                 host.run(&mut writer, &format!("SET {key} {step}"));
             }
-            // What the client has written itself it has not read.
+            // Only clients without NOLOOP write here: the others would not be notified of their own writes.
             29 if place < 3 => {
                 clients[place].listen();
                 let received = host.run(&mut clients[place].wire, &format!("SET {key} {step}"));
@@ -156,7 +157,7 @@ fn no_more_keys_are_remembered_than_the_setting_allows() {
     }
     client.listen();
     assert_eq!((client.cache.len(), host.core.server.tracking.keys_len()), (10, 10));
-    // Not always the same ones: what was read lately is among them.
+    // Eviction is random, so some recently read keys must remain.
     assert!(client.cache.keys().any(|key| key.len() == 4 && key.as_str() > "k900"));
 }
 

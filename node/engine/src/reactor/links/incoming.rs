@@ -1,4 +1,4 @@
-//! Links on which this node receives.
+//! Incoming links, on which this node receives pub/sub messages from other nodes.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -13,29 +13,29 @@ use crate::reactor::poll::Source;
 use crate::reactor::{READ_BYTES, Reactor};
 use crate::server::{Core, Server};
 
-/// How long what one node has sent is delivered before the clients come.
+/// The time slice for delivering one link's messages before clients are served again.
 const LINK_SHARE_US: u64 = 300;
 
-/// Messages delivered between two looks at the clock.
+/// The number of messages delivered between clock checks.
 const MESSAGES_PER_CHECK: usize = 8;
 
-/// Room for what is received that is kept while less is needed.
+/// Input buffer capacity that is retained even if most of it is unused.
 const INPUT_KEPT_BYTES_MAX: usize = 4 * READ_BYTES;
 
 #[derive(Debug)]
 pub(super) struct Incoming {
     pub socket: OwnedFd,
-    /// Who sends; empty until it has said so.
+    /// The sender's node id. It is empty until the hello frame arrives.
     pub sender: String,
-    /// What was received and not delivered yet.
+    /// Received bytes that have not been delivered yet.
     pub input: Vec<u8>,
 }
 
 impl Reactor {
-    /// Deliver what another node sends on this stream.
+    /// Registers a stream on which another node sends messages to this node.
     ///
     /// # Errors
-    /// The stream can't be used.
+    /// Fails if the socket cannot be made non-blocking or added to epoll.
     pub fn receive_on(&mut self, socket: OwnedFd) -> io::Result<()> {
         rustix::io::ioctl_fionbio(&socket, true)?;
         let number = self.links.next_number();
@@ -44,7 +44,7 @@ impl Reactor {
         Ok(())
     }
 
-    /// Go on with what was received of nodes whose share was over.
+    /// Continues delivery on the links that used up their time slice.
     #[inline]
     pub(in crate::reactor) fn serve_unread_links(&mut self, core: &mut Core) {
         for number in std::mem::take(&mut self.links.unread) {
@@ -69,7 +69,7 @@ impl Reactor {
         }
     }
 
-    /// Deliver the messages that have come whole, until it is the others' turn.
+    /// Delivers the link's complete messages until its time slice ends.
     fn deliver_from_link(&mut self, core: &mut Core, number: u32) {
         let Some(incoming) = self.links.incoming.get_mut(&number) else { return };
         match deliver(&mut core.server, incoming) {
@@ -90,7 +90,7 @@ impl Reactor {
 
 enum Delivered {
     All,
-    /// There are more whole frames.
+    /// The time slice ended, and more complete frames may remain.
     Some,
 }
 
@@ -107,7 +107,7 @@ fn deliver(server: &mut Server, incoming: &mut Incoming) -> Result<Delivered, St
                 return Err("it has not said who it is".to_owned());
             }
             Frame::Hello { .. } => return Err("it has said hello twice".to_owned()),
-            // That is for who passes them on.
+            // Batch frames matter only to the process that forwards the messages.
             Frame::Batch { .. } => {}
             Frame::Message { topic: Topic::Shard, channel, message } => {
                 server.publish_in_shard(channel, message);
@@ -126,7 +126,7 @@ fn deliver(server: &mut Server, incoming: &mut Incoming) -> Result<Delivered, St
     if incoming.input.is_empty()
         || incoming.input.capacity() > INPUT_KEPT_BYTES_MAX.max(2 * incoming.input.len())
     {
-        // An idle link costs no buffer, and one long message is no reason to keep one for ever.
+        // Free the buffer of an idle link, and shrink it after an unusually long message.
         incoming.input.shrink_to_fit();
     }
     Ok(delivered)

@@ -1,6 +1,7 @@
-//! The links with other nodes: on some this node sends what the others want, on the others it receives.
+//! Pub/sub links between nodes. Outgoing links carry the messages that other nodes subscribe to, and incoming
+//! links carry messages for this node.
 //!
-//! A link is any connected stream. Python makes them, and makes another when one has ended.
+//! A link is any connected stream. Python creates the links and replaces those that close.
 
 mod incoming;
 mod outgoing;
@@ -18,12 +19,12 @@ use super::Reactor;
 use super::poll::Event;
 use crate::server::Core;
 
-/// All links, by number.
+/// All links, indexed by link id.
 #[derive(Debug, Default)]
 pub(super) struct Links {
     outgoing: HashMap<u32, Outgoing>,
     incoming: HashMap<u32, Incoming>,
-    /// Links of which more has been received than delivered.
+    /// Incoming links that have received messages which are not delivered yet.
     unread: Vec<u32>,
     last_number: u32,
 }
@@ -34,7 +35,7 @@ impl Links {
         self.last_number
     }
 
-    /// Whether a link waits for its turn.
+    /// Returns whether any link has undelivered messages.
     #[inline]
     pub fn have_unread(&self) -> bool {
         !self.unread.is_empty()

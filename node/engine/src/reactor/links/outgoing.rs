@@ -1,4 +1,4 @@
-//! Links on which this node sends.
+//! Outgoing links, on which this node sends pub/sub messages to other nodes.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -14,19 +14,20 @@ use crate::server::Core;
 #[derive(Debug)]
 pub(super) struct Outgoing {
     pub socket: OwnedFd,
-    /// Whether epoll reports when there is room.
+    /// Whether the socket is registered with epoll for writability.
     pub awaits_room: bool,
 }
 
 impl Reactor {
-    /// Send what nodes want on this stream from now on, which was made at the socket `name`.
+    /// Registers a stream, connected to the socket `name`, as the outgoing link for the nodes reached through
+    /// that socket.
     ///
     /// # Errors
-    /// The stream can't be used.
+    /// Fails if the socket cannot be made non-blocking, written to or added to epoll.
     pub fn send_on(&mut self, core: &mut Core, socket: OwnedFd, name: &str) -> io::Result<()> {
         rustix::io::ioctl_fionbio(&socket, true)?;
         let Some(link) = core.server.peers.find(name) else {
-            // They are gone, or want nothing.
+            // Those nodes have left or have no subscriptions.
             return Ok(());
         };
         if let LinkState::Up(number) = link.state {
@@ -44,7 +45,7 @@ impl Reactor {
         Ok(())
     }
 
-    /// Forget a node that is gone. True if its link is closed, as it leads to nobody else.
+    /// Removes a node that has left. Returns true if its link was closed because no other node uses it.
     pub fn forget_peer(&mut self, core: &mut Core, node_id: &str) -> bool {
         let Some(link) = core.server.peers.forget(node_id) else { return false };
         if let LinkState::Up(number) = link.state {
@@ -59,7 +60,7 @@ impl Reactor {
         }
     }
 
-    /// Send what was published for other nodes.
+    /// Sends the messages that are queued for other nodes.
     #[inline]
     pub(in crate::reactor) fn flush_links(&mut self, core: &mut Core) {
         if std::mem::take(&mut core.server.peers.has_unsent) {
@@ -72,21 +73,22 @@ impl Reactor {
         for link in core.server.peers.iter_mut().filter(|link| !link.queue.is_empty()) {
             match link.state {
                 LinkState::Up(number) => numbers.push(number),
-                // Something has been wanted for long enough to fill the queue, and nobody can be reached.
+                // The queue filled up before the link was established.
                 LinkState::Awaited if link.is_full => link.lose(),
                 LinkState::Awaited | LinkState::Lost => {}
             }
         }
         for number in numbers {
             let awaits_room = self.links.outgoing.get(&number).is_some_and(|outgoing| outgoing.awaits_room);
-            // While there is no room, batches grow: each costs who passes it on as much as a long one.
+            // While the socket is full, let the batch grow: a short batch costs the forwarding process as
+            // much as a long one.
             if !awaits_room || core.server.peers.find_by_number(number).is_some_and(|link| link.is_full) {
                 self.flush_link(core, number);
             }
         }
     }
 
-    /// Send on one link as much as its socket takes.
+    /// Sends as much of a link's queue as its socket accepts.
     pub(super) fn flush_link(&mut self, core: &mut Core, number: u32) {
         let Some(outgoing) = self.links.outgoing.get_mut(&number) else { return };
         let Some(link) = core.server.peers.find_by_number(number) else { return };

@@ -9,7 +9,7 @@ fn want(host: &mut Host, topic: Topic, name: &str) {
     host.core.server.peers.change_interest(OTHER, OTHER, topic, &[name.as_bytes()], &[]);
 }
 
-/// What a link has brought, without the hello.
+/// Returns the messages received on a link, skipping the hello frame.
 fn messages(wire: &mut Wire, received: &mut Vec<u8>) -> Vec<String> {
     received.extend(wire.received_bytes());
     let (mut at, mut messages) = (0, Vec::new());
@@ -39,7 +39,7 @@ fn what_is_published_before_there_is_a_link_waits_for_it_and_the_rest_follows_in
     let mut link = host.link_to(OTHER);
     host.run(&mut publisher, "SPUBLISH s 3\nMULTI\nPUBLISH news 4\nEXEC");
     assert_eq!(messages(&mut link, &mut Vec::new()), ["channel news 1", "shard s 3", "channel news 4"]);
-    // A second link takes the place of the first.
+    // A second link replaces the first.
     let mut newer = host.link_to(OTHER);
     host.run(&mut publisher, "PUBLISH news 5");
     assert_eq!(messages(&mut newer, &mut Vec::new()), ["channel news 5"]);
@@ -59,7 +59,7 @@ fn messages_of_other_nodes_reach_the_subscribers_here() {
     }
     let (mut there, mut here) = (sender.link_to(OTHER), host.link_from());
     sender.run(&mut publisher, "PUBLISH news a\nSPUBLISH news b");
-    // In pieces of any size.
+    // Deliver the stream one byte at a time.
     for byte in there.received_bytes() {
         here.send_bytes(&[byte]);
         host.turn();
@@ -109,7 +109,7 @@ fn a_node_that_does_not_read_loses_its_link_and_what_waited_for_it() {
     assert!(ends(&mut host)[0].1.ends_with("bytes unread"));
     host.run(&mut publisher, "PUBLISH x lost");
     assert!(link.received().ends_with("<closed>"));
-    // It has woken, and another link was made.
+    // The peer has recovered and a new link is created.
     let mut link = host.link_to(OTHER);
     host.run(&mut publisher, "PUBLISH x heard");
     assert_eq!(messages(&mut link, &mut Vec::new()), ["channel x heard"]);

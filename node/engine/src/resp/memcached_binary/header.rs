@@ -31,14 +31,14 @@ pub enum Operation {
     SaslStep,
 }
 
-/// Why a request ends the connection.
+/// A header error that closes the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// The first byte is not the request magic.
     Magic,
     /// The extras and the key are longer than the body.
     Lengths,
-    /// The key is too long, or the opcode takes other extras, key or value.
+    /// The key is too long, or the extras, key or value do not fit the opcode.
     Arguments,
 }
 
@@ -49,7 +49,7 @@ pub struct Header {
     pub id: RequestId,
     /// `None` for an unknown opcode.
     pub operation: Option<Operation>,
-    /// The usual outcome gets no response: a miss for a read, success for any other request.
+    /// Suppress the response for the usual outcome: a miss for a read, success for any other request.
     pub is_quiet: bool,
     pub(super) extras_bytes: usize,
     pub(super) key_bytes: usize,
@@ -59,7 +59,7 @@ pub struct Header {
 }
 
 impl Header {
-    /// Decode the header at the start of `bytes`; `None` if it is incomplete.
+    /// Decodes the header at the start of `bytes`. Returns `None` if it is incomplete.
     #[inline]
     pub fn read(bytes: &[u8]) -> Option<Self> {
         let bytes: &[u8; HEADER_BYTES] = bytes.first_chunk()?;
@@ -76,7 +76,7 @@ impl Header {
         })
     }
 
-    /// Validate the header as memcached does.
+    /// Validates the header as memcached does, and returns the error, if any.
     #[inline]
     pub fn fault(&self) -> Option<Fault> {
         use Operation as Op;
@@ -102,7 +102,7 @@ impl Header {
     }
 }
 
-/// The operation of an opcode, and whether the opcode is its quiet variant.
+/// Returns the operation of an opcode, and whether the opcode is its quiet variant.
 #[inline]
 fn decode(opcode: u8) -> Option<(Operation, bool)> {
     let operation = match opcode {

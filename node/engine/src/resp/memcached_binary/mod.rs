@@ -10,14 +10,14 @@ use super::parser::{Parser, Progress, RequestLimits, UNAUTHENTICATED_BULK_BYTES_
 
 /// The first byte of every request. No text command begins with it.
 pub const REQUEST_MAGIC: u8 = 0x80;
-/// Length of a request's or response's header.
+/// The length of a request or response header.
 pub const HEADER_BYTES: usize = 24;
 
-/// Continue parsing the request that starts at `bytes[0]`.
+/// Continues parsing the request that starts at `bytes[0]`.
 ///
-/// A request has three arguments: the header with the extras, the key, and the value. If the header is malformed or exceeds the
-/// limit for unauthenticated clients, it is the only argument, and the remaining input is discarded: the dispatcher closes the
-/// connection.
+/// A request has three arguments: the header with the extras, the key, and the value. If the header is
+/// malformed or exceeds the limit for unauthenticated clients, it is the only argument. The remaining input
+/// is then discarded, and the dispatcher closes the connection.
 #[inline]
 pub fn advance(parser: &mut Parser, bytes: &[u8], limits: &RequestLimits) -> Progress {
     if !parser.is_in_block() {

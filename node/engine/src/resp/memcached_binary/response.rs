@@ -33,7 +33,7 @@ pub enum Status {
 }
 
 impl Status {
-    /// The message that memcached sends with this status.
+    /// Returns the message that memcached sends with this status.
     fn message(self) -> &'static [u8] {
         match self {
             Self::Success | Self::AuthContinue | Self::TemporaryFailure => b"",
@@ -61,17 +61,17 @@ pub struct Response<'a> {
 }
 
 impl<'a> Response<'a> {
-    /// A response with memcached's message for `status`.
+    /// Creates a response with memcached's message for `status`.
     pub fn of(status: Status) -> Self {
         Self { status, value: status.message(), ..Self::default() }
     }
 
-    /// A successful response that has only a value.
+    /// Creates a successful response that has only a value.
     pub fn with_value(value: &'a [u8]) -> Self {
         Self { value, ..Self::default() }
     }
 
-    /// The response for an error of the engine. An error that memcached does not have keeps its message.
+    /// Creates the response for an engine error. An error without a memcached equivalent keeps its message.
     pub(in crate::resp) fn of_error(text: &'a [u8]) -> Self {
         let value = text.strip_prefix(b"ERR ").unwrap_or(text);
         let status = match value.split(|byte| *byte == b' ').next().unwrap_or_default() {
@@ -86,14 +86,14 @@ impl<'a> Response<'a> {
         Self { status, value, ..Self::default() }
     }
 
-    /// Write the response.
+    /// Writes the response.
     #[inline]
     pub fn write(&self, reply: &mut Reply) {
         self.write_head(reply, self.value.len());
         reply.raw(self.value);
     }
 
-    /// Write the response up to its value. The caller appends a value of `value_bytes`.
+    /// Writes the response without its value. The caller must append a value of `value_bytes` bytes.
     #[inline]
     pub fn write_head(&self, reply: &mut Reply, value_bytes: usize) {
         let body_bytes = self.extras.len() + self.key.len() + value_bytes;

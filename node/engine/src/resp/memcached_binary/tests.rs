@@ -1,4 +1,4 @@
-//! Tests of the parser, and frames for the tests of other modules.
+//! Parser tests, and frame helpers for the tests of other modules.
 
 use proptest::prelude::*;
 
@@ -7,7 +7,7 @@ use super::*;
 /// The opaque field of every test request.
 const OPAQUE: [u8; 4] = *b"opaq";
 
-/// Encode an unconditional request.
+/// Encodes a request without a CAS token.
 pub fn request(opcode: u8, extras: &[u8], key: &[u8], value: &[u8]) -> Vec<u8> {
     let body = [extras, key, value].concat();
     let (key_bytes, body_bytes) = ((key.len() as u16).to_be_bytes(), (body.len() as u32).to_be_bytes());
@@ -15,10 +15,10 @@ pub fn request(opcode: u8, extras: &[u8], key: &[u8], value: &[u8]) -> Vec<u8> {
     [&[REQUEST_MAGIC, opcode][..], &lengths, &OPAQUE, &[0; 8], &body].concat()
 }
 
-/// Decode responses into their opcodes, statuses and bodies.
+/// Decodes responses into their opcodes, statuses and bodies.
 ///
 /// # Panics
-/// `bytes` are not complete responses to requests made by [`request`].
+/// Panics unless `bytes` consists of complete responses to requests built by [`request`].
 pub fn responses(mut bytes: &[u8]) -> Vec<(u8, u16, String)> {
     let mut found = Vec::new();
     while !bytes.is_empty() {
@@ -34,7 +34,7 @@ pub fn responses(mut bytes: &[u8]) -> Vec<(u8, u16, String)> {
 
 const VALUE_BYTES_MAX: usize = 100_000;
 
-/// Parse input that arrives in pieces, as the reactor does; the key and value of each request.
+/// Parses input that arrives in chunks, as the reactor does. Returns the key and value of each request.
 fn parse(pieces: &[&[u8]]) -> Vec<Vec<Vec<u8>>> {
     let limits = RequestLimits { bulk_bytes_max: VALUE_BYTES_MAX as u64, ..RequestLimits::default() };
     let (mut parser, mut kept, mut found) = (Parser::default(), Vec::new(), Vec::new());

@@ -1,16 +1,17 @@
-//! Values that have a known length and no terminator, as in memcached's binary protocol.
+//! Parses values that have a known length and no terminator, as in memcached's binary protocol.
 
 use super::{Arg, LARGE_BULK_BYTES, Parser, Progress, RequestLimits};
 
 impl Parser {
-    /// Expect a value of `length` bytes at offset `start`. A value that exceeds the limits is skipped.
+    /// Prepares to read a value of `length` bytes at offset `start`. A value that exceeds the limits is
+    /// skipped.
     #[inline]
     pub(in crate::resp) fn expect_value(&mut self, start: usize, length: u64, limits: &RequestLimits) {
         self.cursor = start;
         self.expect_block(length, limits);
     }
 
-    /// Continue reading the value, which becomes the last argument. A skipped value is empty.
+    /// Continues reading the value, which becomes the last argument. A skipped value is empty.
     #[inline]
     pub(in crate::resp) fn advance_value(&mut self, bytes: &[u8]) -> Progress {
         let length = self.bulk_bytes.unwrap_or_default();

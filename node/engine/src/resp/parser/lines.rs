@@ -1,13 +1,14 @@
-//! Requests that are lines, some of them with a block of data behind: memcached's.
+//! Parser support for memcached's text protocol: a command line and an optional data block.
 
 use super::{Arg, LARGE_BULK_BYTES, Parser, Progress, RequestLimits, Surplus};
 
 impl Parser {
-    /// The line that a request begins with, if its data is not being read already; `None` while it is not whole.
+    /// Returns the request's command line, or `None` if it is incomplete. Call this only before the data
+    /// block is being read.
     #[inline]
     pub(in crate::resp) fn take_line<'b>(&mut self, bytes: &'b [u8]) -> Option<&'b [u8]> {
         let Some(length) = memchr::memchr(b'\n', &bytes[self.cursor..]) else {
-            // What was looked at is not looked at again.
+            // Do not scan these bytes again.
             self.cursor = bytes.len();
             return None;
         };
@@ -16,37 +17,37 @@ impl Parser {
         Some(line.strip_suffix(b"\r").unwrap_or(line))
     }
 
-    /// Add a word of the line.
+    /// Adds the given range of the input as an argument.
     #[inline]
     pub(in crate::resp) fn push_word(&mut self, start: usize, length: usize) {
         self.args.push(Arg { start: start as u32, length: length as u32, owned: None });
     }
 
-    /// The words of the line, to be looked at in the bytes that it came in.
+    /// Returns argument `index` as a slice of `bytes`, the input that it was parsed from.
     #[inline]
     pub(in crate::resp) fn word<'b>(&self, bytes: &'b [u8], index: usize) -> &'b [u8] {
         self.args.get(index).map_or(&[], |arg| &bytes[arg.start as usize..][..arg.length as usize])
     }
 
-    /// Number of arguments so far.
+    /// Returns the number of arguments so far.
     #[inline]
     pub(in crate::resp) fn words_len(&self) -> usize {
         self.args.len()
     }
 
-    /// Where the line ends.
+    /// Returns the length of the command line, including its terminator.
     #[inline]
     pub(in crate::resp) fn line_bytes(&self) -> usize {
         self.cursor
     }
 
-    /// Whether the block behind a line is being read.
+    /// Returns whether the data block is being read.
     #[inline]
     pub(in crate::resp) fn is_in_block(&self) -> bool {
         self.bulk_bytes.is_some()
     }
 
-    /// Have a block of this length follow; one that is longer than it may be is read and not kept.
+    /// Prepares to read a data block of `length` bytes. A block that exceeds the limits is discarded.
     pub(in crate::resp) fn expect_block(&mut self, length: u64, limits: &RequestLimits) {
         self.bulk_bytes = Some(length);
         if length >= LARGE_BULK_BYTES && length > limits.bulk_bytes_max.min(limits.kept_bytes_max) {
@@ -54,8 +55,8 @@ impl Parser {
         }
     }
 
-    /// Go on with the block, which becomes the third argument, or the last one if there are fewer. Without a line end behind it,
-    /// the arguments are `unended` alone, and the last word of the line.
+    /// Continues reading the data block, which becomes the third argument (or the last, if there are fewer).
+    /// If no CRLF follows it, the arguments are replaced by the error `unended` and the line's last token.
     pub(in crate::resp) fn advance_block(&mut self, bytes: &[u8], unended: &[u8]) -> Progress {
         let length = self.bulk_bytes.unwrap_or_default();
         let block = if let Some(surplus) = &mut self.surplus {
@@ -85,7 +86,7 @@ impl Parser {
         self.end_block(bytes, self.cursor + 2, is_ended, block, unended)
     }
 
-    /// Complete the request, whose block and line end have come.
+    /// Completes the request once its data block and terminator have arrived.
     #[inline]
     fn end_block(
         &mut self,
@@ -105,8 +106,8 @@ impl Parser {
         Progress::Complete { consumed: self.cursor }
     }
 
-    /// Leave nothing of a request but its last word, behind one that says what is wrong. The last word may be `noreply`,
-    /// which is not an option of `ms`.
+    /// Replaces the arguments with the error `reason` and the last token, which may be `noreply`. The token
+    /// is dropped for `ms`, which has no such option.
     #[cold]
     pub(in crate::resp) fn refuse(&mut self, bytes: &[u8], reason: &[u8]) {
         let is_meta = self.word(bytes, 0) == b"ms";

@@ -2,7 +2,8 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Feed `stream` in pieces as a connection does; the commands, or those before an error and the error.
+/// Feeds `stream` to a parser in chunks, as a connection does. Returns the parsed commands and the first
+/// error, if any.
 fn parse(stream: &[u8], cuts: &[usize]) -> (Vec<Vec<Vec<u8>>>, Option<ProtocolError>) {
     parse_within(stream, cuts, &RequestLimits::default())
 }
