@@ -59,13 +59,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_sorted_and_stand_once() {
+    fn database_numbers_are_sorted_and_deduplicated() {
         assert_eq!(Databases::parse(b"3,0,3, +1"), Ok(Databases::Only(vec![0, 1, 3])));
         assert_eq!(Databases::parse(b"3,0,3").unwrap().to_rule(), "db=0,3");
     }
 
     #[test]
-    fn what_is_no_number_is_refused_otherwise_than_one_out_of_range() {
+    fn malformed_and_out_of_range_numbers_give_different_errors() {
         for wrong in ["", "x", "1,", ",1", "1,,2", "0 ", "--1", "+"] {
             assert_eq!(Databases::parse(wrong.as_bytes()), Err(RuleError::Syntax), "{wrong}");
         }

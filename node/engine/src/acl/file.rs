@@ -132,7 +132,7 @@ fn read_line(
             Err(error) => {
                 // Report only the first error, as later ones may be its consequences.
                 if !std::mem::replace(&mut said, true) {
-                    let hint = if is_quoted(rule) { " (rules are not put in quotes)" } else { "" };
+                    let hint = if is_quoted(rule) { " (rules must not be quoted)" } else { "" };
                     errors.extend(format!("{place}: {error}{hint}. ").bytes());
                 }
             }
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_reads_the_same_however_an_editor_has_saved_it() {
+    fn acl_file_parsing_ignores_bom_line_endings_and_blank_lines() {
         let clean = "user ada on nopass ~a* resetchannels -@all +get (~b resetchannels -@all +set)\n\
                      user default off ~* &* +@all\n";
         let users = Users::parse(clean.as_bytes(), "f", basis()).unwrap();
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_a_configuration_may_have_quotes_and_end_at_the_first_error() {
+    fn config_lines_accept_quotes_and_stop_at_the_first_error() {
         let read =
             |lines: &str| Users::from_settings(lines.as_bytes(), basis()).map(|users| users.iter().len());
         assert_eq!(read("ada on \">a b\"\nbob on (+get ~a)\n"), Ok(3));
@@ -201,12 +201,12 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_a_default_user_has_one_that_may_do_everything() {
+    fn default_user_is_unrestricted_if_the_file_omits_it() {
         assert_eq!(read(""), Ok(vec!["user default on nopass ~* &* +@all".to_owned()]));
     }
 
     #[test]
-    fn rules_about_commands_that_are_left_out_are_passed_over() {
+    fn rules_for_unsupported_commands_are_ignored() {
         let text = "user ada on nopass ~* +@all -vadd -ARGET -script|debug -@search (+get -vadd ~b) (+ft.search) -debug";
         let kept = "user ada on nopass ~* +@all (+get  ~b) () -debug";
         assert_eq!(read(text).unwrap(), read(kept).unwrap());
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn all_errors_are_named_with_their_lines_and_without_passwords() {
+    fn errors_include_line_numbers_but_not_passwords() {
         let end = "WARNING: ACL errors detected, no change to the previously active ACL rules was performed";
         for (text, expected) in [
             ("user", "f:1 should start with user keyword followed by the username. "),
@@ -236,8 +236,8 @@ mod tests {
                                      hexadecimal characters. f:1: Error in applying operation '+foo': Unknown command \
                                      or category name in ACL. ",
             ),
-            ("user a \"on\"", "f:1: Syntax error (rules are not put in quotes). "),
-            ("user a \u{201C}on\u{201D}", "f:1: Syntax error (rules are not put in quotes). "),
+            ("user a \"on\"", "f:1: Syntax error (rules must not be quoted). "),
+            ("user a \u{201C}on\u{201D}", "f:1: Syntax error (rules must not be quoted). "),
         ] {
             assert_eq!(read(text), Err(format!("{expected}{end}")), "{text}");
         }

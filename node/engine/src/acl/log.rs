@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_refused_again_within_a_minute_is_counted_in_one_entry() {
+    fn repeated_denial_within_a_minute_is_grouped_into_one_entry() {
         let mut log = AclLog::default();
         for (object, at_ms) in [("a", 0), ("b", 10), ("a", 60_000), ("a", 120_001)] {
             log.push(refused(object), format!("at {at_ms}"), at_ms, 128);
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_keeps_no_more_than_it_may() {
+    fn log_limits_entry_count_and_name_length() {
         let mut log = AclLog::default();
         for number in 0..100 {
             log.push(refused(&format!("{number}{}", "x".repeat(5_000))), String::new(), 0, 3);

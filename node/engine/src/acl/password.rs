@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hash_is_read_as_it_is_written() {
+    fn hash_round_trips_through_hex() {
         let hash = PasswordHash::of(b"foo");
         let digits = hash.to_digits();
         assert_eq!(digits, "2c26b46b68ffc68ff99b453c1d30413413422d706483bfa0f98a5e886266e7ae");
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn digits_in_upper_case_and_other_lengths_are_refused() {
+    fn uppercase_digits_and_wrong_lengths_are_rejected() {
         let digits = PasswordHash::of(b"foo").to_digits();
         for wrong in [digits.to_uppercase(), digits[1..].to_owned(), format!("{digits}0"), String::new()] {
             assert_eq!(PasswordHash::parse(wrong.as_bytes()), Err(RuleError::InvalidHash), "{wrong}");

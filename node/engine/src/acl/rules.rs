@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn a_selector_may_be_split_into_words() {
+    fn selector_split_across_arguments_is_rejoined() {
         assert_eq!(
             merged("on (+get ~a ) (~b) off"),
             Ok(["on", "(+get ~a )", "(~b)", "off"].map(String::from).into())

@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_user_is_off_and_may_do_nothing() {
+    fn new_user_is_disabled_and_has_no_permissions() {
         let user = User::new(b"ada", false);
         assert_eq!(rules(&user), "off resetchannels -@all");
         assert_eq!(check(&user, "GET a"), Err(Denial::Command));
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn later_rules_count_more_and_outdated_ones_are_forgotten() {
+    fn later_rules_override_and_remove_earlier_ones() {
         let user = user(
             "+@read; -get; +config|get; +GET; -config; +config|set; +@all; -@write; -set; +@write; +select",
         );
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_allowed_for_reading_and_for_writing() {
+    fn key_patterns_grant_read_and_write_separately() {
         let user = user("+@all; %R~r*; %W~w*; ~b*");
         for allowed in ["GET r1", "SET w1 x", "GET b", "COPY r1 w1", "MGET r1 b1", "MSET w1 x b1 x", "PING"] {
             assert_eq!(check(&user, allowed), Ok(()), "{allowed}");
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn channels_are_matched_and_patterns_compared() {
+    fn channels_match_by_glob_and_patterns_match_literally() {
         let user = user("+@all; &a*");
         assert_eq!(check(&user, "PUBLISH ab x"), Ok(()));
         assert_eq!(check(&user, "SUBSCRIBE ab b"), Err(Denial::Channel(2)));
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn databases_are_those_of_the_arguments_or_the_one_selected() {
+    fn database_rules_apply_to_arguments_and_the_selected_database() {
         let user = user("+@all; ~*; db=0,1");
         for allowed in ["GET a", "SELECT 1", "MOVE a 1", "COPY a b DB 1", "SELECT 99", "FLUSHDB"] {
             assert_eq!(check(&user, allowed), Ok(()), "{allowed}");
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn one_selector_has_to_allow_all_of_a_request() {
+    fn single_selector_must_allow_the_entire_request() {
         let user = user("+get; ~a*; (+set ~b*); (+@read ~c*)");
         for allowed in ["GET a", "SET b x", "GET c", "MGET c c1"] {
             assert_eq!(check(&user, allowed), Ok(()), "{allowed}");
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn only_one_who_may_do_everything_is_unrestricted() {
+    fn user_is_unrestricted_only_if_everything_is_allowed() {
         let mut user = User::unrestricted(b"ada");
         for (rule, is_unrestricted) in [
             ("-get", false),
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn passwords_come_and_go() {
+    fn passwords_can_be_added_removed_and_reset() {
         let mut user = user("on; >one; >two; >one");
         assert_eq!(user.passwords().len(), 2);
         assert!(user.accepts(b"one") && user.accepts(b"two") && !user.accepts(b"three"));
@@ -390,14 +390,14 @@ mod tests {
     }
 
     #[test]
-    fn reset_makes_a_user_as_new() {
+    fn reset_restores_the_defaults_of_a_new_user() {
         let mut user = user("on; nopass; ~a; &b; +@all; db=3; (+get)");
         change(&mut user, "reset").unwrap();
         assert_eq!(user, User::new(b"ada", false));
     }
 
     #[test]
-    fn who_hears_less_than_before_is_noticed() {
+    fn loss_of_channel_permissions_is_detected() {
         let before = user("&a; &b; (&c)");
         for (after, hears_all) in
             [("&a; &b; &c; &d", true), ("(&a &c &b)", true), ("&a; &b", false), ("&*", true)]

@@ -58,7 +58,7 @@ impl Challenge {
             End::Caller => "pycluster login of who calls ",
             End::Node => "pycluster login of the node ",
         };
-        let mac = Hmac::<Sha256>::new_from_slice(secret).expect("a key of any length will do");
+        let mac = Hmac::<Sha256>::new_from_slice(secret).expect("HMAC accepts keys of any length");
         Some(mac.chain_update(purpose).chain_update(&self.0))
     }
 }
@@ -72,7 +72,7 @@ pub fn relay_token(secret: &[u8], run_id: &str) -> String {
     if secret.is_empty() {
         return String::new();
     }
-    let mac = Hmac::<Sha256>::new_from_slice(secret).expect("a key of any length will do");
+    let mac = Hmac::<Sha256>::new_from_slice(secret).expect("HMAC accepts keys of any length");
     to_digits(&mac.chain_update("pycluster relay to run ").chain_update(run_id).finalize().into_bytes())
 }
 
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_proof_is_good_for_one_challenge_one_secret_and_one_end() {
+    fn proof_is_bound_to_its_challenge_secret_and_side() {
         let challenge = Challenge("0".repeat(DIGITS) + &"1".repeat(DIGITS));
         let proof = to_digits(&challenge.mac(b"secret", End::Caller).unwrap().finalize().into_bytes());
         // Same test vector as in tests/unit/runtime/test_member_login.py.
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_relay_says_to_each_run_what_only_the_cluster_knows() {
+    fn relay_token_matches_the_test_vector_and_needs_a_secret() {
         // Same test vector as in tests/unit/cluster/test_plain_relay.py.
         let expected = "db92b269731f6e3cba5b571194274fef9ba098b66809092b8ed1e7fe821eb746";
         assert_eq!(relay_token(b"secret", &"f".repeat(40)), expected);
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn only_numbers_of_the_right_form_are_answered_each_time_with_another() {
+    fn challenge_rejects_malformed_nonces_and_uses_a_fresh_nonce() {
         let number = b"5f".repeat(NONCE_BYTES);
         let challenges = [Challenge::to(&number).unwrap(), Challenge::to(&number).unwrap()];
         assert_ne!(challenges[0].number(), challenges[1].number());

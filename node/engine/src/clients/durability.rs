@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn as_many_replicas_as_are_asked_for_have_to_have_it() {
+    fn write_is_durable_once_enough_replicas_acknowledge_it() {
         let offsets = ReachedOffsets::new(vec![10, 30, 20], 15, 0);
         for (replicas, on_disk, offset, reached) in [
             (1, false, 30, true),

@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sum_is_right_after_the_limit_was_off() {
+    fn total_is_correct_after_the_limit_is_disabled_and_reenabled() {
         let mut host = Host::alone();
         let (mut asking, mut large) = (host.connect(), host.connect());
         send_part(&mut host, &mut large, 100_000);
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn the_client_that_takes_most_is_closed_when_all_take_too_much() {
+    fn largest_client_is_evicted_when_the_limit_is_exceeded() {
         let mut host = Host::alone();
         let (mut small, mut large) = (host.connect(), host.connect());
         assert_eq!(host.run(&mut small, "CONFIG SET maxmemory-clients 1mb"), "+OK\r\n");
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_read_and_what_is_queued_counts() {
+    fn unread_replies_and_queued_commands_count_towards_the_limit() {
         let mut host = Host::alone();
         let (mut control, mut writer, mut reader) = (host.connect(), host.connect(), host.connect());
         host.run(&mut control, "CONFIG SET maxmemory-clients 1mb");
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn who_says_no_evict_stays_and_is_not_counted() {
+    fn no_evict_client_is_neither_evicted_nor_counted() {
         let mut host = Host::alone();
         let (mut control, mut large) = (host.connect(), host.connect());
         host.run(&mut large, "CLIENT NO-EVICT ON");

@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_reply_is_whole_when_its_last_gap_is_filled_in_whatever_order() {
+    fn reply_completes_when_all_gaps_are_filled_in_any_order() {
         let mut reply = PartialReply::new([(7, b"b".to_vec()), (8, Vec::new()), (9, b"d".to_vec())]);
         assert_eq!(reply.fill(8, b"c".to_vec()), None);
         assert_eq!(reply.fill(9, b"_".to_vec()), None);

@@ -88,7 +88,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn each_reason_ends_by_itself() {
+    fn each_pause_reason_is_lifted_independently() {
         let mut node = Node::alone();
         let core = &mut node.core;
         core.server.pauses.pause_writes(WritePause::HANDOVER, &mut core.keyspace);

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_is_announced_first_and_then_first_and_last_subscribers() {
+    fn full_list_is_announced_first_then_incremental_changes() {
         let mut host = Host::member(SLOT_COUNT);
         let (mut one, mut other) = (host.connect(), host.connect());
         host.run(&mut one, "SUBSCRIBE a");
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn many_names_are_announced_in_portions_while_they_change() {
+    fn large_list_is_announced_in_batches_despite_concurrent_changes() {
         let mut announcements = Announcements::new(true);
         let names: Vec<String> = (0..20_000).map(|number| format!("name:{number}")).collect();
         names.iter().for_each(|name| announcements.note(Topic::Channel, name.as_bytes(), true));
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn subscriptions_are_confirmed_when_others_have_heard_of_them() {
+    fn subscription_is_confirmed_once_other_nodes_acknowledge_it() {
         let mut host = Host::member(SLOT_COUNT);
         let (mut one, mut other) = (host.connect(), host.connect());
         let count = |said: String| said.matches("subscribe").count();
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subscription_is_confirmed_after_a_second_whoever_has_heard() {
+    fn unacknowledged_subscription_is_confirmed_after_one_second() {
         let mut host = Host::member(SLOT_COUNT);
         let mut wire = host.connect();
         host.core.server.pubsub.announcements.announce_all();

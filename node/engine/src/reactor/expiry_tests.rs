@@ -10,7 +10,7 @@ const HZ: i64 = 1;
 const DEADLINE: Duration = Duration::from_millis(149);
 
 #[test]
-fn subscribers_hear_of_what_expires_between_two_ticks() {
+fn expiry_notifications_are_sent_between_ticks() {
     let mut host = Host::alone();
     host.core.server.config.hz = HZ;
     let (mut listener, mut client) = (host.connect(), host.connect());

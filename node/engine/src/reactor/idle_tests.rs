@@ -26,7 +26,7 @@ impl Used {
         host.core.server.config.hz = HZ;
         host.core.server.config.replication.ack_timeout_ms = 5;
         let settings = [("enable-debug-command", "yes")];
-        host.core.server.config.set_at_start(settings).expect("a setting");
+        host.core.server.config.set_at_start(settings).expect("enable-debug-command is a valid setting");
         let mut send = |lines: &&str| {
             let mut wire = host.connect();
             host.run(&mut wire, lines);
@@ -41,27 +41,27 @@ impl Used {
 const USES: &[(&str, &[&str])] = &[
     ("nothing", &[]),
     ("keys", &["SET k v\nGET k\nSET gone v PX 5\nHSETEX h PX 5 FIELDS 1 f v\nDEL k"]),
-    ("a wait that ended by itself", &["BLPOP k 0.01\nXREAD BLOCK 5 STREAMS s $"]),
-    ("a wait that others ended", &["BLPOP k 0.5", "RPUSH k v"]),
-    ("a wait that goes on", &["BLPOP k 0", "XREAD BLOCK 0 STREAMS s $", "WAIT 1 0"]),
+    ("a blocking command that timed out", &["BLPOP k 0.01\nXREAD BLOCK 5 STREAMS s $"]),
+    ("a blocking command that was served", &["BLPOP k 0.5", "RPUSH k v"]),
+    ("commands that are still blocked", &["BLPOP k 0", "XREAD BLOCK 0 STREAMS s $", "WAIT 1 0"]),
     ("WAIT", &["SET k v\nWAIT 1 5", "WAIT 1 500\nPING", "CLIENT UNBLOCK 2"]),
-    ("a write that nobody acknowledges", &["CLIENT CONSISTENCY ACKNOWLEDGED 1\nSET k v\nSET k w"]),
+    ("an unacknowledged write", &["CLIENT CONSISTENCY ACKNOWLEDGED 1\nSET k v\nSET k w"]),
     ("a pause", &["CLIENT PAUSE 5", "SET k v"]),
-    ("a client that sleeps", &["DEBUG SLEEP 0.005"]),
+    ("a sleeping client", &["DEBUG SLEEP 0.005"]),
     (
         "messages",
         &["SUBSCRIBE a\nPSUBSCRIBE b*\nSSUBSCRIBE c", "MONITOR", "PUBLISH a x\nPUBLISH bb x\nSPUBLISH c x"],
     ),
     ("a transaction", &["WATCH k\nMULTI\nSET k v\nBLPOP l 1\nEXEC\nWATCH k\nMULTI"]),
-    ("clients that are closed", &["BLPOP k 0", "SUBSCRIBE a", "CLIENT KILL ID 1\nCLIENT KILL ID 2\nQUIT"]),
-    ("replies that are not read", &["SETRANGE k 900000 x", "GET k\nGET k\nGET k\nGET k\nGET k\nGET k"]),
+    ("killed clients", &["BLPOP k 0", "SUBSCRIBE a", "CLIENT KILL ID 1\nCLIENT KILL ID 2\nQUIT"]),
+    ("unread replies", &["SETRANGE k 900000 x", "GET k\nGET k\nGET k\nGET k\nGET k\nGET k"]),
     ("a replica that does not read", &["SETRANGE k 900000 x", "SYNC", "SET k v"]),
     (
-        "too little memory",
+        "out of memory",
         &["CONFIG SET maxmemory-policy volatile-lru\nSET k v\nCONFIG SET maxmemory 1\nSET l v"],
     ),
     (
-        "all that is kept is removed",
+        "deleted and flushed keys",
         &["DEBUG POPULATE 5000\nDEL key:1\nFLUSHALL\nDEBUG POPULATE 5000\nFLUSHALL SYNC"],
     ),
 ];
@@ -88,7 +88,7 @@ fn others(scratch: &Scratch) -> Vec<Used> {
     hear(&mut subscribed.host);
     subscribed.host.turn();
     subscribed._clients.push(wire);
-    let mut ended = Used::by("a client that ended its side", Host::alone(), &["SETRANGE k 900000 x"]);
+    let mut ended = Used::by("a half-closed client", Host::alone(), &["SETRANGE k 900000 x"]);
     let mut wire = ended.host.connect();
     wire.send("GET k\nGET k\nGET k\nGET k");
     wire.end();
@@ -103,7 +103,7 @@ fn others(scratch: &Scratch) -> Vec<Used> {
 }
 
 #[test]
-fn a_node_that_was_used_wakes_no_more_often_than_its_timer_ticks() {
+fn idle_node_wakes_no_more_often_than_its_timer_ticks() {
     let scratch = Scratch::new();
     let mut all: Vec<Used> =
         USES.iter().map(|(name, clients)| Used::by(name, Host::alone(), clients)).collect();
@@ -122,5 +122,5 @@ fn a_node_that_was_used_wakes_no_more_often_than_its_timer_ticks() {
         (elapsed < interval * (TURNS - 1) * 3 / 4).then(|| format!("{}: {elapsed:?}", used.name))
     });
     let restless: Vec<String> = restless.collect();
-    assert!(restless.is_empty(), "{TURNS} turns after {restless:#?}");
+    assert!(restless.is_empty(), "{TURNS} event-loop iterations finished too quickly after {restless:#?}");
 }

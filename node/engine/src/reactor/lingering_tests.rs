@@ -16,12 +16,12 @@ fn turn_with_a_write(host: &mut Host, wire: &mut Wire, budget: Duration) {
     wire.send("SET k v");
     let start = Instant::now();
     host.reactor.turn(&mut host.core, budget.as_micros() as u64).unwrap();
-    assert!(start.elapsed() < TICK / 2, "it took {:?}", start.elapsed());
+    assert!(start.elapsed() < TICK / 2, "the iteration took {:?}", start.elapsed());
     assert_eq!(wire.received(), "+OK\r\n");
 }
 
 #[test]
-fn each_turn_ends_with_its_budget() {
+fn event_loop_iteration_ends_when_its_budget_is_spent() {
     let mut host = Host::alone();
     let mut wire = host.connect();
     for budget_us in [5_000, 1, 250, 20_000, 5_000] {
@@ -30,14 +30,14 @@ fn each_turn_ends_with_its_budget() {
 }
 
 #[test]
-fn the_append_only_file_does_not_wait_for_the_end_of_the_budget() {
+fn aof_write_does_not_wait_for_the_end_of_the_budget() {
     let (scratch, mut host) = (Scratch::new(), Host::alone());
     host.core.server.config.dir = scratch.path().display().to_string();
     let mut wire = host.connect();
     host.run(&mut wire, "CONFIG SET appendfsync no appendonly yes");
     let start = Instant::now();
     while host.core.server.images.running.is_some() || host.core.server.aof.rewrites.scheduled {
-        assert!(start.elapsed() < TICK, "the file has no base");
+        assert!(start.elapsed() < TICK, "the AOF base file was not written in time");
         host.wait();
     }
     let (waker, folder) = (host.waker(), scratch.path().join(&host.core.server.config.aof.folder));

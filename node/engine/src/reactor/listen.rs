@@ -26,8 +26,9 @@ const ACCEPTS_PER_EVENT_MAX: usize = 128;
 const UNIX_SEND_BUFFER_BYTES: usize = 4 << 20;
 
 const NO_ROOM: &str = "ERR max number of clients reached";
-const PROTECTED: &str = "DENIED protected mode is on and no password is set, so only clients on this host are served. \
-Set a password (requirepass), or turn protected mode off (protected-mode no) if everybody who can connect may.";
+const PROTECTED: &str = "DENIED protected mode is on and no password is set, so only clients on this host are served. Set a \
+     password (requirepass), or turn protected mode off (protected-mode no) if all clients that can \
+     connect are trusted.";
 
 /// A listening socket.
 #[derive(Debug)]
@@ -281,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn loopback_addresses_and_unix_sockets_are_of_this_host() {
+    fn loopback_addresses_and_unix_sockets_are_local() {
         for (address, is_ours) in [
             ("127.0.0.1:1", true),
             ("127.8.9.1:1", true),

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_above_the_output_limit_reaches_replicas() {
+    fn command_larger_than_the_output_limit_reaches_the_replica() {
         let (mut host, mut replica, _) = followed();
         write(&mut host, 8 << 20);
         write(&mut host, 1_000);
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_was_cut_off_for_what_it_lacks_is_sent_all_data_next() {
+    fn replica_disconnected_by_the_output_limit_needs_a_full_resync() {
         let (mut host, mut replica, id) = followed();
         (0..2).for_each(|_| write(&mut host, 4 << 20));
         assert_eq!(host.core.server.stats.output_buffer_limit_disconnections, 1);
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn who_knows_no_records_of_producers_gets_something_as_long() {
+    fn replica_without_producer_records_gets_padding_of_equal_length() {
         let (mut host, mut replica, _) = followed();
         let mut ours = host.connect();
         host.run(&mut ours, "REPLCONF capa xidmprecord");

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_servers_socket_is_replaced_and_a_living_ones_is_not() {
+    fn stale_socket_file_is_replaced_but_a_live_one_is_not() {
         let folder = Folder::new("stale");
         let path = folder.0.join("a.sock");
         let (dead, file) = SocketFile::bind(&path, Access::default()).unwrap();
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_socket_or_another_servers_is_never_removed() {
+    fn regular_or_replaced_file_is_never_removed() {
         let folder = Folder::new("others");
         let path = folder.0.join("b.sock");
         fs::write(&path, "precious").unwrap();

@@ -17,7 +17,7 @@ const CONNECT: [fn(&mut Host) -> Wire; 2] = [Host::connect, Host::connect_over_t
 fn send_all(host: &mut Host, wire: &mut Wire, bytes: &[u8]) {
     let (start, mut sent) = (Instant::now(), 0);
     while sent < bytes.len() {
-        assert!(start.elapsed().as_secs() < 20, "the node takes no more after {sent} bytes");
+        assert!(start.elapsed().as_secs() < 20, "the node stopped reading after {sent} bytes");
         let more = wire.send_some(&bytes[sent..]);
         sent += more;
         if more == 0 {
@@ -50,7 +50,7 @@ fn wait_until_gone(host: &mut Host, left: usize) {
 }
 
 #[test]
-fn what_was_sent_before_the_client_ended_its_side_is_run_and_answered() {
+fn commands_sent_before_half_close_are_executed_and_answered() {
     let mut host = Host::alone();
     for connect in CONNECT {
         let mut wire = connect(&mut host);
@@ -65,7 +65,7 @@ fn what_was_sent_before_the_client_ended_its_side_is_run_and_answered() {
 }
 
 #[test]
-fn what_was_sent_before_the_client_closed_is_run() {
+fn commands_sent_before_close_are_executed() {
     let mut host = Host::alone();
     // A TCP client that closes with unread replies discards its own unsent data, so TCP is tested only with
     // replies off.
@@ -84,7 +84,7 @@ fn what_was_sent_before_the_client_closed_is_run() {
 }
 
 #[test]
-fn who_hangs_up_while_others_are_to_serve_it_takes_nothing_and_runs_no_more() {
+fn disconnect_while_blocked_consumes_nothing_and_skips_later_commands() {
     let mut host = Host::alone();
     let mut other = host.connect();
     for command in ["BLPOP k 0", "XREAD BLOCK 0 STREAMS s $", "WAIT 1 0", "BLMOVE k to LEFT LEFT 0"] {
@@ -109,7 +109,7 @@ fn who_hangs_up_while_others_are_to_serve_it_takes_nothing_and_runs_no_more() {
 }
 
 #[test]
-fn a_deferred_reply_reaches_a_client_that_has_ended_its_side() {
+fn deferred_reply_reaches_a_half_closed_client() {
     let mut host = Host::alone();
     for connect in CONNECT {
         let mut wire = connect(&mut host);
@@ -125,7 +125,7 @@ fn a_deferred_reply_reaches_a_client_that_has_ended_its_side() {
 }
 
 #[test]
-fn a_subscriber_that_has_ended_its_side_is_told_so_far_and_goes() {
+fn half_closed_subscriber_gets_its_confirmation_and_is_closed() {
     let mut host = Host::alone();
     let mut other = host.connect();
     for connect in CONNECT {
@@ -139,7 +139,7 @@ fn a_subscriber_that_has_ended_its_side_is_told_so_far_and_goes() {
 }
 
 #[test]
-fn a_pipeline_may_be_sent_whole_before_its_replies_are_read() {
+fn client_can_send_an_entire_pipeline_before_reading_replies() {
     let mut host = Host::alone();
     host.core.server.config.client_output_pause_bytes = 100_000;
     for connect in CONNECT {
@@ -159,7 +159,7 @@ fn a_pipeline_may_be_sent_whole_before_its_replies_are_read() {
 }
 
 #[test]
-fn a_client_that_waits_for_others_may_send_on_up_to_the_limit() {
+fn blocked_client_can_keep_sending_up_to_the_query_buffer_limit() {
     let mut host = Host::alone();
     host.core.server.config.client_query_buffer_limit = 3_000_000;
     let mut other = host.connect();
@@ -182,7 +182,7 @@ fn a_client_that_waits_for_others_may_send_on_up_to_the_limit() {
 }
 
 #[test]
-fn a_client_behind_a_slow_command_of_another_sees_the_time_as_it_is() {
+fn cached_time_is_refreshed_after_another_clients_slow_command() {
     let mut host = Host::alone();
     let (mut slow, mut other) = (host.connect(), host.connect());
     // BITCOUNT on a value of this size takes a few milliseconds.
@@ -202,7 +202,7 @@ fn a_client_behind_a_slow_command_of_another_sees_the_time_as_it_is() {
 }
 
 #[test]
-fn a_client_with_many_subscriptions_and_watched_keys_is_forgotten_between_the_requests_of_others() {
+fn client_with_many_subscriptions_or_watches_is_cleaned_up_incrementally() {
     let mut host = Host::alone();
     let mut other = host.connect();
     let names = |from: usize| (from..from + 100).map(|name| format!(" {name}")).collect::<String>();
@@ -225,7 +225,7 @@ fn a_client_with_many_subscriptions_and_watched_keys_is_forgotten_between_the_re
 }
 
 #[test]
-fn a_long_reply_leaves_in_portions_and_others_are_served_between_them() {
+fn large_reply_is_sent_in_chunks_without_blocking_other_clients() {
     const LENGTH: usize = 8 << 20;
     let mut host = Host::alone();
     for connect in CONNECT {

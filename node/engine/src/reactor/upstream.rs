@@ -106,7 +106,9 @@ impl Reactor {
             }
             let (db, count) = (sync.stream_db, core.keyspace.database_count());
             if let Some(db) = db.filter(|db| *db >= count) {
-                let what = format!("its stream is in database {db}, and there are {count} here");
+                let what = format!(
+                    "the primary's stream uses database {db}, but this node has only {count} databases"
+                );
                 upstream.reason = Some(what.clone());
                 core.server.replication.report(ReplicationEvent::NotRun(what));
                 return Err(Closed);
@@ -166,7 +168,7 @@ impl Reactor {
                             let what = ReplicationEvent::NotRun(not_run.name.clone());
                             core.server.replication.report(what);
                             break Some(format!(
-                                "a command was not run, at offset {}: {not_run}",
+                                "could not apply the command at offset {}: {not_run}",
                                 start + at as u64
                             ));
                         }
@@ -180,7 +182,7 @@ impl Reactor {
                 Ok(Progress::Incomplete { .. }) => break None,
                 Err(error) => {
                     break Some(format!(
-                        "the primary's stream can't be read: {}",
+                        "cannot parse the primary's replication stream: {}",
                         String::from_utf8_lossy(&error.0)
                     ));
                 }
@@ -205,7 +207,7 @@ impl Reactor {
         }
         upstream.ran.extend_from_slice(&bytes[whole..at]);
         if bytes.len() - at > COMMAND_BYTES_MAX {
-            upstream.reason = Some("a command of the primary is too long".to_owned());
+            upstream.reason = Some("a command from the primary is too large".to_owned());
             return Err(Closed);
         }
         if failed.is_some() {
@@ -234,7 +236,7 @@ mod tests {
     use crate::testing::Host;
 
     #[test]
-    fn who_takes_in_what_its_primary_sends_is_seen_to_be_busy() {
+    fn replica_appears_busy_while_processing_data_from_its_primary() {
         let mut host = Host::alone();
         let Server { life, commands, .. } = &mut host.core.server;
         let page = File::from(life.share(commands).unwrap().try_clone_to_owned().unwrap());
@@ -258,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_a_dead_primary_has_sent_is_run_though_it_takes_no_acknowledgement() {
+    fn data_from_a_dead_primary_is_applied_even_if_the_ack_cannot_be_sent() {
         const COUNT: usize = 6_000;
         let mut host = Host::alone();
         let handshake = Handshake {
@@ -283,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_cannot_be_run_ends_the_link_and_nothing_behind_it_is() {
+    fn failed_command_closes_the_link_and_later_commands_are_not_applied() {
         let words = |lines: &[&str]| {
             let mut bytes = Vec::new();
             for line in lines {

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_are_found_again_whatever_buffer_they_came_in() {
+    fn stored_arguments_round_trip_for_array_inline_and_large_requests() {
         let large = "x".repeat(40_000);
         let mut store = ArgStore::default();
         let mut stored = Vec::new();

@@ -1,13 +1,13 @@
-//! The arguments of a request, and the bytes they lie in.
+//! A request's arguments, as views into the input buffer.
 
 use std::sync::Arc;
 
-/// A client's words up to their first NUL, where Redis, written in C, takes them to end.
+/// Truncates a client's string at its first NUL, as Redis's C string handling does.
 pub fn until_nul(words: &[u8]) -> &[u8] {
     memchr::memchr(0, words).map_or(words, |end| &words[..end])
 }
 
-/// Where an argument lies: in the input buffer, or in an allocation of its own.
+/// One argument: either a range of the input buffer or a separate allocation.
 #[derive(Clone, Debug, Default)]
 pub struct Arg {
     pub(super) start: u32,
@@ -15,7 +15,7 @@ pub struct Arg {
     pub(super) owned: Option<Arc<Vec<u8>>>,
 }
 
-/// The arguments of one command, its name first.
+/// The arguments of one command, starting with its name.
 #[derive(Clone, Copy)]
 pub struct Args<'a> {
     pub(super) buffer: &'a [u8],
@@ -23,23 +23,23 @@ pub struct Args<'a> {
 }
 
 impl<'a> Args<'a> {
-    /// Arguments that own their bytes, for commands that did not come off a wire.
+    /// Wraps arguments that own their bytes, for commands that were not parsed from a connection.
     pub fn owned(args: &'a [Arg]) -> Self {
         Self { buffer: &[], args }
     }
 
-    /// Number of arguments, the name included.
+    /// Returns the number of arguments, including the command name.
     #[inline]
     pub fn len(&self) -> usize {
         self.args.len()
     }
 
-    /// True for the empty command, which no client can send.
+    /// Returns whether there are no arguments, not even a command name.
     pub fn is_empty(&self) -> bool {
         self.args.is_empty()
     }
 
-    /// Argument `index`; the empty string when there are fewer.
+    /// Returns argument `index`, or an empty slice if it does not exist.
     #[inline]
     pub fn get(&self, index: usize) -> &'a [u8] {
         match self.args.get(index) {
@@ -49,30 +49,30 @@ impl<'a> Args<'a> {
         }
     }
 
-    /// The allocation of an argument that came in one of its own.
+    /// Returns the allocation of argument `index`, if it has its own.
     #[inline]
     pub fn large(&self, index: usize) -> Option<&'a Arc<Vec<u8>>> {
         self.args.get(index)?.owned.as_ref()
     }
 
-    /// All arguments from `first` on.
+    /// Iterates over the arguments from index `first`.
     pub fn iter_from(&self, first: usize) -> impl ExactSizeIterator<Item = &'a [u8]> + Clone + use<'a> {
         let args = *self;
         (first.min(self.len())..self.len()).map(move |index| args.get(index))
     }
 
-    /// The arguments from `first` on, as arguments of their own.
+    /// Returns a view of the arguments from index `first`.
     pub fn skip(&self, first: usize) -> Args<'a> {
         Args { buffer: self.buffer, args: &self.args[first.min(self.args.len())..] }
     }
 
-    /// The first arguments, as arguments of their own.
+    /// Returns a view of the first `count` arguments.
     pub fn first(&self, count: usize) -> Args<'a> {
         Args { buffer: self.buffer, args: &self.args[..count.min(self.args.len())] }
     }
 
-    /// The bytes that a client sent from the first argument to the end of the last, if they are an array of bulk
-    /// strings there, none of them in an allocation of its own.
+    /// Returns the raw RESP bytes from the first argument to the end of the last. Returns `None` unless they
+    /// are consecutive bulk strings in the input buffer.
     #[inline]
     pub fn as_sent(&self) -> Option<&'a [u8]> {
         let (first, others) = self.args.split_first()?;
@@ -85,38 +85,39 @@ impl<'a> Args<'a> {
             end = arg.start as usize + arg.length as usize;
         }
         let sent = self.buffer.get(first.start as usize..end)?;
-        // Words of a line may lie as far from each other.
+        // The gaps alone prove nothing: the arguments of a text line could be the same distance apart.
         let is_array = others.is_empty() || sent[first.length as usize..].starts_with(b"\r\n$");
         let is_whole = self.args.iter().all(|arg| arg.owned.is_none());
         (is_array && is_whole).then_some(sent)
     }
 
-    /// Bytes that the command takes as an array of bulk strings.
+    /// Returns the command's size when encoded as an array of bulk strings.
     pub fn wire_bytes(&self) -> u64 {
         let frame = |number: usize| itoa::Buffer::new().format(number).len() + "$\r\n".len();
         let args = self.iter_from(0).map(|arg| frame(arg.len()) + arg.len() + "\r\n".len());
         (frame(self.len()) + args.sum::<usize>()) as u64
     }
 
-    /// False when the command takes less than `bytes` for sure; true when [`Args::wire_bytes`] has to decide.
+    /// Returns false if the command is certainly smaller than `bytes`. Otherwise [`Args::wire_bytes`] gives
+    /// the exact size.
     #[inline]
     pub fn may_take(&self, bytes: u64) -> bool {
         self.buffer.len() as u64 >= bytes || self.args.iter().any(|arg| arg.owned.is_some())
     }
 
-    /// The name and one of the arguments, as a command of their own.
+    /// Returns the command name and argument `index` as a two-argument command.
     pub fn name_with(&self, index: usize) -> [Arg; 2] {
         [0, index].map(|index| self.args.get(index).cloned().unwrap_or_default())
     }
 
-    /// The first three arguments, with `name` instead of the first.
+    /// Returns the first three arguments, with the command name replaced by `name`.
     #[inline]
     pub fn with_name(&self, name: &Arg) -> [Arg; 3] {
         let arg = |index: usize| self.args.get(index).cloned().unwrap_or_default();
         [name.clone(), arg(1), arg(2)]
     }
 
-    /// The first arguments, with another key in the place of the first one behind the name.
+    /// Returns the first `count` arguments, with argument 1 replaced by `key`.
     pub fn with_key(&self, key: Vec<u8>, count: usize) -> Vec<Arg> {
         let mut args = self.first(count).args.to_vec();
         if let Some(place) = args.get_mut(1) {
@@ -125,7 +126,7 @@ impl<'a> Args<'a> {
         args
     }
 
-    /// Other arguments that lie in the same bytes.
+    /// Returns a view of other arguments that refer to the same buffer.
     pub fn replaced<'b>(&self, args: &'b [Arg]) -> Args<'b>
     where
         'a: 'b,
@@ -133,7 +134,7 @@ impl<'a> Args<'a> {
         Args { buffer: self.buffer, args }
     }
 
-    /// Copies of all arguments.
+    /// Copies all arguments into owned vectors.
     pub fn to_vec(&self) -> Vec<Vec<u8>> {
         self.iter_from(0).map(<[u8]>::to_vec).collect()
     }

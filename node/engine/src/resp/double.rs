@@ -110,7 +110,8 @@ fn powers() -> &'static [Binary] {
         let power = |exponent| {
             let text = format!("1e{exponent}");
             let parts = LongDouble::parse(text.as_bytes()).and_then(LongDouble::parts);
-            let (significand, exponent) = parts.expect("a long double holds powers of ten up to the 4932nd");
+            let (significand, exponent) =
+                parts.expect("a long double can represent powers of ten up to 1e4932");
             Binary { significand, exponent }
         };
         (POWER_FIRST..=POWER_LAST).step_by(POWER_STEP as usize).map(power).collect()
@@ -260,7 +261,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn doubles_are_written_as_valkey_writes_them() {
+    fn doubles_are_formatted_like_valkey() {
         // The expected strings are from Valkey 9.1.
         for (value, text) in [
             (3.0, "3"),
@@ -292,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_read_to_their_ends_or_not_at_all() {
+    fn parser_requires_the_entire_text_to_be_a_number() {
         for (text, value) in
             [("1", 1.0), ("+1", 1.0), (".5", 0.5), ("5.", 5.0), ("1E2", 100.0), ("-Inf", f64::NEG_INFINITY)]
         {
@@ -310,7 +311,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_reads_back_as_the_same_number(bits in any::<u64>()) {
+        fn formatted_doubles_round_trip(bits in any::<u64>()) {
             let value = f64::from_bits(bits);
             prop_assume!(value.is_finite());
             prop_assert_eq!(parse_double(format_double(value).as_bytes()).map(f64::to_bits), Some(bits));

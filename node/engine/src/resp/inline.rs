@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_split_at_white_space_and_quotes_hold_them_together() {
+    fn arguments_are_split_at_whitespace_outside_quotes() {
         assert_eq!(
             words("  SET  key \"a b\"\t'c d' "),
             Some(vec!["SET".into(), "key".into(), "a b".into(), "c d".into()])
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn unbalanced_quotes_are_refused() {
+    fn unbalanced_quotes_are_rejected() {
         for line in ["\"abc", "'abc", "a\"", "'a'b'", "\"abc\\"] {
             assert_eq!(words(line), None, "{line}");
         }

@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn data_stands_behind_the_key_and_may_hold_anything() {
+    fn data_block_follows_the_key_and_is_binary_safe() {
         let (found, error) =
             requests(&[b"set k 1 0 4 noreply\r\n\r\n\0x\r\nget  a b \n\nms k 2 T0\r\nxy\r\nmn\r\n"]);
         let expected = [
@@ -207,13 +207,13 @@ mod tests {
     }
 
     #[test]
-    fn data_of_another_length_is_told_and_the_rest_is_read_on() {
+    fn wrong_data_length_is_reported_and_parsing_continues() {
         let (found, _) = requests(&[b"set k 0 0 3 noreply\r\nabcd\r\nget a\r\n"]);
         assert_eq!(found, [words(&["bad data chunk", "noreply"]), words(&[""]), words(&["get", "a"])]);
     }
 
     #[test]
-    fn a_length_that_is_none_announces_nothing() {
+    fn invalid_length_is_reported_and_no_data_block_is_read() {
         for length in ["-1", "x", "2147483646", "99999999999999999999"] {
             let (found, _) = requests(&[format!("set k 5 0 {length} 1\r\nget a\r\n").as_bytes()]);
             assert_eq!(found, [words(&["bad command line format", "1"]), words(&["get", "a"])], "{length}");
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn what_speaks_otherwise_is_told_so() {
+    fn other_protocols_and_overlong_lines_get_a_descriptive_error() {
         for (sent, says) in [
             (&b"\x80\x01"[..], "binary"),
             (b"*1\r\n$4\r\nPING\r\n", "Redis"),
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_of_redis_are_told_in_memcacheds_words() {
+    fn redis_errors_are_translated_to_memcached_errors() {
         for (text, expected) in [
             ("ERROR", "ERROR\r\n"),
             ("CLIENT_ERROR bad data chunk", "CLIENT_ERROR bad data chunk\r\n"),
@@ -270,7 +270,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
         #[test]
-        fn requests_are_the_same_however_their_bytes_are_cut(
+        fn requests_do_not_depend_on_how_the_input_is_split(
             text in requests_text(),
             cuts in proptest::collection::vec(any::<proptest::sample::Index>(), 0..6),
         ) {

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_message_suits_both_protocols_and_any_length() {
+    fn push_is_encoded_correctly_for_both_protocols_and_any_length() {
         for length in [0, 9, 10, 20_000] {
             let large = vec![b'x'; length];
             let push = Push::of_bulks(&[b"message", &large]);

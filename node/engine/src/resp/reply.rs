@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn the_two_protocols_write_null_map_and_double_in_their_own_ways() {
+    fn null_map_and_double_are_encoded_per_protocol_version() {
         let body = |reply: &mut Reply| {
             reply.null();
             reply.map(1);
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deferred_length_is_written_in_front_also_when_a_large_value_follows() {
+    fn deferred_length_is_inserted_correctly_around_shared_values() {
         let large = Arc::new(vec![b'x'; 20_000]);
         let text = write(Protocol::Resp2, |reply| {
             reply.integer(1);
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn truncation_takes_back_what_was_written_since_the_mark() {
+    fn truncate_discards_output_since_the_mark() {
         let large = Arc::new(vec![b'x'; 20_000]);
         let text = write(Protocol::Resp2, |reply| {
             reply.ok();

@@ -302,7 +302,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_client_always_a_little_behind_has_read_is_given_back() {
+    fn sent_bytes_are_freed_even_if_the_client_never_catches_up() {
         let mut queue = SendQueue::default();
         queue.tail().extend_from_slice(&[b'x'; 100_000]);
         for _ in 0..1_000 {

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_lie_as_a_client_sends_them_unless_one_is_large() {
+    fn arguments_are_stored_in_resp_format_unless_one_is_large() {
         let mut words = Words::default();
         for word in ["SET", "key", ""] {
             words.push(word.as_bytes());

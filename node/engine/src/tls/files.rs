@@ -16,7 +16,7 @@ const CERTIFICATES: [&str; 3] = ["CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CER
 const ENCRYPTED_KEY: &str = "ENCRYPTED PRIVATE KEY";
 const KEYS: [&str; 4] = [ENCRYPTED_KEY, "PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY"];
 
-const DAMAGED: &str = "its text is damaged";
+const DAMAGED: &str = "the file is not valid PEM";
 
 /// Reads all certificates in a file, in order.
 ///
@@ -26,7 +26,7 @@ pub fn read_certificates(path: &str) -> Result<Vec<CertificateDer<'static>>, Str
     let failed = |reason: &str| format!("Failed to load certificate: {path}: {reason}");
     let bytes = fs::read(path).map_err(|error| failed(&reason_of(&error)))?;
     match certificates_in(&bytes) {
-        Some(certificates) if certificates.is_empty() => Err(failed("there is no certificate in it")),
+        Some(certificates) if certificates.is_empty() => Err(failed("the file contains no certificate")),
         Some(certificates) => Ok(certificates),
         None => Err(failed(DAMAGED)),
     }
@@ -57,22 +57,22 @@ pub fn read_key(path: &str, pass: &[u8], pass_setting: &str) -> Result<PrivateKe
     let bytes = fs::read(path).map_err(|error| failed(&reason_of(&error)))?;
     let blocks = pem::blocks(&bytes).ok_or_else(|| failed(DAMAGED))?;
     let block = blocks.iter().find(|block| KEYS.contains(&block.label.as_str()));
-    let block = block.ok_or_else(|| failed("there is no private key in it"))?;
+    let block = block.ok_or_else(|| failed("the file contains no private key"))?;
     let mut key = block.bytes().ok_or_else(|| failed(DAMAGED))?;
     let header = block.header("DEK-Info");
     if header.is_some() || block.label == ENCRYPTED_KEY {
         if pass.is_empty() {
-            return Err(failed(&format!("it is encrypted, and {pass_setting} is not set")));
+            return Err(failed(&format!("the key is encrypted, but {pass_setting} is not set")));
         }
         let decrypted = match header {
             Some(header) => decrypt_with_header(header, &key, pass),
             None => decrypt_pkcs8(&key, pass),
         };
         key = decrypted.map_err(|failure| match failure {
-            Failure::WrongPassword => failed(&format!("{pass_setting} does not decrypt it")),
-            Failure::UnknownForm => failed(
-                "it is encrypted in a form that is not supported: `openssl pkcs8 -topk8` writes another",
-            ),
+            Failure::WrongPassword => failed(&format!("{pass_setting} does not decrypt the key")),
+            Failure::UnknownForm => {
+                failed("the key's encryption format is not supported; convert it with `openssl pkcs8 -topk8`")
+            }
         })?;
     }
     Ok(match block.label.as_str() {
@@ -99,7 +99,7 @@ pub fn read_authorities(file: &str, directory: &str) -> Result<Vec<CertificateDe
             }
         }
         if found.is_empty() {
-            return Err(failed(io::Error::other("there is no certificate in it")));
+            return Err(failed(io::Error::other("the directory contains no certificate")));
         }
     }
     Ok(found)

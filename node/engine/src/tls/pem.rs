@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_are_the_same_with_marks_and_any_ends_of_lines() {
+    fn parsing_ignores_byte_order_marks_and_line_ending_style() {
         let expected = [("A".to_owned(), b"ABCDEF".to_vec()), ("B KEY".to_owned(), b"A".to_vec())];
         let wide = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
         let marked = format!("\u{feff}{FILE}").replace("-----END A-----\n", "-----END A-----\u{feff}");
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_without_its_end_is_noticed_and_a_comment_is_none() {
+    fn unterminated_block_is_rejected_and_commented_block_is_ignored() {
         for file in [
             &FILE[..40],
             &FILE[..90],

@@ -18,8 +18,8 @@ use super::trust::Trust;
 
 const NO_AUTHORITIES: &str = "Either tls-ca-cert-file or tls-ca-cert-dir must be specified when tls-cluster, \
 tls-replication or tls-auth-clients are enabled!";
-const NO_CERTIFICATES_OF_CLIENTS: &str = "tls-auth-clients-user needs certificates of clients, which are not asked for \
-while tls-auth-clients is 'no'";
+const NO_CERTIFICATES_OF_CLIENTS: &str = "tls-auth-clients-user requires client certificates, which are not requested while tls-auth-clients \
+     is 'no'";
 const WRONG_PROTOCOLS: &str =
     "Invalid tls-protocols specified. Use a combination of 'TLSv1.2' and 'TLSv1.3'.";
 
@@ -45,8 +45,9 @@ impl TlsSetup {
         let (accepts, connects) = (settings.is_accepted(), settings.secures_links() || settings.replication);
         let mut warnings = Vec::new();
         if !accepts && settings.auth_clients_user != ClientUser::Off {
-            warnings
-                .push("tls-auth-clients-user changes nothing, as clients don't speak TLS here".to_owned());
+            warnings.push(
+                "tls-auth-clients-user has no effect, because TLS is not enabled for clients".to_owned(),
+            );
         }
         if !accepts && !connects {
             return Ok(Self { warnings, ..Self::default() });
@@ -55,7 +56,7 @@ impl TlsSetup {
         let versions = versions(&settings.protocols)?;
         if versions.contains(&&TLS12) && provider.cipher_suites.iter().all(|suite| suite.tls13().is_some()) {
             warnings.push(format!(
-                "only TLS 1.3 is spoken: no cipher in tls-ciphers {:?} is known here",
+                "only TLS 1.3 is available: tls-ciphers {:?} contains no supported cipher",
                 settings.ciphers
             ));
         }
@@ -128,21 +129,22 @@ impl Identity<'_> {
         trust.complete(&mut certificates);
         let key = read_key(key_file, self.pass, self.names[2])?;
         let key = provider.key_provider.load_private_key(key);
-        let key = key.map_err(|_| {
-            format!("Failed to load private key: {key_file}: keys of this kind or size are not supported")
-        })?;
+        let key =
+            key.map_err(|_| format!("Failed to load private key: {key_file}: unsupported key type or size"))?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let own = certificates.first().and_then(|own| Certificate::read(own));
         if own.as_ref().is_some_and(|own| own.valid_until() < now) {
             warnings.push(format!(
-                "the certificate in {certificate_file} has expired: who checks it will refuse it"
+                "the certificate in {certificate_file} has expired; peers that verify it will reject \
+                     it"
             ));
         }
         if let (Some(own), Some(public_key)) = (&own, key.public_key())
             && !own.has_key(&public_key)
         {
             return Err(format!(
-                "Failed to load private key: {key_file}: it is not the key of the certificate in {certificate_file}"
+                "Failed to load private key: {key_file}: the key does not match the certificate in \
+                     {certificate_file}"
             ));
         }
         Ok(Arc::new(CertifiedKey::new(certificates, key)))

@@ -159,7 +159,7 @@ impl TlsStream {
         while !wire.is_empty() && !self.has_ended {
             // rustls refuses input here only if a record exceeds the maximum length.
             let state = match self.connection.read_tls(&mut wire) {
-                Ok(0) => Err(rustls::Error::General("a record is too long".to_owned())),
+                Ok(0) => Err(rustls::Error::General("TLS record is too long".to_owned())),
                 Ok(_) => self.connection.process_new_packets(),
                 Err(error) => Err(rustls::Error::General(error.to_string())),
             };

@@ -6,7 +6,7 @@ use super::settings::TlsSettings;
 
 /// Returns the crypto provider, restricted to the suites that `tls-ciphersuites` and `tls-ciphers` allow.
 pub fn provider(settings: &TlsSettings) -> Result<CryptoProvider, String> {
-    #[expect(deprecated, reason = "the one that it names instead needs more than a C compiler to be built")]
+    #[expect(deprecated, reason = "the suggested replacement needs more than a C compiler to build")]
     let mut provider = ring::default_provider();
     let wanted: Vec<&str> = settings.ciphersuites.split(':').filter(|name| !name.is_empty()).collect();
     provider.cipher_suites.retain(|suite| {
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cipher_list_allows_what_openssl_would_use() {
+    fn cipher_list_selects_the_same_suites_as_openssl() {
         let all = names("");
         assert_eq!(all.len(), 6);
         for list in

@@ -156,7 +156,7 @@ mod tests {
     use crate::tls::suites::provider;
 
     #[test]
-    fn from_another_host_only_a_relay_speaks_in_the_clear() {
+    fn only_a_relay_handshake_is_accepted_in_plaintext_from_another_host() {
         let provider = Arc::new(provider(&TlsSettings::default()).unwrap());
         let builder = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let resolver = Arc::new(ResolvesServerCertUsingSni::new());

@@ -53,7 +53,7 @@ impl Trust {
         let mut roots = RootCertStore::empty();
         for authority in &authorities {
             let added = roots.add(authority.clone());
-            added.map_err(|error| format!("Failed to load CA certificate: it can't be used: {error}"))?;
+            added.map_err(|error| format!("Failed to load CA certificate: invalid certificate: {error}"))?;
         }
         let roots = Arc::new(roots);
         let clients = if authorities.is_empty() {

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_reader_counts_once_and_those_who_left_make_room() {
+    fn readers_are_deduplicated_and_dead_ones_are_pruned() {
         let mut readers = Readers::default();
         for id in 0..1_000 {
             assert!(readers.insert(id, |_| true));

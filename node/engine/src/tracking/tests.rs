@@ -53,7 +53,7 @@ impl CachingClient {
                         self.cache.remove(lines.nth(1).unwrap());
                     }
                 }
-                None => panic!("half a message: {received}"),
+                None => panic!("truncated invalidation message: {received}"),
             }
         }
         others
@@ -61,7 +61,7 @@ impl CachingClient {
 }
 
 #[test]
-fn a_cache_never_holds_what_is_older_than_the_server_once_it_has_listened() {
+fn cache_is_never_stale_after_processing_invalidations() {
     const KEYS: &[&str] = &["a1", "a2", "b1", "b2", "c1", "c2"];
     let mut host = Host::alone();
     let mut clients = [
@@ -125,7 +125,7 @@ fn a_cache_never_holds_what_is_older_than_the_server_once_it_has_listened() {
 }
 
 #[test]
-fn a_key_that_thousands_have_read_is_told_of_in_portions() {
+fn invalidation_for_many_readers_is_sent_in_batches() {
     let mut host = Host::alone();
     let mut clients: Vec<CachingClient> = (0..300).map(|_| CachingClient::new(&mut host, "", "k")).collect();
     clients.iter_mut().for_each(|client| client.read(&mut host, "k"));
@@ -136,7 +136,7 @@ fn a_key_that_thousands_have_read_is_told_of_in_portions() {
     host.step();
     clients.iter_mut().for_each(CachingClient::listen);
     let heard = clients.iter().filter(|client| client.cache.is_empty()).count();
-    assert!((1..300).contains(&heard), "{heard} at once");
+    assert!((1..300).contains(&heard), "{heard} clients were invalidated in one batch");
     host.turn();
     clients.iter_mut().for_each(CachingClient::listen);
     assert!(clients.iter().all(|client| client.cache.is_empty()));
@@ -148,7 +148,7 @@ fn a_key_that_thousands_have_read_is_told_of_in_portions() {
 }
 
 #[test]
-fn no_more_keys_are_remembered_than_the_setting_allows() {
+fn tracked_keys_are_limited_by_tracking_table_max_keys() {
     let mut host = Host::alone();
     let mut client = CachingClient::new(&mut host, "", "k");
     host.core.server.config.tracking_table_max_keys = 10;
@@ -162,7 +162,7 @@ fn no_more_keys_are_remembered_than_the_setting_allows() {
 }
 
 #[test]
-fn clients_forget_everything_when_slots_go_elsewhere() {
+fn client_caches_are_flushed_when_the_node_loses_slots() {
     let mut host = Host::member(16_384);
     let mut client = CachingClient::new(&mut host, "", "k");
     client.read(&mut host, "k");

@@ -59,7 +59,9 @@ impl Reactor {
         let Some(incoming) = self.links.incoming.get_mut(&number) else { return };
         match net::recv(&incoming.socket, &mut self.read_buffer[..], RecvFlags::DONTWAIT) {
             Ok((0, _)) if incoming.input.is_empty() => self.end_incoming(core, number, ""),
-            Ok((0, _)) => self.end_incoming(core, number, "it has closed the link within a frame"),
+            Ok((0, _)) => {
+                self.end_incoming(core, number, "the peer closed the link in the middle of a frame")
+            }
             Ok((count, _)) => {
                 incoming.input.extend_from_slice(&self.read_buffer[..count]);
                 self.deliver_from_link(core, number);
@@ -104,9 +106,9 @@ fn deliver(server: &mut Server, incoming: &mut Incoming) -> Result<Delivered, St
                 incoming.sender = String::from_utf8_lossy(node_id).into_owned();
             }
             Frame::Message { .. } | Frame::Batch { .. } if incoming.sender.is_empty() => {
-                return Err("it has not said who it is".to_owned());
+                return Err("the peer sent a message before its hello frame".to_owned());
             }
-            Frame::Hello { .. } => return Err("it has said hello twice".to_owned()),
+            Frame::Hello { .. } => return Err("the peer sent a second hello frame".to_owned()),
             // Batch frames matter only to the process that forwards the messages.
             Frame::Batch { .. } => {}
             Frame::Message { topic: Topic::Shard, channel, message } => {

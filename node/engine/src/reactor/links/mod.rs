@@ -50,8 +50,8 @@ impl Reactor {
         let Some(outgoing) = self.links.outgoing.get(&number) else { return };
         if event.readable() || event.hung_up() {
             let reason = match net::recv(&outgoing.socket, &mut [0u8; 1][..], RecvFlags::DONTWAIT) {
-                Ok((0, _)) => "it has closed the link".to_owned(),
-                Ok(_) => "it has sent something on a link on which it only receives".to_owned(),
+                Ok((0, _)) => "the peer closed the link".to_owned(),
+                Ok(_) => "the peer sent data on a one-way link".to_owned(),
                 Err(Errno::AGAIN | Errno::INTR) => return,
                 Err(error) => error.to_string(),
             };

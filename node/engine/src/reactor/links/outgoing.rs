@@ -96,7 +96,9 @@ impl Reactor {
         let awaits_room = !link.queue.is_empty();
         let ended = match flushed {
             Err(error) => Some(error.to_string()),
-            Ok(()) if link.is_full => Some(format!("it has left {} bytes unread", link.queue.len())),
+            Ok(()) if link.is_full => {
+                Some(format!("the send queue is full, with {} bytes unread", link.queue.len()))
+            }
             Ok(()) if awaits_room != outgoing.awaits_room => {
                 outgoing.awaits_room = awaits_room;
                 let changed = self.poll.change(&outgoing.socket, Source::Link(number), true, awaits_room);

@@ -30,7 +30,7 @@ fn ends(host: &mut Host) -> Vec<(bool, String)> {
 }
 
 #[test]
-fn what_is_published_before_there_is_a_link_waits_for_it_and_the_rest_follows_in_order() {
+fn messages_published_before_the_link_exists_are_queued_and_sent_in_order() {
     let mut host = Host::member(SLOT_COUNT);
     let mut publisher = host.connect();
     want(&mut host, Topic::Channel, "news");
@@ -50,7 +50,7 @@ fn what_is_published_before_there_is_a_link_waits_for_it_and_the_rest_follows_in
 }
 
 #[test]
-fn messages_of_other_nodes_reach_the_subscribers_here() {
+fn messages_from_other_nodes_reach_local_subscribers() {
     let (mut host, mut sender) = (Host::member(SLOT_COUNT), Host::member(SLOT_COUNT));
     let (mut subscriber, mut publisher) = (host.connect(), sender.connect());
     host.run(&mut subscriber, "SUBSCRIBE news\nPSUBSCRIBE n*\nSSUBSCRIBE news");
@@ -73,15 +73,15 @@ fn messages_of_other_nodes_reach_the_subscribers_here() {
 }
 
 #[test]
-fn a_link_ends_with_a_reason_when_it_brings_no_frames_or_half_of_one() {
+fn invalid_or_truncated_frame_closes_the_link_with_a_reason() {
     let hello = hello(OTHER);
     let half = [&hello[..], &[2, 5, 0, 0]].concat();
     let twice = [&hello[..], &hello].concat();
     for (bytes, reason) in [
         (&b"PING\r\n"[..], "it sent a frame of unknown kind 80"),
-        (&[2, 0, 0, 0, 0, 0, 0, 0, 0], "it has not said who it is"),
-        (&twice, "it has said hello twice"),
-        (&half, "it has closed the link within a frame"),
+        (&[2, 0, 0, 0, 0, 0, 0, 0, 0], "the peer sent a message before its hello frame"),
+        (&twice, "the peer sent a second hello frame"),
+        (&half, "the peer closed the link in the middle of a frame"),
     ] {
         let mut host = Host::member(SLOT_COUNT);
         let mut link = host.link_from();
@@ -94,7 +94,7 @@ fn a_link_ends_with_a_reason_when_it_brings_no_frames_or_half_of_one() {
 }
 
 #[test]
-fn a_node_that_does_not_read_loses_its_link_and_what_waited_for_it() {
+fn peer_that_does_not_read_loses_its_link_and_queued_messages() {
     let mut host = Host::member(SLOT_COUNT);
     let mut publisher = host.connect();
     want(&mut host, Topic::Channel, "x");
@@ -115,14 +115,11 @@ fn a_node_that_does_not_read_loses_its_link_and_what_waited_for_it() {
     assert_eq!(messages(&mut link, &mut Vec::new()), ["channel x heard"]);
     link.send_bytes(b"x");
     host.turn();
-    assert_eq!(
-        ends(&mut host),
-        [(true, "it has sent something on a link on which it only receives".to_owned())]
-    );
+    assert_eq!(ends(&mut host), [(true, "the peer sent data on a one-way link".to_owned())]);
 }
 
 #[test]
-fn a_long_message_and_a_flood_arrive_whole_while_clients_are_served() {
+fn long_messages_and_bursts_are_delivered_completely() {
     let (mut host, mut sender) = (Host::member(SLOT_COUNT), Host::member(SLOT_COUNT));
     let (mut subscriber, mut publisher) = (host.connect(), sender.connect());
     host.run(&mut subscriber, "SUBSCRIBE x");

@@ -71,7 +71,7 @@ fn command() -> impl Strategy<Value = Vec<Vec<u8>>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
     #[test]
-    fn commands_parse_the_same_however_the_stream_is_cut(
+    fn commands_do_not_depend_on_how_the_input_is_split(
         commands in proptest::collection::vec(command(), 1..6),
         cuts in proptest::collection::vec(prop_oneof![1usize..40, 1_000usize..40_000], 1..8),
     ) {
@@ -79,7 +79,7 @@ proptest! {
     }
 
     #[test]
-    fn bytes_of_any_kind_give_commands_or_an_error_but_no_panic(
+    fn arbitrary_bytes_never_cause_a_panic(
         stream in proptest::collection::vec(prop_oneof![
             3 => proptest::sample::select(b"*$0123456789-\r\n\"'\\ ".to_vec()), 1 => any::<u8>()], 0..300),
         cuts in proptest::collection::vec(1usize..50, 1..5),
@@ -99,7 +99,7 @@ fn error_within(stream: &str, limits: &RequestLimits) -> String {
 }
 
 #[test]
-fn malformed_requests_are_refused_in_the_words_of_redis() {
+fn malformed_requests_get_the_same_errors_as_in_redis() {
     assert_eq!(error_of("*abc\r\n"), "Protocol error: invalid multibulk length");
     assert_eq!(error_of("*9999999999\r\n"), "Protocol error: invalid multibulk length");
     assert_eq!(error_of("*1\r\n:1\r\n"), "Protocol error: expected '$', got ':'");
@@ -119,7 +119,7 @@ fn malformed_requests_are_refused_in_the_words_of_redis() {
 }
 
 #[test]
-fn what_is_not_whole_is_no_error_yet() {
+fn incomplete_input_is_not_an_error() {
     for stream in ["*1\r\n:1", "*1\r\n:1\r", "*abc\r", "*1\r\n$4\r\nPINGX", "a\0b\r\nPING\r\n"] {
         assert_eq!(parse(stream.as_bytes(), &[usize::MAX]), (vec![], None), "{stream:?}");
     }
@@ -127,7 +127,7 @@ fn what_is_not_whole_is_no_error_yet() {
 }
 
 #[test]
-fn limits_are_kept() {
+fn request_limits_are_enforced() {
     let limits = RequestLimits { bulk_bytes_max: 100, ..RequestLimits::default() };
     assert_eq!(error_within("*99\r\n$100\r\n", &limits), "");
     assert_eq!(error_within("*1\r\n$101\r\n", &limits), "Protocol error: invalid bulk length");
@@ -145,14 +145,14 @@ fn empty_arrays_and_lines_are_empty_commands() {
 }
 
 #[test]
-fn a_claimed_length_reserves_little_memory() {
+fn declared_length_alone_reserves_little_memory() {
     let mut parser = Parser::default();
     parser.advance(b"*2000000000\r\n$536870912\r\nabc", &RequestLimits::default()).unwrap();
     assert!(parser.memory_bytes() <= 2 << 20, "{} bytes", parser.memory_bytes());
 }
 
 #[test]
-fn of_a_command_that_is_too_long_only_the_beginning_is_kept() {
+fn oversized_command_is_truncated() {
     let limits = RequestLimits { kept_bytes_max: 100_000, ..RequestLimits::default() };
     let command = |sizes: &[usize]| {
         let values = sizes.iter().map(|size| vec![b'a'; *size]);
@@ -179,7 +179,7 @@ fn of_a_command_that_is_too_long_only_the_beginning_is_kept() {
 }
 
 #[test]
-fn what_is_passed_over_takes_no_memory() {
+fn discarded_input_uses_no_memory() {
     let limits = RequestLimits { kept_bytes_max: 1_000_000, ..RequestLimits::default() };
     let mut parser = Parser::default();
     let value = vec![b'x'; 10 << 20];
