@@ -4,7 +4,7 @@ heartbeats.
 
 from collections.abc import Iterable
 
-from pycluster.cluster.care.caretaker import Caretaker
+from pycluster.cluster.care.caretaker import Controller
 from pycluster.cluster.care.host_health import HostHealth
 from pycluster.cluster.charter.charter import Charter, HostId
 from pycluster.cluster.charter.voters import VoterKeeper
@@ -17,7 +17,7 @@ BEAT_MS = 250
 
 
 class CoordinatorDuties:
-    """The work that a host does while it is the coordinator. :attr:`caretaker` is None at all other times.
+    """The work that a host does while it is the coordinator. :attr:`controller` is None at all other times.
 
     Args:
         host_id: This host.
@@ -34,7 +34,7 @@ class CoordinatorDuties:
         self._rules = rules
         self._coordinator = coordinator
         self._outbox = outbox
-        self.caretaker: Caretaker | None = None
+        self.controller: Controller | None = None
         self._hosts = HostHealth()
         self._voters = VoterKeeper()
         self._beat_ms = now_ms
@@ -63,9 +63,9 @@ class CoordinatorDuties:
 
         `report` is this host's own voter report, or None in a single-host cluster.
         """
-        if self.caretaker is None:
-            self.caretaker = Caretaker(self._rules)
-            self.caretaker.handle_charter(charter)
+        if self.controller is None:
+            self.controller = Controller(self._rules)
+            self.controller.handle_charter(charter)
             self._hosts.forget()
             self._voters = VoterKeeper()
             self._beat_ms = now_ms + BEAT_MS
@@ -78,8 +78,8 @@ class CoordinatorDuties:
             unheard = self._voters.unheard(charter, now_ms=now_ms)
             self._beat_all({*charter.voters, *charter.voters_before, *unheard}, charter)
         if report is not None:
-            self._judge_hosts(self.caretaker, charter, report, now_ms)
-        changes, errands = self.caretaker.look(now_ms=now_ms)
+            self._judge_hosts(self.controller, charter, report, now_ms)
+        changes, errands = self.controller.look(now_ms=now_ms)
         for change in changes:
             self._coordinator.propose(change)
         for errand in errands:
@@ -91,18 +91,20 @@ class CoordinatorDuties:
         """Stop the controller and fail its pending requests, because this host is no longer the
         coordinator.
         """
-        if self.caretaker is not None:
-            self.caretaker.give_up()
-            self.caretaker = None
+        if self.controller is not None:
+            self.controller.give_up()
+            self.controller = None
 
     def next_deadline_ms(self, *, has_peers: bool) -> int | None:
         """Return when :meth:`lead` must next be called, or None if no timer is pending."""
-        if self.caretaker is None:
+        if self.controller is None:
             return None
-        deadlines = [self.caretaker.next_deadline_ms(), self._beat_ms if has_peers else None]
+        deadlines = [self.controller.next_deadline_ms(), self._beat_ms if has_peers else None]
         return min((each for each in deadlines if each is not None), default=None)
 
-    def _judge_hosts(self, caretaker: Caretaker, charter: Charter, report: VoterReport, now_ms: int) -> None:
+    def _judge_hosts(
+        self, controller: Controller, charter: Charter, report: VoterReport, now_ms: int
+    ) -> None:
         """Fence hosts that a quorum cannot reach, unfence those that have recovered, and adjust the
         voters.
         """
@@ -110,7 +112,7 @@ class CoordinatorDuties:
         verdict = self._hosts.judge(charter)
         for change in verdict.changes:
             self._coordinator.propose(change)
-        caretaker.handle_hosts(silent=verdict.silent, over=verdict.over)
+        controller.handle_hosts(silent=verdict.silent, over=verdict.over)
         if (wanted := self._voters.decide(charter, self._host_id, now_ms=now_ms)) is not None:
             self._coordinator.propose(wanted)
 

@@ -144,7 +144,7 @@ class Host:
         """The shards that cannot accept writes, with what each awaits. Empty unless this host is the
         coordinator.
         """
-        return {} if self._duties.caretaker is None else self._duties.caretaker.waits()
+        return {} if self._duties.controller is None else self._duties.controller.waits()
 
     @property
     def incarnation(self) -> int:
@@ -166,9 +166,9 @@ class Host:
         """Take the primary changes committed since the last call. Empty unless this host is the
         coordinator.
         """
-        if (caretaker := self._duties.caretaker) is None:
+        if (controller := self._duties.controller) is None:
             return []
-        entered, caretaker.entered = caretaker.entered, []
+        entered, controller.entered = controller.entered, []
         return entered
 
     # Events. After passing a node event to `nodes.handle_...`, call `handle_time`.
@@ -185,9 +185,9 @@ class Host:
         self, shard_id: ShardId, target: NodeId | None, *, is_forced: bool = False, now_ms: int
     ) -> Handover | None:
         """Start a switchover of a shard. Return None if this host is not the coordinator."""
-        if (caretaker := self._duties.caretaker) is None:
+        if (controller := self._duties.controller) is None:
             return None
-        handover = caretaker.begin_handover(shard_id, target, is_forced=is_forced, now_ms=now_ms)
+        handover = controller.begin_handover(shard_id, target, is_forced=is_forced, now_ms=now_ms)
         self.handle_time(now_ms=now_ms)
         return handover
 
@@ -195,17 +195,19 @@ class Host:
         """Start moving a replica to another shard or out of the cluster. Return None if not the
         coordinator.
         """
-        if (caretaker := self._duties.caretaker) is None:
+        if (controller := self._duties.controller) is None:
             return None
-        move = caretaker.begin_move(node_id, shard_id, now_ms=now_ms)
+        move = controller.begin_move(node_id, shard_id, now_ms=now_ms)
         self.handle_time(now_ms=now_ms)
         return move
 
     def begin_migration(self, transfer: Transfer, *, now_ms: int) -> Migration | None:
         """Start a slot migration. Return None if this host is not the coordinator."""
-        if (caretaker := self._duties.caretaker) is None:
+        if (controller := self._duties.controller) is None:
             return None
-        migration = caretaker.begin_migration(transfer.source, transfer.target, transfer.slots, now_ms=now_ms)
+        migration = controller.begin_migration(
+            transfer.source, transfer.target, transfer.slots, now_ms=now_ms
+        )
         self.handle_time(now_ms=now_ms)
         return migration
 
@@ -310,8 +312,8 @@ class Host:
                 self._duties.handle_report(sender, message.report)
                 self._agree(sender, message, now_ms)
             case HostReport():
-                if (caretaker := self._duties.caretaker) is not None:
-                    number = caretaker.handle_report(sender, message)
+                if (controller := self._duties.controller) is not None:
+                    number = controller.handle_report(sender, message)
                     self._outbox.send(sender, HostReportHeard(number=number))
             case HostReportHeard():
                 self._reporter.handle_heard(message.number)
@@ -378,8 +380,8 @@ class Host:
             if not charter.has_majority({self.host_id}):
                 # Persist the committed map, or a restart could revert to an older version.
                 self._outbox.must_save = True
-            if self._duties.caretaker is not None:
-                self._duties.caretaker.handle_charter(charter)
+            if self._duties.controller is not None:
+                self._duties.controller.handle_charter(charter)
 
     def _members(self) -> list[NodeId]:
         """Return the ids of this host's nodes."""

@@ -21,7 +21,7 @@ from pycluster.cluster.view import NodeId, ShardId
 from pycluster.cluster.votes.ballots import NOT_DECIDED
 
 
-class Caretaker:
+class Controller:
     """Runs on the coordinator and reconciles each shard whose state has changed or whose timer has
     expired.
     """

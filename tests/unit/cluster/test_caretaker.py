@@ -4,7 +4,7 @@ import attrs
 import pytest
 from unit.cluster.plans import HOST_ID, planned_charter, run_of
 
-from pycluster.cluster.care.caretaker import Caretaker
+from pycluster.cluster.care.caretaker import Controller
 from pycluster.cluster.charter.changes import EnterOwner
 from pycluster.cluster.messages.peers import HostReport
 from pycluster.cluster.messages.runs import RunData, RunReport
@@ -24,15 +24,15 @@ def test_copies_are_waited_for_as_the_owners_host_wants_it(copies, leader):
     (shard,) = charter.shards
     owner_run = run_of(0).run_id
     shard = attrs.evolve(shard, owner_run=owner_run, is_new=False, sync_set=(run_of(1), run_of(2)))
-    caretaker = Caretaker(EVENTUAL)
-    caretaker.handle_charter(attrs.evolve(charter, shards=(shard,)))
+    controller = Controller(EVENTUAL)
+    controller.handle_charter(attrs.evolve(charter, shards=(shard,)))
     data = {1: RunData(seal=shard.entry_version, offset=5), 2: None}
     runs = tuple(RunReport(run=run_of(index), is_connected=True, data=shown) for index, shown in data.items())
     files_first = None if copies is None else False
     report = HostReport(number=1, runs=runs, ended=(run_of(0),), copies=copies, files_first=files_first)
-    caretaker.handle_report(HOST_ID, report)
-    caretaker.look(now_ms=0)
-    changes, _errands = caretaker.look(now_ms=LATER_MS)
+    controller.handle_report(HOST_ID, report)
+    controller.look(now_ms=0)
+    changes, _errands = controller.look(now_ms=LATER_MS)
     assert [change.run for change in changes if isinstance(change, EnterOwner)] == (
         [] if leader is None else [leader]
     )

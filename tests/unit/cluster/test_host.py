@@ -5,7 +5,7 @@ import pytest
 from unit.cluster.one_host import TIMEOUT_MS, OneHost
 from unit.cluster.plans import node_id, planned_charter, run_id, run_of
 
-from pycluster.cluster.care.caretaker import Caretaker
+from pycluster.cluster.care.caretaker import Controller
 from pycluster.cluster.care.handover import HANDOVER_MS, Outcome
 from pycluster.cluster.care.health import HelloRefusedError
 from pycluster.cluster.care.replica_move import MOVE_MS, NO_OTHER_COPY, STILL_NEEDED
@@ -422,14 +422,14 @@ def test_a_node_that_joins_leads_its_new_shard_and_one_that_has_left_is_refused(
 
 
 def test_whoever_waits_for_a_coordinator_that_is_replaced_hears_of_it():
-    caretaker = Caretaker(Rules(node_timeout_ms=TIMEOUT_MS))
+    controller = Controller(Rules(node_timeout_ms=TIMEOUT_MS))
     charter = planned_charter()
-    caretaker.handle_charter(charter)
+    controller.handle_charter(charter)
     first, second, _ = (shard.shard_id for shard in charter.shards)
-    handover = caretaker.begin_handover(first, None, now_ms=0)
-    move = caretaker.begin_move(node_id(4), first, now_ms=0)
-    migration = caretaker.begin_migration(first, second, (SlotRange(1, 1),), now_ms=0)
-    caretaker.give_up()
+    handover = controller.begin_handover(first, None, now_ms=0)
+    move = controller.begin_move(node_id(4), first, now_ms=0)
+    migration = controller.begin_migration(first, second, (SlotRange(1, 1),), now_ms=0)
+    controller.give_up()
     assert handover.outcome is Outcome.REPLACED
     assert move.problem == migration.problem == "another host makes the changes now"
 

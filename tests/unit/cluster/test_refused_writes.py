@@ -4,7 +4,7 @@ import attrs
 import pytest
 from unit.cluster.plans import HOST_ID, planned_charter, run_of
 
-from pycluster.cluster.care.caretaker import Caretaker
+from pycluster.cluster.care.caretaker import Controller
 from pycluster.cluster.care.refused_writes import RETRY_MS, SETTLE_MS
 from pycluster.cluster.charter.charter import Charter
 from pycluster.cluster.messages.peers import HostReport
@@ -21,25 +21,25 @@ def served_shard() -> Charter:
     return attrs.evolve(charter, shards=(shard,))
 
 
-def look(caretaker: Caretaker, number: int, *, now_ms: int, primary: str, replica: str, **more) -> bool:
+def look(controller: Controller, number: int, *, now_ms: int, primary: str, replica: str, **more) -> bool:
     """Whether the primary is asked to pause when both nodes have these reasons to refuse writes."""
     (owner, copy) = run_of(0), run_of(1)
     runs = (
         RunReport(run=owner, is_connected=True, data=RunData(counting=(copy.run_id,), refuses=primary)),
         RunReport(run=copy, is_connected=True, data=RunData(follows=owner.run_id, refuses=replica, **more)),
     )
-    caretaker.handle_report(
+    controller.handle_report(
         HOST_ID, HostReport(number=number, runs=runs, ended=(), copies=0, files_first=False)
     )
-    _changes, errands = caretaker.look(now_ms=now_ms)
+    _changes, errands = controller.look(now_ms=now_ms)
     return any(isinstance(errand, Errand) and errand.pause for errand in errands)
 
 
 @pytest.fixture
-def caretaker() -> Caretaker:
-    caretaker = Caretaker(Rules(copies=0, node_timeout_ms=2_000))
-    caretaker.handle_charter(served_shard())
-    return caretaker
+def caretaker() -> Controller:
+    controller = Controller(Rules(copies=0, node_timeout_ms=2_000))
+    controller.handle_charter(served_shard())
+    return controller
 
 
 def test_it_hands_over_once_its_neighbours_have_had_time_to_find_out_too(caretaker):
