@@ -80,9 +80,9 @@ class Bus:
         self._questions = QuestionHandler(host.host_id, state_file.path.parent, has_supervisor=has_supervisor)
         publishing = [
             member
-            for member in host.charter.members
+            for member in host.cluster_map.members
             # Nodes behind plain ports keep pub/sub local, like a standalone server.
-            if not host.charter.shards_by_id[member.shard_id].plain_port
+            if not host.cluster_map.shards_by_id[member.shard_id].plain_port
         ]
         self.pubsub = PubSubHub(
             [member.node_id for member in publishing if member.host_id == host.host_id],
@@ -213,7 +213,7 @@ class Bus:
         host = self.runner.host
         heard = {} if self.peers is None else self.peers.versions
         hosts = {
-            host_id: version for host_id, version in heard.items() if host_id in host.charter.hosts_by_id
+            host_id: version for host_id, version in heard.items() if host_id in host.cluster_map.hosts_by_id
         }
         # Assume that the last known coordinator is still active, unless it was this host.
         is_led = host.leads or host.coordinator != host.host_id
@@ -228,14 +228,14 @@ class Bus:
             else NodeReport(record=node)
             for node in (view.nodes if with_nodes else ())
         )
-        charter, all_lives = self.runner.host.charter, self.runner.host.lives
-        waits = acknowledgement_waits(charter, all_lives) | self.runner.host.waits
+        cluster_map, all_lives = self.runner.host.cluster_map, self.runner.host.lives
+        waits = acknowledgement_waits(cluster_map, all_lives) | self.runner.host.waits
         return BusStatus(
             cluster_id=view.cluster_id,
             pid=os.getpid(),
             view_version=view.version,
             current_epoch=view.current_epoch,
             nodes=tuple(reports),
-            waits=tuple(missed_data(charter, waits)),
-            stalls=tuple(replication_stalls(charter, all_lives)),
+            waits=tuple(missed_data(cluster_map, waits)),
+            stalls=tuple(replication_stalls(cluster_map, all_lives)),
         )

@@ -125,7 +125,7 @@ class Peers:
 
     def _entered(self, host_id: HostId) -> Address | None:
         """Return a host's bus address according to the cluster map."""
-        record = self._runner.host.charter.hosts_by_id.get(host_id)
+        record = self._runner.host.cluster_map.hosts_by_id.get(host_id)
         return None if record is None or not record.bus_port else (record.bus_host, record.bus_port)
 
     async def _serve(self, stream: PeerStream) -> None:
@@ -153,7 +153,7 @@ class Peers:
                 self._hear(peer, message)
 
     def _hear(self, peer: PeerIdentity, message: object) -> None:
-        hosts = self._runner.host.charter.hosts_by_id
+        hosts = self._runner.host.cluster_map.hosts_by_id
         if peer.host_id in hosts:
             self.versions[peer.host_id] = peer.version
         if peer.bus_port:
@@ -172,7 +172,7 @@ class Peers:
             await trio.sleep(ADDRESSES_S)
 
     def _moved(self) -> Iterator[ChangeHostAddress]:
-        for record in self._runner.host.charter.hosts:
+        for record in self._runner.host.cluster_map.hosts:
             if record.host_id != self._me.host_id:
                 address = self._address_of(record.host_id)
             elif self._me.bus_host in WILDCARD_HOSTS:

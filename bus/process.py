@@ -112,7 +112,7 @@ async def serve(
                     spec.directory,
                     spec.node_secret,
                     host.host_id,
-                    lambda: (host.charter, bus.runner.published.view),
+                    lambda: (host.cluster_map, bus.runner.published.view),
                     lambda: bus.runner.newly_published,
                     memcached,
                 )
@@ -128,7 +128,7 @@ async def serve(
                 bus.peers = Peers(spec, bus.runner, bus.pubsub, bus.serve_host)
                 await tasks.start(bus.peers.run)
             await tasks.start(partial(trio.serve_listeners, bus.serve_connection, [listener]))
-            log.info("the bus is serving %d nodes", len(host.charter.members))
+            log.info("the bus is serving %d nodes", len(host.cluster_map.members))
             task_status.started()
             tasks.start_soon(_end_when, bus.gives_way, tasks.cancel_scope)
             async for signum in signals:

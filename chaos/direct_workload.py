@@ -104,7 +104,7 @@ class DirectWorkload:
         return False
 
     def _groups_by_keyspace(self) -> dict[tuple[int, int], list[Keys]]:
-        shards = [each for each in self._topology.charter.shards if each.slots or each.plain_port]
+        shards = [each for each in self._topology.cluster_map.shards if each.slots or each.plain_port]
         return {
             (plain_port, database): [
                 self.new_group(shard, index)

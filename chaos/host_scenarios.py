@@ -47,8 +47,10 @@ class HostStage:
 
     def led_by(self, host: Host) -> list[ShardRecord]:
         """Return the shards whose primary is on ``host``."""
-        charter, host_id = self.cluster.charter, host.host_id
-        return [shard for shard in charter.shards if charter.members_by_id[shard.owner].host_id == host_id]
+        cluster_map, host_id = self.cluster.cluster_map, host.host_id
+        return [
+            shard for shard in cluster_map.shards if cluster_map.members_by_id[shard.owner].host_id == host_id
+        ]
 
     def see_replaced(self, host: Host, shards: list[ShardRecord]) -> None:
         """Wait until ``shards`` have failed over to other hosts and acknowledge writes again."""
@@ -108,8 +110,8 @@ def stopped_past_its_lease(stage: HostStage) -> None:
     sockets.
     """
     host = stage.cluster.leading()[0]
-    shards, charter = stage.led_by(host), stage.cluster.charter
-    owner = charter.members_by_id[shards[0].owner]
+    shards, cluster_map = stage.led_by(host), stage.cluster.cluster_map
+    owner = cluster_map.members_by_id[shards[0].owner]
     names = keys_in(((each.start, each.end) for each in shards[0].slots), "chaos-late")
     with stage.connect() as cluster, ThreadPoolExecutor(LATE_WRITES) as threads:
         connections = [cluster.dedicated(node=(owner.host, owner.port)) for _ in range(LATE_WRITES)]
@@ -134,8 +136,8 @@ def host_lost_during_migration(stage: HostStage) -> None:
         source, target = stage.cluster.leading()[:2]
         lost = source if is_source else target
         witness = next(each for each in stage.cluster.hosts if each not in (source, target))
-        charter, shard = stage.cluster.charter, stage.led_by(source)[0]
-        taker = charter.members_by_id[stage.led_by(target)[0].owner]
+        cluster_map, shard = stage.cluster.cluster_map, stage.led_by(source)[0]
+        taker = cluster_map.members_by_id[stage.led_by(target)[0].owner]
         first, last = shard.slots[0].start, (shard.slots[0].start + shard.slots[0].end) // 2
         names = keys_in([(first, last)], "chaos-moving")
         keys = [next(names) for _ in range(MOVING_KEYS)]
@@ -163,8 +165,8 @@ def plain_port_loses_its_host(stage: HostStage) -> None:
     add_plain_port(stage.cluster.hosts)
     stage.faults.wait_healed()
     stage.say(f"each host serves the plain port {PLAIN_PORT}")
-    charter = stage.cluster.charter
-    owner = next(charter.members_by_id[shard.owner] for shard in charter.shards if shard.plain_port)
+    cluster_map = stage.cluster.cluster_map
+    owner = next(cluster_map.members_by_id[shard.owner] for shard in cluster_map.shards if shard.plain_port)
     lost = next(host for host in stage.cluster.hosts if host.host_id == owner.host_id)
     others = [host for host in stage.cluster.hosts if host is not lost]
     count = 0
@@ -232,6 +234,6 @@ def _count(stage: HostStage, keys: list[str]) -> None:
 def _wait_for_import(stage: HostStage) -> None:
     begin = time.monotonic()
     # Poll without sleeping, because the migration may finish quickly.
-    while not any(shard.imports for shard in stage.cluster.charter.shards):
+    while not any(shard.imports for shard in stage.cluster.cluster_map.shards):
         if time.monotonic() - begin > GIVE_UP_S:
             raise UnexpectedError("the slot migration did not start")

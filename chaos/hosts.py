@@ -13,7 +13,7 @@ from typing import Self
 
 from pycluster.chaos.namespaces import Lan, Machine
 from pycluster.chaos.timeline import looks
-from pycluster.cluster.charter.charter import Charter, MemberRecord
+from pycluster.cluster.charter.charter import ClusterMap, MemberRecord
 from pycluster.cluster.charter.voters import wanted_count
 from pycluster.cluster.votes.memory import Memory
 from pycluster.files.first_state import STATE_NAME
@@ -37,9 +37,9 @@ def memory_in(directory: Path) -> Memory:
     return memory_of(load(directory / STATE_NAME)[1], lambda: "")
 
 
-def leading_in(charter: Charter) -> set[str]:
+def leading_in(cluster_map: ClusterMap) -> set[str]:
     """Return the ids of the hosts that run a primary."""
-    return {charter.members_by_id[shard.owner].host_id for shard in charter.shards}
+    return {cluster_map.members_by_id[shard.owner].host_id for shard in cluster_map.shards}
 
 
 class Host:
@@ -57,7 +57,7 @@ class Host:
         return self.machine.address
 
     @property
-    def charter(self) -> Charter:
+    def cluster_map(self) -> ClusterMap:
         """The cluster map that this host's bus has persisted."""
         return self._memory().known
 
@@ -193,9 +193,9 @@ class HostCluster:
         return [(host.machine.address, PORT + index) for host in self.hosts for index in range(SHARDS)]
 
     @property
-    def charter(self) -> Charter:
+    def cluster_map(self) -> ClusterMap:
         """The newest cluster map that any host has persisted."""
-        return max((host.charter for host in self.hosts), key=lambda each: each.version)
+        return max((host.cluster_map for host in self.hosts), key=lambda each: each.version)
 
     def spread(self) -> None:
         """Rebalance the cluster so that each shard has its share of the slots and a primary on a different
@@ -209,33 +209,35 @@ class HostCluster:
         if rebalance.returncode:
             raise StartError(problem)
         for _ in looks(START_TIMEOUT_S):
-            charter = self.charter
-            primaries = (charter.members_by_id[shard.owner] for shard in charter.shards if shard.slots)
+            cluster_map = self.cluster_map
+            primaries = (
+                cluster_map.members_by_id[shard.owner] for shard in cluster_map.shards if shard.slots
+            )
             if len({primary.host_id for primary in primaries}) == SHARDS:
                 return
         raise StartError(f"all primaries are still on one host after {START_TIMEOUT_S} s")
 
     def owners(self) -> list[MemberRecord]:
         """Return the primary of each shard."""
-        charter = self.charter
-        return [charter.members_by_id[shard.owner] for shard in charter.shards]
+        cluster_map = self.cluster_map
+        return [cluster_map.members_by_id[shard.owner] for shard in cluster_map.shards]
 
     def leading(self) -> list[Host]:
         """Return the hosts that run a primary."""
-        ids = leading_in(self.charter)
+        ids = leading_in(self.cluster_map)
         return [host for host in self.hosts if host.host_id in ids]
 
     def missing(self) -> str:
         """Describe why the cluster is not healthy, or return an empty string if it is."""
         with suppress(FileNotFoundError):
-            charter = self.charter
-            behind = [host for host in self.hosts if host.charter != charter]
+            cluster_map = self.cluster_map
+            behind = [host for host in self.hosts if host.cluster_map != cluster_map]
             parts = [f"host {host.name} has an outdated cluster map" for host in behind]
-            parts += [f"host {host.bus_host} is fenced" for host in charter.hosts if host.is_out]
-            if len(charter.voters_before) < wanted_count(len(self.hosts)):
-                parts.append(f"only {len(charter.voters_before)} hosts are voters")
-            for shard in charter.shards:
-                copies = len(charter.members_by_shard[shard.shard_id]) - 1
+            parts += [f"host {host.bus_host} is fenced" for host in cluster_map.hosts if host.is_out]
+            if len(cluster_map.voters_before) < wanted_count(len(self.hosts)):
+                parts.append(f"only {len(cluster_map.voters_before)} hosts are voters")
+            for shard in cluster_map.shards:
+                copies = len(cluster_map.members_by_shard[shard.shard_id]) - 1
                 if shard.owner_run is None or len(shard.sync_set) < copies:
                     parts.append(
                         f"slots {shard.title} have {len(shard.sync_set)} of {copies} replicas in sync"

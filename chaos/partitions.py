@@ -69,7 +69,7 @@ class PartitionStage(ProbeStage):
     def wait_replaced(self, shard: ShardRecord) -> str:
         """Wait until a shard has a new primary and return its id. Raises `UnexpectedError` on timeout."""
         for _ in looks(GIVE_UP_S):
-            current = self.topology.charter.shards_by_id[shard.shard_id]
+            current = self.topology.cluster_map.shards_by_id[shard.shard_id]
             if current.owner != shard.owner and current.owner_run is not None:
                 return current.owner
         raise UnexpectedError(f"{self.topology.name(shard.owner)} was not replaced in {GIVE_UP_S:.0f} s")
@@ -169,7 +169,7 @@ def write_at_deposed_primary(stage: PartitionStage) -> None:
             _write_at(stage, stage.wait_replaced(shard), other_keys, OVERTAKING_WRITES)
         stage.timeline.wait_healed()
         stage.timeline.note(str(planned_steps.fail_over(topology, shard.owner)))
-        primary = topology.charter.shards_by_id[shard.shard_id].owner
+        primary = topology.cluster_map.shards_by_id[shard.shard_id].owner
         _write_at(stage, primary, other_keys, 1)
         reply = "OK" if written.result() else writer.last_error
         stage.timeline.note(f"the reply to the waiting write: {reply}", is_fault=False)

@@ -50,7 +50,10 @@ def restart(topology: Topology, node_id: str) -> StepResult:
 
 def move_slot(topology: Topology, slot: int, target: ShardRecord) -> StepResult:
     """Start the migration of a slot to the current primary of ``target``."""
-    source, taker = shard_of_slot(topology, slot).owner, topology.charter.shards_by_id[target.shard_id].owner
+    source, taker = (
+        shard_of_slot(topology, slot).owner,
+        topology.cluster_map.shards_by_id[target.shard_id].owner,
+    )
     args = ("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", str(slot), str(slot), "NODE", taker)
     return StepResult(f"migration of slot {slot} to {topology.name(taker)}", send(topology, source, *args))
 
@@ -61,9 +64,9 @@ def return_slot(topology: Topology, slot: int, shard: ShardRecord) -> None:
     """
     result = "a migration is still running"
     for _ in looks(GIVE_UP_S):
-        charter = topology.charter
-        if not any(each.imports for each in charter.shards):
-            if any(slot in slots for slots in charter.shards_by_id[shard.shard_id].slots):
+        cluster_map = topology.cluster_map
+        if not any(each.imports for each in cluster_map.shards):
+            if any(slot in slots for slots in cluster_map.shards_by_id[shard.shard_id].slots):
                 return
             result = str(move_slot(topology, slot, shard))
     raise UnexpectedError(f"slot {slot} is not back in its shard after {GIVE_UP_S:.0f} s: {result}")
@@ -71,7 +74,7 @@ def return_slot(topology: Topology, slot: int, shard: ShardRecord) -> None:
 
 def shard_of_slot(topology: Topology, slot: int) -> ShardRecord:
     """Return the shard that currently owns a slot."""
-    return next(shard for shard in topology.charter.shards if any(slot in each for each in shard.slots))
+    return next(shard for shard in topology.cluster_map.shards if any(slot in each for each in shard.slots))
 
 
 def send(topology: Topology, node_id: str, *args: str) -> object:

@@ -65,7 +65,7 @@ class ProbeStage:
 
     def choose_other_shard(self, shard: ShardRecord) -> ShardRecord:
         """Pick a migration target for a slot of ``shard``. Raises `SkippedError` if there is none."""
-        shards = self.topology.charter.shards
+        shards = self.topology.cluster_map.shards
         if others := [each for each in shards if each.slots and each.shard_id != shard.shard_id]:
             return self.rng.choice(others)
         raise SkippedError("a slot move needs two shards")

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 import attrs
 
 from pycluster.chaos.hosts import memory_in
-from pycluster.cluster.charter.charter import Charter, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, ShardRecord
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
@@ -43,28 +43,28 @@ class Topology:
         self._configs = {host_id: open_cluster(each.path)[1] for host_id, each in self._directories.items()}
 
     @property
-    def charter(self) -> Charter:
+    def cluster_map(self) -> ClusterMap:
         """The newest cluster map that any of the hosts has on disk."""
-        charters = (memory_in(each.path).known for each in self._directories.values())
-        return max(charters, key=lambda each: each.version)
+        cluster_maps = (memory_in(each.path).known for each in self._directories.values())
+        return max(cluster_maps, key=lambda each: each.version)
 
     def local_shards(self) -> list[ShardRecord]:
         """Return the shards that hold data and whose primary is on this machine."""
-        charter = self.charter
+        cluster_map = self.cluster_map
         return [
             shard
-            for shard in charter.shards
+            for shard in cluster_map.shards
             if (shard.slots or shard.plain_port)
-            and charter.members_by_id[shard.owner].host_id in self._directories
+            and cluster_map.members_by_id[shard.owner].host_id in self._directories
         ]
 
     def endpoints(self) -> list[Endpoint]:
         """Return the ports of all sharded nodes, and the plain and memcached ports of each local host."""
-        charter = self.charter
+        cluster_map = self.cluster_map
         found = []
-        for shard in charter.shards:
+        for shard in cluster_map.shards:
             if not shard.plain_port:
-                found += [self.node(each.node_id) for each in charter.members_by_shard[shard.shard_id]]
+                found += [self.node(each.node_id) for each in cluster_map.members_by_shard[shard.shard_id]]
         for host_id in self._configs:
             found += self._shared_ports(host_id)
         return found
@@ -78,22 +78,22 @@ class Topology:
 
     def node(self, node_id: str) -> Endpoint:
         """Return the endpoint of a node's own port."""
-        charter = self.charter
-        member = charter.members_by_id[node_id]
+        cluster_map = self.cluster_map
+        member = cluster_map.members_by_id[node_id]
         if config := self._configs.get(member.host_id):
             target = attrs.evolve(Target.of(config.host, member.port), secret=config.secret)
         else:
             target = Target.anywhere(next(iter(self._configs.values())), member.host, member.port)
-        plain_port = charter.shards_by_id[member.shard_id].plain_port
+        plain_port = cluster_map.shards_by_id[member.shard_id].plain_port
         return Endpoint(PortKind.PLAIN if plain_port else PortKind.CLUSTER, target, plain_port)
 
     def host_id(self, node_id: str) -> str:
         """Return the id of a node's host."""
-        return self.charter.members_by_id[node_id].host_id
+        return self.cluster_map.members_by_id[node_id].host_id
 
     def name(self, node_id: str) -> str:
         """Return a node's name for reports."""
-        return self.charter.names[node_id]
+        return self.cluster_map.names[node_id]
 
     def directory(self, node_id: str) -> ClusterDirectory:
         """Return the directory of a local node's host."""

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from pycluster.cluster.care.caretaker import Controller
 from pycluster.cluster.care.host_health import HostHealth
-from pycluster.cluster.charter.charter import Charter, HostId
+from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.charter.voters import VoterKeeper
 from pycluster.cluster.messages.peers import Beat, LeaseRequest, VoterReport
 from pycluster.cluster.rules import Rules
@@ -47,7 +47,7 @@ class CoordinatorDuties:
         """Record that a host has responded, which shows that it receives this host's messages."""
         self._voters.handle_answer(sender, now_ms=now_ms)
 
-    def greet(self, host_id: HostId, request: LeaseRequest, charter: Charter, *, now_ms: int) -> None:
+    def greet(self, host_id: HostId, request: LeaseRequest, cluster_map: ClusterMap, *, now_ms: int) -> None:
         """Handle a lease request as the coordinator: send a heartbeat if the requester follows a different
         ballot.
         """
@@ -56,36 +56,36 @@ class CoordinatorDuties:
         if request.is_answered:
             self._voters.handle_answer(host_id, now_ms=now_ms)
         if request.ballot != self._coordinator.ballot.mark:
-            self._beat(host_id, charter)
+            self._beat(host_id, cluster_map)
 
-    def lead(self, charter: Charter, report: VoterReport | None, *, now_ms: int) -> None:
+    def lead(self, cluster_map: ClusterMap, report: VoterReport | None, *, now_ms: int) -> None:
         """Run the duties that are due. Call this only while this host is the coordinator.
 
         `report` is this host's own voter report, or None in a single-host cluster.
         """
         if self.controller is None:
             self.controller = Controller(self._rules)
-            self.controller.handle_charter(charter)
+            self.controller.handle_cluster_map(cluster_map)
             self._hosts.forget()
             self._voters = VoterKeeper()
             self._beat_ms = now_ms + BEAT_MS
-            self._beat_all(charter.hosts_by_id, charter)
+            self._beat_all(cluster_map.hosts_by_id, cluster_map)
         elif now_ms >= self._beat_ms:
             # Heartbeats go only to voters and unresponsive hosts. The others confirm the coordinator's ballot
             # in their lease requests. A host that sends none may have moved on to a higher ballot, and
             # replies with a nack.
             self._beat_ms = now_ms + BEAT_MS
-            unheard = self._voters.unheard(charter, now_ms=now_ms)
-            self._beat_all({*charter.voters, *charter.voters_before, *unheard}, charter)
+            unheard = self._voters.unheard(cluster_map, now_ms=now_ms)
+            self._beat_all({*cluster_map.voters, *cluster_map.voters_before, *unheard}, cluster_map)
         if report is not None:
-            self._judge_hosts(self.controller, charter, report, now_ms)
+            self._judge_hosts(self.controller, cluster_map, report, now_ms)
         changes, errands = self.controller.look(now_ms=now_ms)
         for change in changes:
             self._coordinator.propose(change)
         for errand in errands:
-            self._outbox.send(charter.members_by_id[errand.run.node_id].host_id, errand)
+            self._outbox.send(cluster_map.members_by_id[errand.run.node_id].host_id, errand)
         if changes:
-            self._coordinator.handle_time(charter, now_ms=now_ms)
+            self._coordinator.handle_time(cluster_map, now_ms=now_ms)
 
     def leave(self) -> None:
         """Stop the controller and fail its pending requests, because this host is no longer the
@@ -103,23 +103,23 @@ class CoordinatorDuties:
         return min((each for each in deadlines if each is not None), default=None)
 
     def _judge_hosts(
-        self, controller: Controller, charter: Charter, report: VoterReport, now_ms: int
+        self, controller: Controller, cluster_map: ClusterMap, report: VoterReport, now_ms: int
     ) -> None:
         """Fence hosts that a quorum cannot reach, unfence those that have recovered, and adjust the
         voters.
         """
         self._hosts.handle_report(self._host_id, report)
-        verdict = self._hosts.judge(charter)
+        verdict = self._hosts.judge(cluster_map)
         for change in verdict.changes:
             self._coordinator.propose(change)
         controller.handle_hosts(silent=verdict.silent, over=verdict.over)
-        if (wanted := self._voters.decide(charter, self._host_id, now_ms=now_ms)) is not None:
+        if (wanted := self._voters.decide(cluster_map, self._host_id, now_ms=now_ms)) is not None:
             self._coordinator.propose(wanted)
 
-    def _beat_all(self, host_ids: Iterable[HostId], charter: Charter) -> None:
+    def _beat_all(self, host_ids: Iterable[HostId], cluster_map: ClusterMap) -> None:
         for host_id in sorted(host_ids):
             if host_id != self._host_id:
-                self._beat(host_id, charter)
+                self._beat(host_id, cluster_map)
 
-    def _beat(self, host_id: HostId, charter: Charter) -> None:
-        self._outbox.send(host_id, Beat(ballot=self._coordinator.ballot, version=charter.version))
+    def _beat(self, host_id: HostId, cluster_map: ClusterMap) -> None:
+        self._outbox.send(host_id, Beat(ballot=self._coordinator.ballot, version=cluster_map.version))

@@ -18,7 +18,7 @@ from pycluster.cluster.care.replication_health import ReplicationHealth
 from pycluster.cluster.care.reporter import Reporter
 from pycluster.cluster.care.shard_care import OwnerChange
 from pycluster.cluster.charter.changes import Change
-from pycluster.cluster.charter.charter import Charter, HostId, HostRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord
 from pycluster.cluster.charter.rebalancing import Transfer
 from pycluster.cluster.coordinator import CoordinatorDuties
 from pycluster.cluster.messages.peers import (
@@ -78,9 +78,9 @@ class Host:
         self._outbox = Outbox()
         self._outbox.must_save = True
         self._agenda = Agenda(self.host_id, self._outbox)
-        self.charter = memory.known
+        self.cluster_map = memory.known
         """The latest cluster map that is known to be committed."""
-        self._versions = Versions(self.host_id, self.charter, self._outbox)
+        self._versions = Versions(self.host_id, self.cluster_map, self._outbox)
         self.nodes = NodeHealth(self._members(), node_timeout_ms=rules.node_timeout_ms, now_ms=now_ms)
         self._agreement = Agreement(
             memory.vote, self.host_id, self._outbox, rng, self._announce, now_ms=now_ms
@@ -106,16 +106,16 @@ class Host:
         """The time until which this host's primaries may accept writes, or None if the host needs no
         lease.
         """
-        return self._lease.until_ms(self.charter, self._agreement.voter.vote.accepted)
+        return self._lease.until_ms(self.cluster_map, self._agreement.voter.vote.accepted)
 
     @property
     def _has_peers(self) -> bool:
-        return len(self.charter.hosts) > 1
+        return len(self.cluster_map.hosts) > 1
 
     @property
     def lives(self) -> Mapping[NodeId, NodeLife | NodeNews]:
         """The health of the nodes of all hosts, as known to this host."""
-        return self._gossip.lives(self.charter, self.nodes.lives) if self._has_peers else self.nodes.lives
+        return self._gossip.lives(self.cluster_map, self.nodes.lives) if self._has_peers else self.nodes.lives
 
     @property
     def lives_changes(self) -> int:
@@ -159,7 +159,7 @@ class Host:
             incarnation=self._incarnation,
             vote=self._agreement.voter.vote,
             # Compare the complete maps: one that was accepted but never committed may have the same version.
-            charter=None if accepted == self.charter else self.charter,
+            cluster_map=None if accepted == self.cluster_map else self.cluster_map,
         )
 
     def take_owner_changes(self) -> list[OwnerChange]:
@@ -234,33 +234,33 @@ class Host:
             run
             for run in hanging
             if is_spared(
-                self.nodes.lives[run.node_id], self.charter, self.lives, self._rules, has_lease=has_lease
+                self.nodes.lives[run.node_id], self.cluster_map, self.lives, self._rules, has_lease=has_lease
             )
         ]
         self.nodes.spare(spared)
         self._agenda.end(run for run in hanging if run not in spared)
-        self._replication.check(self.nodes, self.charter, self.lives, now_ms=now_ms)
+        self._replication.check(self.nodes, self.cluster_map, self.lives, now_ms=now_ms)
         self.handle_time(now_ms=now_ms)
 
     def handle_time(self, *, now_ms: int) -> None:
         """Run all work that is due. Must also be called at :meth:`next_deadline_ms`."""
         self._notice_lateness(now_ms)
-        if self._replication.needs_check(self.nodes, self.charter):
-            self._replication.check(self.nodes, self.charter, self.lives, now_ms=now_ms)
+        if self._replication.needs_check(self.nodes, self.cluster_map):
+            self._replication.check(self.nodes, self.cluster_map, self.lives, now_ms=now_ms)
         if self._has_peers:
             # Lease requests also serve as the host's heartbeat to the voters. A sole voter therefore sends
             # one to itself, although it needs no lease.
-            self._lease.handle_time(self.charter, self._coordinator.ballot, now_ms=now_ms)
-            peers = [host.host_id for host in self.charter.hosts if host.host_id != self.host_id]
+            self._lease.handle_time(self.cluster_map, self._coordinator.ballot, now_ms=now_ms)
+            peers = [host.host_id for host in self.cluster_map.hosts if host.host_id != self.host_id]
             if self._is_counted:
                 self._gossip.handle_time(self.nodes, peers, now_ms=now_ms)
-        self._agreement.handle_time(self.charter, now_ms=now_ms)
+        self._agreement.handle_time(self.cluster_map, now_ms=now_ms)
         if self._coordinator.leads:
             self._lead(now_ms)
         else:
             self._duties.leave()
         if self._is_counted:
-            self._reporter.handle_time(self.nodes, self.charter, self._coordinator.ballot, now_ms=now_ms)
+            self._reporter.handle_time(self.nodes, self.cluster_map, self._coordinator.ballot, now_ms=now_ms)
         self._deliver_own(now_ms)
         deadline_ms = self.next_deadline_ms()
         # Clamp to now, so that a deadline that has already passed does not make the next event look late.
@@ -268,7 +268,7 @@ class Host:
 
     def next_deadline_ms(self) -> int | None:
         """Return when :meth:`handle_time` must next be called, or None if no timer is pending."""
-        deadlines = [self._agreement.next_deadline_ms(self.charter)]
+        deadlines = [self._agreement.next_deadline_ms(self.cluster_map)]
         if self._is_counted:
             deadlines.append(self._reporter.next_deadline_ms())
         if self._has_peers:
@@ -292,9 +292,9 @@ class Host:
                 may_grant = self._agreement.may_give_leases(now_ms=now_ms)
                 self._leases.handle_request(sender, message, self._newest, may_grant=may_grant, now_ms=now_ms)
                 self._versions.handle_follower(sender, message.version)
-                self._duties.greet(sender, message, self.charter, now_ms=now_ms)
+                self._duties.greet(sender, message, self.cluster_map, now_ms=now_ms)
             case LeaseAnswer():
-                self._lease.handle_answer(sender, message, self.charter)
+                self._lease.handle_answer(sender, message, self.cluster_map)
             case Beat():
                 if self._coordinator.hear(message.ballot, now_ms=now_ms):
                     self._outbox.send(sender, BeatAnswer(ballot=message.ballot, report=self._report(now_ms)))
@@ -320,10 +320,10 @@ class Host:
             case Errand() | ExportErrand():
                 self._agenda.add_errand(message)
             case CharterNews():
-                self._follow(message.charter)
+                self._follow(message.cluster_map)
             case CharterAmended():
-                if (charter := self._versions.amended(sender, message.amendment)) is not None:
-                    self._follow(charter)
+                if (cluster_map := self._versions.amended(sender, message.amendment)) is not None:
+                    self._follow(cluster_map)
             case CharterMissing():
                 self._versions.update(sender, message.version)
             case News():
@@ -336,15 +336,15 @@ class Host:
                 self._agree(sender, message, now_ms)
 
     @property
-    def _newest(self) -> Charter:
+    def _newest(self) -> ClusterMap:
         """The map that this host has accepted as a voter, or a later one that was committed without its
         vote.
         """
-        return max(self._agreement.voter.vote.accepted, self.charter, key=lambda each: each.version)
+        return max(self._agreement.voter.vote.accepted, self.cluster_map, key=lambda each: each.version)
 
     def _agree(self, sender: HostId, message: AgreementMessage, now_ms: int) -> None:
         self._agreement.handle_message(
-            sender, message, self.charter, lambda: self._judge(now_ms), now_ms=now_ms
+            sender, message, self.cluster_map, lambda: self._judge(now_ms), now_ms=now_ms
         )
 
     def _accept(self, sender: HostId, message: Accept | AcceptAmended, now_ms: int) -> None:
@@ -359,7 +359,7 @@ class Host:
         """Return this host's voter report. It is empty for a non-voter, which receives no lease requests."""
         # Compute the report even if it is discarded: doing so records when the set of voters changed.
         report = self._judge(now_ms)
-        votes = self.host_id in (*self.charter.voters, *self._agreement.voter.vote.accepted.voters)
+        votes = self.host_id in (*self.cluster_map.voters, *self._agreement.voter.vote.accepted.voters)
         return report if votes else VoterReport()
 
     def _judge(self, now_ms: int) -> VoterReport:
@@ -367,29 +367,32 @@ class Host:
             self._agreement.voter.vote.accepted, node_timeout_ms=self._rules.node_timeout_ms, now_ms=now_ms
         )
 
-    def _announce(self, charter: Charter) -> None:
+    def _announce(self, cluster_map: ClusterMap) -> None:
         """Adopt and broadcast a map version that this host has committed as the coordinator."""
-        self._follow(charter)
+        self._follow(cluster_map)
         self._versions.announce()
 
-    def _follow(self, charter: Charter) -> None:
-        if charter.version > self.charter.version and charter.cluster_id == self.charter.cluster_id:
-            self.charter = charter
-            self._versions.enter(charter)
+    def _follow(self, cluster_map: ClusterMap) -> None:
+        if (
+            cluster_map.version > self.cluster_map.version
+            and cluster_map.cluster_id == self.cluster_map.cluster_id
+        ):
+            self.cluster_map = cluster_map
+            self._versions.enter(cluster_map)
             self.nodes.handle_members(self._members())
-            if not charter.has_majority({self.host_id}):
+            if not cluster_map.has_majority({self.host_id}):
                 # Persist the committed map, or a restart could revert to an older version.
                 self._outbox.must_save = True
             if self._duties.controller is not None:
-                self._duties.controller.handle_charter(charter)
+                self._duties.controller.handle_cluster_map(cluster_map)
 
     def _members(self) -> list[NodeId]:
         """Return the ids of this host's nodes."""
-        return [each.node_id for each in self.charter.members if each.host_id == self.host_id]
+        return [each.node_id for each in self.cluster_map.members if each.host_id == self.host_id]
 
     def _lead(self, now_ms: int) -> None:
         report = self._judge(now_ms) if self._has_peers else None
-        self._duties.lead(self.charter, report, now_ms=now_ms)
+        self._duties.lead(self.cluster_map, report, now_ms=now_ms)
 
     def _deliver_own(self, now_ms: int) -> None:
         """Deliver this host's messages to itself, until they produce no further ones."""

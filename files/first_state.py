@@ -9,9 +9,9 @@ from pycluster.cluster.charter.common_settings import CommonSetting, CommonSetti
 from pycluster.cluster.plan import PlanError, PlannedNode
 from pycluster.cluster.view import NodeId
 from pycluster.cluster.votes.memory import (
-    charter_of_view,
-    first_charter,
+    cluster_map_from_view,
     first_memory,
+    initial_cluster_map,
     with_members_of,
 )
 from pycluster.files.state_file import StateFile, load
@@ -42,10 +42,12 @@ def create_state(
         OSError: the file cannot be written.
     """
     host_id = clock.new_node_id()
-    charter = first_charter(cluster_id, nodes, host_id, new_id=clock.new_node_id)
+    cluster_map = initial_cluster_map(cluster_id, nodes, host_id, new_id=clock.new_node_id)
     if not has_slots:
-        charter = attrs.evolve(charter, shards=tuple(attrs.evolve(each, slots=()) for each in charter.shards))
-    StateFile(directory / STATE_NAME).save(first_memory(charter, host_id))
+        cluster_map = attrs.evolve(
+            cluster_map, shards=tuple(attrs.evolve(each, slots=()) for each in cluster_map.shards)
+        )
+    StateFile(directory / STATE_NAME).save(first_memory(cluster_map, host_id))
 
 
 def add_members(directory: Path, nodes: Sequence[PlannedNode]) -> None:
@@ -60,14 +62,16 @@ def add_members(directory: Path, nodes: Sequence[PlannedNode]) -> None:
     """
     state_file, saved = load(directory / STATE_NAME)
     memory = memory_of(saved, clock.new_node_id)
-    charter = with_members_of(memory.known, nodes, memory.host_id, new_id=clock.new_node_id)
-    if charter is memory.known:
+    cluster_map = with_members_of(memory.known, nodes, memory.host_id, new_id=clock.new_node_id)
+    if cluster_map is memory.known:
         return
-    if not charter.has_majority({memory.host_id}):
+    if not cluster_map.has_majority({memory.host_id}):
         raise PlanError(
             "cannot add nodes while the bus is stopped: the cluster has other voters, which must agree"
         )
-    state_file.save(attrs.evolve(memory, vote=attrs.evolve(memory.vote, accepted=charter), charter=None))
+    state_file.save(
+        attrs.evolve(memory, vote=attrs.evolve(memory.vote, accepted=cluster_map), cluster_map=None)
+    )
 
 
 def rebuild_state(
@@ -101,12 +105,12 @@ def rebuild_state(
     if elsewhere := [node.name for node in newest.nodes if node.node_id not in nodes]:
         raise OtherHostsError(f"the cluster has nodes on other hosts, such as {elsewhere[0]}")
     host_id = clock.new_node_id()
-    charter = charter_of_view(newest, host_id)
+    cluster_map = cluster_map_from_view(newest, host_id)
     if common:
         settings = CommonSettings(version=max(each.version for each in common), entries=tuple(common))
         # The map version must not be below the settings version, or later changes would not be recognized as
         # newer.
-        version = max(charter.version, settings.version)
-        charter = attrs.evolve(charter, version=version, common=settings)
-    StateFile(directory / STATE_NAME).save(first_memory(charter, host_id))
+        version = max(cluster_map.version, settings.version)
+        cluster_map = attrs.evolve(cluster_map, version=version, common=settings)
+    StateFile(directory / STATE_NAME).save(first_memory(cluster_map, host_id))
     return newest.current_epoch

@@ -10,7 +10,7 @@ from typing import Any
 import attrs
 
 from pycluster.cluster.care.shard_care import OwnerChange
-from pycluster.cluster.charter.charter import Charter
+from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.view import NodeId
 from pycluster.cluster.wire import LATER
 from pycluster.runtime.text import lines_of
@@ -65,26 +65,26 @@ class Passage:
     after_at: str = attrs.field(default="", metadata={LATER: True})
 
 
-def passage(change: OwnerChange, charter: Charter, **seen: object) -> Passage:
+def passage(change: OwnerChange, cluster_map: ClusterMap, **seen: object) -> Passage:
     """Build the record of a primary change. `seen` supplies the fields that the controller does not know."""
-    names = {member.node_id: member.name for member in charter.members}
-    shard = charter.shards_by_id[change.shard_id]
+    names = {member.node_id: member.name for member in cluster_map.members}
+    shard = cluster_map.shards_by_id[change.shard_id]
     before_id = "" if change.before is None else change.before.node_id
     after_id = change.run.node_id
     fields: dict[str, object] = {
         "slots": shard.title,
         "before": names.get(before_id),
         "after": names[after_id],
-        "offsets": {charter.names[node_id]: offset for node_id, offset in change.offsets.items()},
+        "offsets": {cluster_map.names[node_id]: offset for node_id, offset in change.offsets.items()},
         "decided_ms": change.decided_ms - change.began_ms,
         **seen,
     }
-    if len({member.host_id for member in charter.members}) > 1:
+    if len({member.host_id for member in cluster_map.members}) > 1:
         fields |= {
             "before_id": before_id,
             "after_id": after_id,
-            "before_at": charter.names.get(before_id, ""),
-            "after_at": charter.names[after_id],
+            "before_at": cluster_map.names.get(before_id, ""),
+            "after_at": cluster_map.names[after_id],
         }
     return Passage(**fields)  # type: ignore[arg-type]
 

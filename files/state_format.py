@@ -34,7 +34,7 @@ import cbor2
 from attrs.validators import instance_of
 
 from pycluster.cluster.view import ClusterView, is_counter
-from pycluster.cluster.votes.memory import Memory, charter_of_view, first_memory
+from pycluster.cluster.votes.memory import Memory, cluster_map_from_view, first_memory
 from pycluster.cluster.wire import MessageError, from_plain, to_plain
 from pycluster.runtime.frames import FrameError, decode_body
 
@@ -80,7 +80,7 @@ def memory_of(saved: Memory | ViewState, new_id: Callable[[], str]) -> Memory:
     if isinstance(saved, Memory):
         return saved
     host_id = new_id()
-    return first_memory(charter_of_view(saved.view, host_id), host_id, incarnation=saved.incarnation)
+    return first_memory(cluster_map_from_view(saved.view, host_id), host_id, incarnation=saved.incarnation)
 
 
 def area_bytes_for(body: bytes) -> int:
@@ -93,8 +93,8 @@ def area_bytes_for(body: bytes) -> int:
 
 def version_for(memory: Memory) -> int:
     """Return the format version needed to store this state."""
-    charters = (memory.vote.accepted, memory.charter)
-    has_settings = any(charter is not None and charter.has_settings for charter in charters)
+    cluster_maps = (memory.vote.accepted, memory.cluster_map)
+    has_settings = any(cluster_map is not None and cluster_map.has_settings for cluster_map in cluster_maps)
     return FORMAT_WITH_SETTINGS if has_settings else FORMAT_VERSION
 
 

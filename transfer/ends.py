@@ -87,7 +87,7 @@ def ends_of_all_hosts(path: Path) -> dict[int, End]:
     Raises:
         StaleError: this host has no lease, so its cluster map may lack shards.
     """
-    from pycluster.supervisor.directory.state import has_other_hosts, load_charter
+    from pycluster.supervisor.directory.state import has_other_hosts, load_cluster_map
     from pycluster.supervisor.links.probe import Target, client_settings_of
 
     directory, config = open_cluster(path)
@@ -95,7 +95,9 @@ def ends_of_all_hosts(path: Path) -> dict[int, End]:
         return ends_by_port(path)
     _wait_for_lease(directory)
     ends = ends_by_port(path)
-    ports = {shard.plain_port for shard in load_charter(directory).shards if shard.plain_port or shard.slots}
+    ports = {
+        shard.plain_port for shard in load_cluster_map(directory).shards if shard.plain_port or shard.slots
+    }
     for port in ports - ends.keys():
         target = Target.of(*_owner(directory, port))
         ends[port] = ([(target.host, target.port)], client_settings_of(config))
@@ -117,12 +119,12 @@ def _wait_for_lease(directory: "ClusterDirectory") -> None:
 def _owner(directory: "ClusterDirectory", plain_port: int) -> tuple[str, int]:
     """Return the host and node port of the primary of the shard behind `plain_port`."""
     from pycluster.cluster.view import WILDCARD_HOSTS
-    from pycluster.supervisor.directory.state import load_charter
+    from pycluster.supervisor.directory.state import load_cluster_map
 
-    charter = load_charter(directory)
-    shard = next(shard for shard in charter.shards if shard.plain_port == plain_port)
-    member = charter.members_by_id[shard.owner]
-    host = charter.hosts_by_id[member.host_id].bus_host if member.host in WILDCARD_HOSTS else member.host
+    cluster_map = load_cluster_map(directory)
+    shard = next(shard for shard in cluster_map.shards if shard.plain_port == plain_port)
+    member = cluster_map.members_by_id[shard.owner]
+    host = cluster_map.hosts_by_id[member.host_id].bus_host if member.host in WILDCARD_HOSTS else member.host
     return host, member.port
 
 

@@ -13,7 +13,7 @@ from types import MappingProxyType
 
 import trio
 
-from pycluster.cluster.charter.charter import Charter, HostId
+from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeRecord, Role
 from pycluster.runtime.member_login import secrets_of
 
@@ -54,7 +54,7 @@ class RelayGuide:
         directory: Path,
         secret: str,
         host_id: HostId,
-        state: Callable[[], tuple[Charter, ClusterView]],
+        state: Callable[[], tuple[ClusterMap, ClusterView]],
         changed: Callable[[], trio.Event],
         memcached: Mapping[int, int] = NO_PORTS,
     ) -> None:
@@ -89,8 +89,8 @@ class RelayGuide:
         return plain + "".join(f"{port} {place} memcached\n" for port in doors)
 
     async def _place(self, owner: NodeRecord) -> str:
-        charter, _view = self._state()
-        member = charter.members_by_id.get(owner.node_id)
+        cluster_map, _view = self._state()
+        member = cluster_map.members_by_id.get(owner.node_id)
         if member is None or owner.run_id is None or owner.waits_for:
             return "none"
         is_here = member.host_id == self._host_id

@@ -20,7 +20,7 @@ from pycluster.bus.pubsub.hub import PubSubHub
 from pycluster.bus.pubsub.queue import PORTION_BYTES, MessageQueue
 from pycluster.bus.pubsub.relay import RELAY_NAME, PubSubRelay
 from pycluster.bus.runner.runner import HostRunner
-from pycluster.cluster.charter.charter import Charter, HostId
+from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.messages.local import MessageError, decode, encode, message_class
 from pycluster.cluster.messages.pubsub import FromBus, PeerBegins
 from pycluster.cluster.pubsub.interest import PeerKind
@@ -31,7 +31,7 @@ log = logging.getLogger(__name__)
 
 AGAIN_FIRST_S = 0.05
 AGAIN_MAX_S = 1.0
-CHARTER_S = 2.0
+CLUSTER_MAP_TIMEOUT_S = 2.0
 """How long to wait for a cluster map that includes another host's new node."""
 PARTS_BYTES_MAX = 64 << 20
 """Size limit for a multi-part message, larger than any batch that a node sends."""
@@ -102,21 +102,21 @@ class PubSubHosts:
         async with trio.open_nursery() as tasks:
             await tasks.start(self._relay.run)
             while True:
-                charter = self._runner.host.charter
-                hosts = {member.host_id for member in charter.members} - {self._runner.host.host_id}
+                cluster_map = self._runner.host.cluster_map
+                hosts = {member.host_id for member in cluster_map.members} - {self._runner.host.host_id}
                 for host_id in self._scopes.keys() - hosts:
                     self._scopes.pop(host_id).cancel()
                 for host_id in hosts - self._scopes.keys():
                     self._scopes[host_id] = scope = trio.CancelScope()
                     tasks.start_soon(self._keep_connection, host_id, scope)
-                await self._wait_for_change(charter)
+                await self._wait_for_change(cluster_map)
 
-    async def _wait_for_change(self, charter: Charter) -> None:
-        await self._runner.until(lambda: self._runner.host.charter is not charter)
+    async def _wait_for_change(self, cluster_map: ClusterMap) -> None:
+        await self._runner.until(lambda: self._runner.host.cluster_map is not cluster_map)
 
     def _send_away(self, node_ids: Sequence[NodeId], messages: bytes) -> None:
         """Queue messages for remote nodes, once per host."""
-        members = self._runner.host.charter.members_by_id
+        members = self._runner.host.cluster_map.members_by_id
         nodes_by_host: dict[HostId, list[NodeId]] = {}
         for node_id in node_ids:
             if (member := members.get(node_id)) is not None:
@@ -226,9 +226,9 @@ class PubSubHosts:
         Raises:
             MessageError: the cluster map does not list the node on that host.
         """
-        with trio.move_on_after(CHARTER_S):
-            await self._runner.until(lambda: node_id in self._runner.host.charter.members_by_id)
-        member = self._runner.host.charter.members_by_id.get(node_id)
+        with trio.move_on_after(CLUSTER_MAP_TIMEOUT_S):
+            await self._runner.until(lambda: node_id in self._runner.host.cluster_map.members_by_id)
+        member = self._runner.host.cluster_map.members_by_id.get(node_id)
         if member is None or member.host_id != host_id:
             raise MessageError(f"the cluster map does not list node {node_id} on that host")
         return member.shard_id

@@ -70,7 +70,7 @@ class Forwarding:
         """Forward `message` if another host must handle it, and return whether it was forwarded."""
         if self._call is None or self._host.leads or not isinstance(message, Asked):
             return False
-        if not self._knows_coordinator() and self._host.host_id in self._host.charter.voters:
+        if not self._knows_coordinator() and self._host.host_id in self._host.cluster_map.voters:
             # This host is a voter and may become the coordinator shortly.
             return False
         number = getattr(message, "number", 0)
@@ -85,7 +85,7 @@ class Forwarding:
     def _knows_coordinator(self) -> bool:
         """Return whether another host is known to be the coordinator. This is briefly false after joining."""
         coordinator = self._host.coordinator
-        return coordinator != self._host.host_id and coordinator in self._host.charter.hosts_by_id
+        return coordinator != self._host.host_id and coordinator in self._host.cluster_map.hosts_by_id
 
     def close(self) -> None:
         """Cancel all forwarded requests, because the requester has disconnected."""

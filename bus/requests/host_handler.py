@@ -11,7 +11,7 @@ from pycluster.bus.peers.handshake import PeerIdentity
 from pycluster.bus.peers.stream import PeerStream
 from pycluster.bus.runner.runner import DECISION_S, HostRunner
 from pycluster.cluster.charter.changes import AddHost, Change, Together
-from pycluster.cluster.charter.charter import Charter, HostRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostRecord
 from pycluster.cluster.charter.host_changes import ChangeHostAddress
 from pycluster.cluster.charter.slot_changes import AssignSlots
 from pycluster.cluster.messages.hosts import (
@@ -56,14 +56,14 @@ class HostHandler:
             if stream.is_guest and len(secrets_of(confidences.secret)) > 1:
                 return JoinAnswer(problem=CHANGES_SECRET)
             answer = await self._join(stream.peer, request)
-            if answer.charter is None or not stream.is_guest:
+            if answer.cluster_map is None or not stream.is_guest:
                 return answer
             told = attrs.evolve(confidences, settings={})
             return attrs.evolve(answer, hidden=await _hidden(stream, told))
         host = self._runner.host
         hides = stream.is_guest or stream.peer.reads_hidden
         return ClusterAnswer(
-            charter=host.charter,
+            cluster_map=host.cluster_map,
             coordinator=host.coordinator,
             replicas=config["replicas"],
             settings={} if hides else confidences.settings,
@@ -76,16 +76,16 @@ class HostHandler:
             tls_names=tuple(config.get("tls_names", ())),
         )
 
-    def _found(self, charter: Charter, request: JoinRequest) -> Iterator[Change]:
+    def _found(self, cluster_map: ClusterMap, request: JoinRequest) -> Iterator[Change]:
         """Yield the change that records this host's address, if the cluster map has none yet."""
-        me = charter.hosts_by_id[self._runner.host.host_id]
+        me = cluster_map.hosts_by_id[self._runner.host.host_id]
         if request.found_at and not me.bus_port:
             yield ChangeHostAddress(host_id=me.host_id, bus_host=request.found_at, bus_port=self._bus_port)
 
     async def _join(self, caller: PeerIdentity, request: JoinRequest) -> JoinAnswer:
-        charter = self._runner.host.charter
+        cluster_map = self._runner.host.cluster_map
         record = HostRecord(host_id=caller.host_id, bus_host=caller.bus_host, bus_port=caller.bus_port)
-        admissions = joining(charter, request.nodes, caller.host_id, new_id=clock.new_node_id)
+        admissions = joining(cluster_map, request.nodes, caller.host_id, new_id=clock.new_node_id)
         shards = {admission.member.node_id: admission.member.shard_id for admission in admissions}
         try:
             slots = [
@@ -96,7 +96,7 @@ class HostHandler:
             return JoinAnswer(
                 problem=f"slots were given for node {exc}, which is not among the joining nodes"
             )
-        change = Together((*self._found(charter, request), AddHost(host=record), *admissions, *slots))
+        change = Together((*self._found(cluster_map, request), AddHost(host=record), *admissions, *slots))
         if not await self._runner.can_decide():
             return JoinAnswer(problem=self._runner.undecided)
         with self._runner.events() as host:
@@ -107,7 +107,7 @@ class HostHandler:
             await self._runner.until(lambda: proposal.is_over)
         if not proposal.is_over or proposal.problem:
             return JoinAnswer(problem=proposal.problem or self._runner.undecided)
-        return JoinAnswer(charter=self._runner.host.charter)
+        return JoinAnswer(cluster_map=self._runner.host.cluster_map)
 
 
 async def _hidden(stream: PeerStream, confidences: Confidences) -> bytes:

@@ -4,7 +4,7 @@ import trio
 
 from pycluster.bus.runner.runner import HostRunner
 from pycluster.cluster.charter.changes import Change, ChangeVoter, amend
-from pycluster.cluster.charter.charter import Charter, HostId
+from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.charter.host_changes import RemoveHost
 from pycluster.runtime import clock
 
@@ -16,18 +16,18 @@ elsewhere must be in sync.
 
 async def release_host(runner: HostRunner, host_id: HostId) -> str:
     """Remove a lost host and its nodes. Return an error message, or an empty string on success."""
-    host = runner.host.charter.hosts_by_id.get(host_id)
+    host = runner.host.cluster_map.hosts_by_id.get(host_id)
     if host is None:
         return ""
     leave = RemoveHost(host_id=host_id)
     if not host.is_out:
-        return _refusal(runner.host.charter, leave)
+        return _refusal(runner.host.cluster_map, leave)
     with trio.move_on_after(RELEASE_S):
-        if host_id in runner.host.charter.voters:
+        if host_id in runner.host.cluster_map.voters:
             await _insist(runner, ChangeVoter(host_id=host_id, votes=False))
         await _insist(runner, leave)
         return ""
-    return _refusal(runner.host.charter, leave) or runner.undecided
+    return _refusal(runner.host.cluster_map, leave) or runner.undecided
 
 
 async def _insist(runner: HostRunner, change: Change) -> None:
@@ -44,11 +44,11 @@ async def _try(runner: HostRunner, change: Change, *, after: int) -> int | None:
     await runner.until(
         lambda: (
             runner.host.leads
-            and runner.host.charter.version > after
-            and not _refusal(runner.host.charter, change)
+            and runner.host.cluster_map.version > after
+            and not _refusal(runner.host.cluster_map, change)
         )
     )
-    version = runner.host.charter.version
+    version = runner.host.cluster_map.version
     with runner.events() as host:
         proposal = host.propose(change, now_ms=clock.boottime_ms())
     if proposal is not None:
@@ -56,7 +56,7 @@ async def _try(runner: HostRunner, change: Change, *, after: int) -> int | None:
     return None if proposal is not None and proposal.counts else version
 
 
-def _refusal(charter: Charter, change: Change) -> str:
+def _refusal(cluster_map: ClusterMap, change: Change) -> str:
     """Return the reason that `change` would be rejected, or an empty string if it is valid."""
-    _, refused = amend(charter, [change])
+    _, refused = amend(cluster_map, [change])
     return refused[0][1] if refused else ""

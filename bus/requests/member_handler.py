@@ -7,7 +7,7 @@ import trio
 
 from pycluster.bus.runner.runner import DECISION_S, HostRunner
 from pycluster.cluster.charter.changes import Change, amend
-from pycluster.cluster.charter.charter import Charter, HostId
+from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.charter.member_changes import RemoveShard
 from pycluster.cluster.messages.members import AdmitNodes, ReleaseNodes
 from pycluster.cluster.view import NodeId, ShardId
@@ -27,24 +27,26 @@ class MemberHandler:
     async def admit(self, request: AdmitNodes, host_id: HostId) -> str:
         """Add a host's nodes to the cluster."""
         wanted = {planned.node_id for planned in request.nodes}
-        charter = self._runner.host.charter
-        changes = joining(charter, request.nodes, host_id, new_id=clock.new_node_id)
-        return await self._decide(changes, lambda charter: wanted <= charter.members_by_id.keys())
+        cluster_map = self._runner.host.cluster_map
+        changes = joining(cluster_map, request.nodes, host_id, new_id=clock.new_node_id)
+        return await self._decide(changes, lambda cluster_map: wanted <= cluster_map.members_by_id.keys())
 
     async def release(self, request: ReleaseNodes) -> str:
         """Remove nodes: first the replicas of shards that remain, then entire shards."""
-        charter = self._runner.host.charter
-        leaving = {node_id: shard for node_id in request.nodes if (shard := charter.shard_of(node_id))}
+        cluster_map = self._runner.host.cluster_map
+        leaving = {node_id: shard for node_id in request.nodes if (shard := cluster_map.shard_of(node_id))}
         ending = {shard.shard_id: shard for node_id, shard in leaving.items() if shard.owner == node_id}
         for shard in ending.values():
-            members = charter.members_by_shard[shard.shard_id]
-            if staying := [charter.names[each.node_id] for each in members if each.node_id not in leaving]:
+            members = cluster_map.members_by_shard[shard.shard_id]
+            if staying := [
+                cluster_map.names[each.node_id] for each in members if each.node_id not in leaving
+            ]:
                 return f"{', '.join(staying)} would be left without a primary"
         for node_id, shard in leaving.items():
             if shard.shard_id not in ending and (problem := await self.move(node_id, None)):
                 return problem
         ends = [RemoveShard(shard_id=shard_id, drops_data=request.drops_data) for shard_id in ending]
-        return await self._decide(ends, lambda charter: not _are_members(leaving, charter))
+        return await self._decide(ends, lambda cluster_map: not _are_members(leaving, cluster_map))
 
     async def forget(self, node_id: NodeId) -> str:
         """Remove a node for ``CLUSTER FORGET``. Idempotent, because tools send the command to every other
@@ -52,13 +54,13 @@ class MemberHandler:
 
         If the node is a primary without slots, its replicas move to the shards with the fewest nodes.
         """
-        charter = self._runner.host.charter
-        shard = charter.shard_of(node_id)
+        cluster_map = self._runner.host.cluster_map
+        shard = cluster_map.shard_of(node_id)
         if shard is None:
             return "" if node_id in self._forgotten else f"Unknown node {node_id}"
         if shard.owner == node_id and not shard.slots:
-            for replica in charter.members_by_shard[shard.shard_id]:
-                taker = _neediest(self._runner.host.charter)
+            for replica in cluster_map.members_by_shard[shard.shard_id]:
+                taker = _neediest(self._runner.host.cluster_map)
                 if replica.node_id != node_id and (problem := await self.move(replica.node_id, taker)):
                     return problem
         problem = await self.release(ReleaseNodes(nodes=(node_id,)))
@@ -77,9 +79,9 @@ class MemberHandler:
         await self._runner.until(lambda: move.is_over)
         return move.problem
 
-    async def _decide(self, changes: Sequence[Change], is_done: Callable[[Charter], bool]) -> str:
+    async def _decide(self, changes: Sequence[Change], is_done: Callable[[ClusterMap], bool]) -> str:
         """Propose changes and wait until they are committed."""
-        _, refused = amend(self._runner.host.charter, changes)
+        _, refused = amend(self._runner.host.cluster_map, changes)
         if refused:
             return refused[0][1]
         if changes and await self._runner.can_decide():
@@ -87,15 +89,15 @@ class MemberHandler:
                 for change in changes:
                     host.propose(change, now_ms=clock.boottime_ms())
             with trio.move_on_after(DECISION_S):
-                await self._runner.until(lambda: is_done(self._runner.host.charter))
-        return "" if is_done(self._runner.host.charter) else self._runner.undecided
+                await self._runner.until(lambda: is_done(self._runner.host.cluster_map))
+        return "" if is_done(self._runner.host.cluster_map) else self._runner.undecided
 
 
-def _neediest(charter: Charter) -> ShardId | None:
+def _neediest(cluster_map: ClusterMap) -> ShardId | None:
     """Return the slot-owning shard with the fewest nodes."""
-    takers = (shard.shard_id for shard in charter.shards if shard.slots)
-    return min(takers, key=lambda each: (len(charter.members_by_shard[each]), each), default=None)
+    takers = (shard.shard_id for shard in cluster_map.shards if shard.slots)
+    return min(takers, key=lambda each: (len(cluster_map.members_by_shard[each]), each), default=None)
 
 
-def _are_members(nodes: Collection[NodeId], charter: Charter) -> bool:
-    return any(node_id in charter.members_by_id for node_id in nodes)
+def _are_members(nodes: Collection[NodeId], cluster_map: ClusterMap) -> bool:
+    return any(node_id in cluster_map.members_by_id for node_id in nodes)

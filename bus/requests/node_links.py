@@ -148,7 +148,7 @@ class NodeLinks:
                 # Another host may have committed the change. Wait for that map version, so that the node sees
                 # the change before the reply.
                 with trio.move_on_after(DECISION_S):
-                    await self._runner.until(lambda: self._runner.host.charter.version >= message.version)
+                    await self._runner.until(lambda: self._runner.host.cluster_map.version >= message.version)
                 link.answers.append(message)
                 self._runner.wake_links()
             else:
@@ -194,9 +194,9 @@ class NodeLinks:
         while True:
             # Send users first: after a view, the node may receive data that revoked passwords must not
             # unlock.
-            if (charter := self._runner.host.charter).common is not told:
-                news = self._tried.news(told, charter, link.run.node_id, now_ms=clock.boottime_ms())
-                told = charter.common
+            if (cluster_map := self._runner.host.cluster_map).common is not told:
+                news = self._tried.news(told, cluster_map, link.run.node_id, now_ms=clock.boottime_ms())
+                told = cluster_map.common
                 if news is not None:
                     await frames.send(encode(news))
                     continue

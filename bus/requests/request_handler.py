@@ -104,7 +104,7 @@ class Conversation:
                         problem = await self._members.forget(request.node_id)
                     case TransferSlots():
                         problem = await self._transfer(request)
-                version = self._runner.host.charter.version
+                version = self._runner.host.cluster_map.version
                 await self._send(RequestEnded(number=request.number, problem=problem, version=version))
             except (trio.BrokenResourceError, trio.ClosedResourceError):
                 # The requester has disconnected. The receiving task also detects that and closes this

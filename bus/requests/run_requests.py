@@ -15,7 +15,7 @@ from pycluster.runtime import clock
 
 async def hand_over(runner: HostRunner, frames: Frames, run: Run, request: HandoverRequest) -> None:
     """Perform a switchover in the node's shard and send the result."""
-    shard = runner.host.charter.shard_of(run.node_id)
+    shard = runner.host.cluster_map.shard_of(run.node_id)
     if shard is None:
         # The node has left the cluster but does not know it yet.
         return
@@ -30,7 +30,7 @@ async def hand_over(runner: HostRunner, frames: Frames, run: Run, request: Hando
     if handover is not None:
         await runner.until(lambda: handover.outcome is not None)
         problem = "" if handover.outcome is Outcome.DONE else str(handover.outcome and handover.outcome.value)
-        shard = runner.host.charter.shard_of(run.node_id)
+        shard = runner.host.cluster_map.shard_of(run.node_id)
         if not problem and request.to_me and shard is not None and shard.owner != run.node_id:
             # This request joined a switchover that was already in progress.
             problem = "another replica was promoted"
@@ -39,9 +39,9 @@ async def hand_over(runner: HostRunner, frames: Frames, run: Run, request: Hando
 
 async def move(runner: HostRunner, frames: Frames, run: Run, request: MoveRequest) -> None:
     """Move a replica to another shard and send the result."""
-    problem, charter = "no such shard", runner.host.charter
-    is_there = request.shard_id in charter.shards_by_id
-    if is_there is not request.begins and run.node_id in charter.members_by_id:
+    problem, cluster_map = "no such shard", runner.host.cluster_map
+    is_there = request.shard_id in cluster_map.shards_by_id
+    if is_there is not request.begins and run.node_id in cluster_map.members_by_id:
         problem = "the bus has just started"
         with runner.events() as host:
             move = host.begin_move(run.node_id, request.shard_id, now_ms=clock.boottime_ms())

@@ -30,13 +30,13 @@ async def tell_settings(runner: HostRunner, frames: FrameStream) -> None:
 async def _send_news(runner: HostRunner, frames: Frames) -> None:
     with suppress(trio.BrokenResourceError):
         while True:
-            told = runner.host.charter.common
+            told = runner.host.cluster_map.common
             await frames.send(encode(SettingsNews(common=told)))
             await runner.until(partial(_has_others, runner, told))
 
 
 def _has_others(runner: HostRunner, told: CommonSettings) -> bool:
-    return runner.host.charter.common != told
+    return runner.host.cluster_map.common != told
 
 
 async def ask_about_settings(directory: Path, question: SettingsQuestion) -> SettingsAnswer:

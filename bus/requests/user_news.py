@@ -1,7 +1,7 @@
 """Builds updates of cluster-wide users for the nodes, noting whether this host took part in the change."""
 
 from pycluster.bus.runner.runner import DECISION_S
-from pycluster.cluster.charter.charter import Charter
+from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.charter.common_settings import CommonSetting, CommonSettings
 from pycluster.cluster.charter.setting_changes import ChangeSettings
 from pycluster.cluster.messages.settings import UserNews
@@ -25,14 +25,14 @@ class TriedChanges:
         self._tried = [*self._tried, (now_ms, change)][-TRIED_MAX:]
 
     def news(
-        self, told: CommonSettings | None, charter: Charter, node_id: NodeId, *, now_ms: int
+        self, told: CommonSettings | None, cluster_map: ClusterMap, node_id: NodeId, *, now_ms: int
     ) -> UserNews | None:
         """Return the update for a node that last received the settings ``told``, or None if no user has
         changed.
 
         ``told`` is None if the node has not received any settings yet.
         """
-        users = _users_in(charter.common)
+        users = _users_in(cluster_map.common)
         before = set() if told is None else set(_users_in(told))
         changed = {each.name: each.value for each in users if each not in before}
         if not changed:
@@ -44,17 +44,17 @@ class TriedChanges:
             for tried_ms, change in self._tried
         )
         return UserNews(
-            users=users, is_late=not is_expected, has_absent_copy=_has_absent_copy(charter, node_id)
+            users=users, is_late=not is_expected, has_absent_copy=_has_absent_copy(cluster_map, node_id)
         )
 
 
-def _has_absent_copy(charter: Charter, node_id: NodeId) -> bool:
-    me = charter.members_by_id.get(node_id)
+def _has_absent_copy(cluster_map: ClusterMap, node_id: NodeId) -> bool:
+    me = cluster_map.members_by_id.get(node_id)
     return me is not None and any(
         each.shard_id == me.shard_id
         and each.host_id != me.host_id
-        and charter.hosts_by_id[each.host_id].is_out
-        for each in charter.members
+        and cluster_map.hosts_by_id[each.host_id].is_out
+        for each in cluster_map.members
     )
 
 

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from pycluster.cluster.care.health import NodeLife
-from pycluster.cluster.charter.charter import Charter, Run
+from pycluster.cluster.charter.charter import ClusterMap, Run
 from pycluster.cluster.view import Health, NodeId
 from pycluster.files.history import HistoryFile
 from pycluster.files.restarts import KILLED, RESTARTS_NAME, RESUMED, SPARED, Hang
@@ -18,22 +18,22 @@ class HangLog:
         self._file = HistoryFile(directory / RESTARTS_NAME)
         self._spared: dict[NodeId, Run | None] = {}
 
-    def record_kill(self, node_id: NodeId, charter: Charter, *, unix_ms: int) -> None:
+    def record_kill(self, node_id: NodeId, cluster_map: ClusterMap, *, unix_ms: int) -> None:
         """Record that the bus killed a hung node at `unix_ms`."""
-        self._append(node_id, charter, KILLED, unix_ms)
+        self._append(node_id, cluster_map, KILLED, unix_ms)
 
-    def record_spared(self, lives: Iterable[NodeLife], charter: Charter) -> None:
+    def record_spared(self, lives: Iterable[NodeLife], cluster_map: ClusterMap) -> None:
         """Record the hung nodes that were left running or have resumed since the previous call."""
         for life in lives:
             if life.is_spared and life.node_id not in self._spared:
                 self._spared[life.node_id] = life.run
-                self._append(life.node_id, charter, SPARED, clock.unix_ms())
+                self._append(life.node_id, cluster_map, SPARED, clock.unix_ms())
             elif not life.is_spared and life.node_id in self._spared:
                 run = self._spared.pop(life.node_id)
                 if life.run == run and life.health is Health.ONLINE:
-                    self._append(life.node_id, charter, RESUMED, clock.unix_ms())
+                    self._append(life.node_id, cluster_map, RESUMED, clock.unix_ms())
 
-    def _append(self, node_id: NodeId, charter: Charter, outcome: str, unix_ms: int) -> None:
-        member = charter.members_by_id.get(node_id)
+    def _append(self, node_id: NodeId, cluster_map: ClusterMap, outcome: str, unix_ms: int) -> None:
+        member = cluster_map.members_by_id.get(node_id)
         name = node_id[:8] if member is None else member.name
         self._file.append(Hang(unix_ms=unix_ms, process=name, outcome=outcome))

@@ -16,7 +16,7 @@ from pycluster.bus.runner.watched import ProcessEnd, WatchedProcess
 from pycluster.cluster.care.charter_view import Records, view_of
 from pycluster.cluster.care.health import LOOKS_PER_TIMEOUT
 from pycluster.cluster.care.shard_care import OwnerChange
-from pycluster.cluster.charter.charter import Charter, Run
+from pycluster.cluster.charter.charter import ClusterMap, Run
 from pycluster.cluster.host import NUMBERS_PER_INCARNATION, Host
 from pycluster.cluster.messages.published import Published, changes, handed_over_in, moved_between
 from pycluster.cluster.messages.runs import Errand, ExportErrand
@@ -86,7 +86,7 @@ class HostRunner:
         self._timer = trio.Event()
         self._eventful = trio.Event()
         self._waits: dict[ShardId, str] = {}
-        self._seen: tuple[Charter, int, dict[ShardId, str]] = (host.charter, host.lives_changes, {})
+        self._seen: tuple[ClusterMap, int, dict[ShardId, str]] = (host.cluster_map, host.lives_changes, {})
         version = host.incarnation * NUMBERS_PER_INCARNATION
         self._records: Records = {}
         self.published = Published(self._view(version))
@@ -210,7 +210,7 @@ class HostRunner:
     async def _record(self, change: OwnerChange) -> None:
         """Record a change of primary in the history, with the time of its first write if one occurs soon."""
         counted_ms, unix_ms = clock.boottime_ms() - change.began_ms, clock.unix_ms()
-        charter = self.host.charter
+        cluster_map = self.host.cluster_map
         end = self._ends.get(change.before.node_id) if change.before is not None else None
         if end is None or end.run != change.before:
             end = None
@@ -224,9 +224,9 @@ class HostRunner:
             self._history.append(
                 passage(
                     change,
-                    charter,
+                    cluster_map,
                     unix_ms=unix_ms,
-                    reason=reason_of_change(change, end, charter),
+                    reason=reason_of_change(change, end, cluster_map),
                     command="" if end is None or end.signs is None else end.signs.command,
                     lost_bytes=0 if change.is_planned else None if lost is None else max(lost, 0),
                     counted_ms=counted_ms,
@@ -271,11 +271,11 @@ class HostRunner:
         was_killed, watched.is_hung = watched.is_hung, True
         watched.process.send_signal(signal.SIGKILL)
         if not was_killed:
-            self._hangs.record_kill(run.node_id, self.host.charter, unix_ms=unix_ms)
+            self._hangs.record_kill(run.node_id, self.host.cluster_map, unix_ms=unix_ms)
 
     def _name(self, run: Run) -> str:
         """Return the display name of an incarnation's node, even if the node has left the cluster."""
-        return self.host.charter.names.get(run.node_id, run.node_id[:8])
+        return self.host.cluster_map.names.get(run.node_id, run.node_id[:8])
 
     async def _keep_time(self) -> None:
         while True:
@@ -325,11 +325,11 @@ class HostRunner:
                 waits = host.waits
                 self._waits = {shard_id: text for shard_id, text in waits.items() if shard_id in waited}
                 waited = waits.keys()
-            self._hangs.record_spared(self.host.nodes.lives.values(), self.host.charter)
+            self._hangs.record_spared(self.host.nodes.lives.values(), self.host.cluster_map)
 
     def _view(self, version: int) -> ClusterView:
         return view_of(
-            self.host.charter,
+            self.host.cluster_map,
             self.host.lives,
             version=version,
             waits=self._waits,
@@ -343,7 +343,7 @@ class HostRunner:
             self._waits = {
                 shard_id: text for shard_id, text in self.host.waits.items() if shard_id in self._waits
             }
-        seen = (self.host.charter, self.host.lives_changes, self._waits)
+        seen = (self.host.cluster_map, self.host.lives_changes, self._waits)
         if seen[0] is self._seen[0] and seen[1:] == self._seen[1:]:
             return
         self._seen = seen
@@ -352,13 +352,13 @@ class HostRunner:
         changed = changes(before, view)
         if not changed and view.current_epoch == before.current_epoch:
             return
-        _log_changes(changed, self.host.charter.names)
+        _log_changes(changed, self.host.cluster_map.names)
         self.published = Published(view)
         self._choose_first_to_hear(changed)
         self.wake_links()
 
 
-def reason_of_change(change: OwnerChange, end: ProcessEnd | None, charter: Charter) -> str:
+def reason_of_change(change: OwnerChange, end: ProcessEnd | None, cluster_map: ClusterMap) -> str:
     """Return the reason for a change of primary. ``end`` describes the old primary's exit, if known on this
     host.
     """
@@ -372,8 +372,8 @@ def reason_of_change(change: OwnerChange, end: ProcessEnd | None, charter: Chart
         return "started" if change.before.node_id == change.run.node_id else "stopped"
     if end is not None:
         return "hung" if end.is_hung else "exited"
-    before = charter.members_by_id.get(change.before.node_id)
-    return "not heard" if before is not None and charter.hosts_by_id[before.host_id].is_out else "exited"
+    before = cluster_map.members_by_id.get(change.before.node_id)
+    return "not heard" if before is not None and cluster_map.hosts_by_id[before.host_id].is_out else "exited"
 
 
 def _log_changes(

@@ -3,7 +3,7 @@
 from datetime import UTC, datetime
 
 from pycluster.cluster.care.deposed import Deposed
-from pycluster.cluster.charter.charter import Charter, HostId, HostRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord
 from pycluster.cluster.host import Host
 from pycluster.files.lease_page import LeasePage
 
@@ -24,7 +24,7 @@ class SharedLease:
         self._again_ms: int | None = None
         """When the regained lease that is still withheld from the nodes was first seen."""
         self._deposed = Deposed()
-        self._told: tuple[Charter, bool] | None = None
+        self._told: tuple[ClusterMap, bool] | None = None
 
     @property
     def is_shown(self) -> bool:
@@ -39,10 +39,10 @@ class SharedLease:
             self._until_ms = until_ms
             self._page.write(until_ms)
         is_over = until_ms is not None and now_ms >= until_ms
-        told = (host.charter, is_over)
+        told = (host.cluster_map, is_over)
         if self._told is None or told[0] is not self._told[0] or is_over is not self._told[1]:
             self._told = told
-            self._page.explain(isolation_text(host.charter, host.host_id, unix_ms if is_over else None))
+            self._page.explain(isolation_text(host.cluster_map, host.host_id, unix_ms if is_over else None))
 
     def _may_tell(self, until_ms: int | None, now_ms: int) -> bool:
         """Return whether the lease may be published. After an expiry, other nodes may have been promoted in
@@ -56,27 +56,27 @@ class SharedLease:
         return now_ms >= self._again_ms + SETTLE_MS
 
 
-def isolation_text(charter: Charter, host_id: HostId, since_unix_ms: int | None) -> str:
+def isolation_text(cluster_map: ClusterMap, host_id: HostId, since_unix_ms: int | None) -> str:
     """Return the error message for writes after the host's lease has expired, including how to recover.
 
     Args:
-        charter: The cluster map, which lists the voters.
+        cluster_map: The cluster map, which lists the voters.
         host_id: This host's id.
         since_unix_ms: When the expiry was detected, or None if it has not been detected yet.
     """
-    if host_id not in charter.hosts_by_id:
+    if host_id not in cluster_map.hosts_by_id:
         return "This host is no longer part of the cluster. To rejoin, delete its directory first"
     since = ""
     if since_unix_ms is not None:
         since = f" since {datetime.fromtimestamp(since_unix_ms // 1_000, UTC):%H:%M:%S} UTC"
-    others = [charter.hosts_by_id[voter] for voter in charter.voters if voter != host_id]
+    others = [cluster_map.hosts_by_id[voter] for voter in cluster_map.voters if voter != host_id]
     names = ", ".join(map(name_of, others))
-    if len(charter.voters) == 1:
+    if len(cluster_map.voters) == 1:
         lack = f"this host cannot reach host {names}, the only voter"
     else:
-        count = len(charter.voters)
+        count = len(cluster_map.voters)
         lack = f"this host reaches fewer than {count // 2 + 1} of the {count} voting hosts"
-        lack += f" (the others are {names})" if host_id in charter.voters else f" ({names})"
+        lack += f" (the others are {names})" if host_id in cluster_map.voters else f" ({names})"
     return (
         f"The cluster is down{since}: {lack}. Writes resume once the quorum is reachable. If a host "
         "is permanently lost, run `pycluster recover --lost "

@@ -12,7 +12,7 @@ from pycluster.cluster.care.run_table import RunTable
 from pycluster.cluster.care.shard_care import OwnerChange, ShardCare
 from pycluster.cluster.care.spare_replicas import SpareReplicas
 from pycluster.cluster.charter.changes import Change, ChangeMemberAddress
-from pycluster.cluster.charter.charter import Charter, HostId, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostId, ShardRecord
 from pycluster.cluster.messages.peers import HostReport
 from pycluster.cluster.messages.runs import Errand, ExportErrand
 from pycluster.cluster.rules import Rules
@@ -31,24 +31,24 @@ class Controller:
         self._cares: dict[ShardId, ShardCare] = {}
         self._restless: set[ShardId] = set()
         self._moved: set[NodeId] = set()
-        self._charter: Charter | None = None
+        self._cluster_map: ClusterMap | None = None
         self._spare = SpareReplicas()
         self._migrations = Migrations()
         self.runs = RunTable()
         self.entered: list[OwnerChange] = []
         """Committed primary changes that the caller has not yet taken for logging."""
 
-    def handle_charter(self, charter: Charter) -> None:
+    def handle_cluster_map(self, cluster_map: ClusterMap) -> None:
         """Adopt a newly committed cluster map, and mark the shards that it changes for reconciliation."""
-        before, self._charter = self._charter, charter
+        before, self._cluster_map = self._cluster_map, cluster_map
         known = {} if before is None else before.shards_by_id
-        for shard in charter.shards:
+        for shard in cluster_map.shards:
             if known.get(shard.shard_id) != shard:
                 self._restless.add(shard.shard_id)
-        for shard in charter.shards:
+        for shard in cluster_map.shards:
             self._note_owner(shard, before)
             self._cares.setdefault(shard.shard_id, ShardCare())
-        self._cares = {shard.shard_id: self._cares[shard.shard_id] for shard in charter.shards}
+        self._cares = {shard.shard_id: self._cares[shard.shard_id] for shard in cluster_map.shards}
 
     def handle_report(self, host_id: HostId, report: HostReport) -> int:
         """Record a host's report on its incarnations. Return the highest sequence number seen from that
@@ -65,14 +65,14 @@ class Controller:
         """
         changed = (silent ^ self.runs.silent) | (over ^ self.runs.over)
         self.runs.silent, self.runs.over = silent, over
-        if changed and self._charter is not None:
-            self._touch(each.node_id for each in self._charter.members if each.host_id in changed)
+        if changed and self._cluster_map is not None:
+            self._touch(each.node_id for each in self._cluster_map.members if each.host_id in changed)
 
     def begin_handover(
         self, shard_id: ShardId, target: NodeId | None, *, is_forced: bool = False, now_ms: int
     ) -> Handover:
         """Start a switchover of a shard, or return the one that is already in progress."""
-        shard = None if self._charter is None else self._charter.shards_by_id.get(shard_id)
+        shard = None if self._cluster_map is None else self._cluster_map.shards_by_id.get(shard_id)
         self._restless.add(shard_id)
         return self._cares[shard_id].begin_handover(shard, target, is_forced=is_forced, now_ms=now_ms)
 
@@ -80,8 +80,8 @@ class Controller:
         """Start moving a replica to another shard or out of the cluster. Only one can leave a shard at a
         time.
         """
-        assert self._charter is not None, "the coordinator always has a cluster map"
-        left = self._charter.members_by_id[node_id].shard_id
+        assert self._cluster_map is not None, "the coordinator always has a cluster map"
+        left = self._cluster_map.members_by_id[node_id].shard_id
         self._restless.add(left)
         return self._cares[left].begin_move(node_id, shard_id, now_ms=now_ms)
 
@@ -103,31 +103,33 @@ class Controller:
 
     def look(self, *, now_ms: int) -> tuple[list[Change], list[Errand | ExportErrand]]:
         """Reconcile all dirty or due shards. Return the map changes to propose and the directives to send."""
-        if self._charter is None:
+        if self._cluster_map is None:
             return [], []
         due = {
             shard_id
             for shard_id, care in self._cares.items()
             if care.wake_ms is not None and care.wake_ms <= now_ms
         }
-        changes: list[Change] = list(self._update_addresses(self._charter))
+        changes: list[Change] = list(self._update_addresses(self._cluster_map))
         errands: list[Errand | ExportErrand] = []
         for shard_id in sorted(self._restless | due):
-            shard = self._charter.shards_by_id.get(shard_id)
+            shard = self._cluster_map.shards_by_id.get(shard_id)
             if shard is None:
                 continue
             care = self._cares[shard_id]
-            wanted, asked = care.look(shard, self._charter, self.runs, self._rules, now_ms=now_ms)
+            wanted, asked = care.look(shard, self._cluster_map, self.runs, self._rules, now_ms=now_ms)
             changes += wanted
             errands += asked
         has_news = bool(self._restless or due)
         self._restless.clear()
         if has_news or _is_due(self._migrations.next_deadline_ms(), now_ms):
-            moves, exports = self._migrations.look(self._charter, self.runs, self._is_calm, now_ms=now_ms)
+            moves, exports = self._migrations.look(self._cluster_map, self.runs, self._is_calm, now_ms=now_ms)
             changes += moves
             errands += exports
         if has_news or _is_due(self._spare.next_deadline_ms(), now_ms):
-            gift = self._spare.decide(self._charter, self.runs, kept=self._rules.copies_kept, now_ms=now_ms)
+            gift = self._spare.decide(
+                self._cluster_map, self.runs, kept=self._rules.copies_kept, now_ms=now_ms
+            )
             if gift is not None:
                 self.begin_move(gift.node_id, gift.shard_id, now_ms=now_ms)
         return changes, errands
@@ -140,17 +142,17 @@ class Controller:
         deadlines += [self._spare.next_deadline_ms(), self._migrations.next_deadline_ms()]
         return min((each for each in deadlines if each is not None), default=None)
 
-    def _update_addresses(self, charter: Charter) -> Iterator[Change]:
+    def _update_addresses(self, cluster_map: ClusterMap) -> Iterator[Change]:
         """Yield a change for each member whose reported address differs from the one in the cluster map."""
         for node_id in sorted(self._moved):
-            member, report = charter.members_by_id.get(node_id), self.runs.get(node_id)
+            member, report = cluster_map.members_by_id.get(node_id), self.runs.get(node_id)
             if member is None or report is None or not report.port:
                 continue
             if (member.host, member.port) != (report.host, report.port):
                 yield ChangeMemberAddress(member=attrs.evolve(member, host=report.host, port=report.port))
         self._moved.clear()
 
-    def _note_owner(self, shard: ShardRecord, before: Charter | None) -> None:
+    def _note_owner(self, shard: ShardRecord, before: ClusterMap | None) -> None:
         known = None if before is None else before.shards_by_id.get(shard.shard_id)
         care = self._cares.get(shard.shard_id)
         if known is None or care is None or known.leader == shard.leader:
@@ -164,9 +166,9 @@ class Controller:
         return care is not None and care.is_calm
 
     def _touch(self, nodes: Iterable[NodeId]) -> None:
-        if self._charter is not None:
+        if self._cluster_map is not None:
             for node_id in nodes:
-                if (shard := self._charter.shard_of(node_id)) is not None:
+                if (shard := self._cluster_map.shard_of(node_id)) is not None:
                     self._restless.add(shard.shard_id)
 
 

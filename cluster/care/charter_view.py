@@ -6,7 +6,7 @@ from types import MappingProxyType
 import attrs
 
 from pycluster.cluster.care.health import NodeLife
-from pycluster.cluster.charter.charter import Charter, HostId, HostRecord, MemberRecord, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord, MemberRecord, ShardRecord
 from pycluster.cluster.messages.local import ShardWait
 from pycluster.cluster.messages.peers import NodeNews
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeId, NodeRecord, Role, ShardId
@@ -18,7 +18,7 @@ Records = dict[NodeId, tuple[tuple[object, ...], NodeRecord]]
 
 
 def view_of(
-    charter: Charter,
+    cluster_map: ClusterMap,
     lives: Mapping[NodeId, NodeLife | NodeNews],
     *,
     version: int,
@@ -29,7 +29,7 @@ def view_of(
     """Build the view of a cluster map.
 
     Args:
-        charter: The cluster map, which determines roles and slot ownership.
+        cluster_map: The cluster map, which determines roles and slot ownership.
         lives: The health of each node, where known.
         version: The view's own version, which also advances when only health changes.
         waits: For each shard that cannot accept writes, what it is waiting for.
@@ -40,9 +40,9 @@ def view_of(
     """
     records = {} if records is None else records
     nodes: list[NodeRecord] = []
-    for member in charter.members:
-        shard, life = charter.shards_by_id[member.shard_id], lives.get(member.node_id, _UNKNOWN)
-        waits_for, host = waits.get(member.shard_id, ""), charter.hosts_by_id[member.host_id]
+    for member in cluster_map.members:
+        shard, life = cluster_map.shards_by_id[member.shard_id], lives.get(member.node_id, _UNKNOWN)
+        waits_for, host = waits.get(member.shard_id, ""), cluster_map.hosts_by_id[member.host_id]
         origin = (
             member,
             host,
@@ -60,17 +60,20 @@ def view_of(
             records[member.node_id] = known = (origin, _record(reached, shard, life, waits_for))
         nodes.append(known[1])
     if len(records) > len(nodes):
-        for node_id in records.keys() - charter.members_by_id.keys():
+        for node_id in records.keys() - cluster_map.members_by_id.keys():
             del records[node_id]
     return ClusterView(
-        cluster_id=charter.cluster_id, version=version, current_epoch=charter.version, nodes=tuple(nodes)
+        cluster_id=cluster_map.cluster_id,
+        version=version,
+        current_epoch=cluster_map.version,
+        nodes=tuple(nodes),
     )
 
 
-def missed_data(charter: Charter, waits: Mapping[ShardId, str]) -> Iterator[ShardWait]:
+def missed_data(cluster_map: ClusterMap, waits: Mapping[ShardId, str]) -> Iterator[ShardWait]:
     """Yield the shards that cannot accept writes, except those with neither slots nor a plain port."""
     for shard_id, waits_for in waits.items():
-        shard = charter.shards_by_id[shard_id]
+        shard = cluster_map.shards_by_id[shard_id]
         if shard.slots or shard.plain_port:
             yield ShardWait(slots=shard.slots, waits_for=waits_for, plain_port=shard.plain_port)
 

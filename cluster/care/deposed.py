@@ -5,14 +5,14 @@ still believe they are primary.
 from typing import Protocol
 
 from pycluster.cluster.care.health import NodeHealth, NodeLife
-from pycluster.cluster.charter.charter import Charter, Run
+from pycluster.cluster.charter.charter import ClusterMap, Run
 from pycluster.cluster.view import LinkState, NodeId
 
 
 class Following(Protocol):
     """The part of a host's state that `Deposed` reads: the committed cluster map and the local nodes."""
 
-    charter: Charter
+    cluster_map: ClusterMap
     nodes: NodeHealth
 
 
@@ -26,7 +26,7 @@ class Deposed:
     """
 
     def __init__(self) -> None:
-        self._charter: Charter | None = None
+        self._cluster_map: ClusterMap | None = None
         self._heard_from: dict[Run, int] = {}
         """For each deposed incarnation, the first shard entry version in which it is no longer the
         primary.
@@ -36,10 +36,10 @@ class Deposed:
 
     def are_any(self, host: Following) -> bool:
         """Whether this host has a deposed primary. Must be called after every event."""
-        before, self._charter = self._charter, host.charter
+        before, self._cluster_map = self._cluster_map, host.cluster_map
         if before is None:
             self._unheard = set(host.nodes.lives)
-        elif before is not host.charter:
+        elif before is not host.cluster_map:
             self._note(before, host)
         if self._heard_from:
             self._heard_from = {
@@ -52,18 +52,18 @@ class Deposed:
     def _may_one_be_behind(self, host: Following) -> bool:
         """Whether a node process that predates the bus may still be acting on an older cluster map."""
         lives = {node_id: host.nodes.lives.get(node_id) for node_id in self._unheard}
-        behind = {node_id: _is_behind(life, host.charter) for node_id, life in lives.items()}
+        behind = {node_id: _is_behind(life, host.cluster_map) for node_id, life in lives.items()}
         self._unheard = {node_id for node_id, is_behind in behind.items() if is_behind is not False}
         return any(behind.values())
 
-    def _note(self, before: Charter, host: Following) -> None:
+    def _note(self, before: ClusterMap, host: Following) -> None:
         """Record the local incarnations that were primaries in `before` but are not in the current map."""
-        leaders = {shard.leader for shard in host.charter.shards}
+        leaders = {shard.leader for shard in host.cluster_map.shards}
         for shard in before.shards:
             leader = shard.leader
             if leader is None or leader in leaders or leader.node_id not in host.nodes.lives:
                 continue
-            present = host.charter.shard_of(leader.node_id)
+            present = host.cluster_map.shard_of(leader.node_id)
             if present is not None:
                 self._heard_from.setdefault(leader, present.entry_version)
 
@@ -80,7 +80,7 @@ def _knows(run: Run, version: int, nodes: NodeHealth) -> bool:
     return bool(life.data.pause) or not life.data.entry_version or life.data.entry_version >= version
 
 
-def _is_behind(life: NodeLife | None, charter: Charter) -> bool | None:
+def _is_behind(life: NodeLife | None, cluster_map: ClusterMap) -> bool | None:
     """Whether a node may be acting on an outdated shard entry. None if it has no process yet or is
     loading.
     """
@@ -91,7 +91,7 @@ def _is_behind(life: NodeLife | None, charter: Charter) -> bool | None:
         return None
     if life.link is not LinkState.CONNECTED:
         return True
-    shard = charter.shard_of(life.node_id)
+    shard = cluster_map.shard_of(life.node_id)
     if life.data is None or shard is None:
         return None
     known = life.data.entry_version

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping, Sequence
 import attrs
 
 from pycluster.cluster.care.health import NodeHealth, NodeLife
-from pycluster.cluster.charter.charter import Charter, HostId
+from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.messages.peers import News, NewsDigest, NewsVersion, NewsVersions, NodeNews
 from pycluster.cluster.view import Health, LinkState, NodeId
 from pycluster.cluster.votes.outbox import Outbox
@@ -59,10 +59,12 @@ class Gossip:
         self.changes = 0
         """Incremented for every update received about another host."""
 
-    def lives(self, charter: Charter, own: Mapping[NodeId, NodeLife]) -> dict[NodeId, NodeLife | NodeNews]:
+    def lives(
+        self, cluster_map: ClusterMap, own: Mapping[NodeId, NodeLife]
+    ) -> dict[NodeId, NodeLife | NodeNews]:
         """Return the health of all known nodes. Nodes of a fenced host are reported as down."""
         lives: dict[NodeId, NodeLife | NodeNews] = {}
-        for host in charter.hosts:
+        for host in cluster_map.hosts:
             if host.host_id != self._host_id and host.host_id in self._known:
                 nodes = self._known[host.host_id].nodes
                 lives.update({key: _down(each) for key, each in nodes.items()} if host.is_out else nodes)

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 import attrs
 
 from pycluster.cluster.charter.changes import SetHostOut
-from pycluster.cluster.charter.charter import Charter, HostId
+from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.messages.peers import VoterReport
 
 
@@ -29,7 +29,7 @@ class HostHealth:
 
     def __init__(self) -> None:
         self._reports: dict[HostId, VoterReport] = {}
-        self._judged: tuple[Charter, Verdict] | None = None
+        self._judged: tuple[ClusterMap, Verdict] | None = None
         """The cached verdict, valid until the cluster map or a voter's report changes."""
 
     def handle_report(self, voter: HostId, report: VoterReport) -> None:
@@ -44,26 +44,26 @@ class HostHealth:
         self._reports.clear()
         self._judged = None
 
-    def judge(self, charter: Charter) -> Verdict:
+    def judge(self, cluster_map: ClusterMap) -> Verdict:
         """Return the quorum's verdict on the hosts in the cluster map."""
-        if self._judged is None or self._judged[0] is not charter:
-            self._judged = charter, self._judge(charter)
+        if self._judged is None or self._judged[0] is not cluster_map:
+            self._judged = cluster_map, self._judge(cluster_map)
         return self._judged[1]
 
-    def _judge(self, charter: Charter) -> Verdict:
-        reports = {voter: each for voter, each in self._reports.items() if voter in charter.voters}
+    def _judge(self, cluster_map: ClusterMap) -> Verdict:
+        reports = {voter: each for voter, each in self._reports.items() if voter in cluster_map.voters}
 
         def is_agreed(voters: Iterable[HostId]) -> bool:
-            return charter.has_majority(set(voters))
+            return cluster_map.has_majority(set(voters))
 
         silent = {
             host.host_id
-            for host in charter.hosts
+            for host in cluster_map.hosts
             if is_agreed(voter for voter, each in reports.items() if host.host_id in each.silent)
         }
         over = {
             host.host_id
-            for host in charter.hosts
+            for host in cluster_map.hosts
             if host.is_out
             and is_agreed(
                 voter
@@ -75,7 +75,7 @@ class HostHealth:
         # it.
         heard = {
             host.host_id
-            for host in charter.hosts
+            for host in cluster_map.hosts
             if is_agreed(
                 voter
                 for voter, each in reports.items()
@@ -84,7 +84,7 @@ class HostHealth:
         }
         changes = tuple(
             SetHostOut(host_id=host.host_id, is_out=not host.is_out)
-            for host in charter.hosts
+            for host in cluster_map.hosts
             if host.host_id in (heard if host.is_out else silent)
         )
         return Verdict(silent=frozenset(silent), over=frozenset(over), changes=changes)

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 
 from pycluster.cluster.care.health import NodeLife
 from pycluster.cluster.care.run_table import RunTable
-from pycluster.cluster.charter.charter import Charter, MemberRecord, Run, ShardRecord, names_of
+from pycluster.cluster.charter.charter import ClusterMap, MemberRecord, Run, ShardRecord, names_of
 from pycluster.cluster.messages.peers import NodeNews
 from pycluster.cluster.rules import Rules
 from pycluster.cluster.view import Health, LinkState, NodeId
@@ -27,17 +27,19 @@ last.
 Lives = Mapping[NodeId, NodeLife | NodeNews]
 
 
-def is_spared(life: NodeLife, charter: Charter, lives: Lives, rules: Rules, *, has_lease: bool) -> bool:
+def is_spared(
+    life: NodeLife, cluster_map: ClusterMap, lives: Lives, rules: Rules, *, has_lease: bool
+) -> bool:
     """Whether a hung local node should be kept alive for now.
 
     Args:
         life: The hung node.
-        charter: The cluster map, which names the incarnations that hold the shard's data.
+        cluster_map: The cluster map, which names the incarnations that hold the shard's data.
         lives: The health of the nodes of all hosts.
         rules: This host's failover rules.
         has_lease: Whether this host's primaries need a lease.
     """
-    shard = charter.shard_of(life.node_id)
+    shard = cluster_map.shard_of(life.node_id)
     if shard is None or shard.leader is None or rules.files_first:
         return False
     if has_lease and life.link is not LinkState.CONNECTED:

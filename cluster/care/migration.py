@@ -10,7 +10,7 @@ import attrs
 
 from pycluster.cluster.care.run_table import RunTable
 from pycluster.cluster.charter.changes import Change, amend
-from pycluster.cluster.charter.charter import Charter
+from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.charter.slot_changes import BeginImport, DropImport, EndPause, MoveSlots
 from pycluster.cluster.messages.runs import ExportErrand, ExportReport
 from pycluster.cluster.slots import SlotRange, are_within, normal
@@ -97,19 +97,19 @@ class Migration:
         self._is_cancelled = True
 
     def decide(
-        self, charter: Charter, runs: RunTable, *, is_calm: bool, has_copy: bool, now_ms: int
+        self, cluster_map: ClusterMap, runs: RunTable, *, is_calm: bool, has_copy: bool, now_ms: int
     ) -> Progress:
         """Advance the migration by one step.
 
         Args:
-            charter: The latest committed cluster map.
+            cluster_map: The latest committed cluster map.
             runs: The reported state of all incarnations.
             is_calm: Neither shard has a failover or switchover in progress.
             has_copy: The target has an in-sync replica, or cannot get one. Otherwise the cutover waits: the
                 source deletes its keys afterwards, which would leave the data in a single process.
             now_ms: The monotonic time.
         """
-        source, target = charter.shards_by_id.get(self.source), charter.shards_by_id.get(self.target)
+        source, target = cluster_map.shards_by_id.get(self.source), cluster_map.shards_by_id.get(self.target)
         if source is None or target is None:
             return self._end("the source or target shard no longer exists")
         if not self.slots:
@@ -139,14 +139,14 @@ class Migration:
             is_ready = is_calm and has_copy
             if is_calm and not has_copy:
                 self._last_problem = NO_COPY
-            return self._go_on(begun, charter, runs, is_ready=is_ready, now_ms=now_ms)
+            return self._go_on(begun, cluster_map, runs, is_ready=is_ready, now_ms=now_ms)
         self.report = self._sent_ms = self._paused_ms = None
         if now_ms < self._not_before_ms:
             return Progress(wake_ms=now_ms + REPEAT_MS)
-        return self._begin(charter, runs, now_ms) if is_calm else Progress(wake_ms=now_ms + REPEAT_MS)
+        return self._begin(cluster_map, runs, now_ms) if is_calm else Progress(wake_ms=now_ms + REPEAT_MS)
 
-    def _begin(self, charter: Charter, runs: RunTable, now_ms: int) -> Progress:
-        source, target = charter.shards_by_id[self.source], charter.shards_by_id[self.target]
+    def _begin(self, cluster_map: ClusterMap, runs: RunTable, now_ms: int) -> Progress:
+        source, target = cluster_map.shards_by_id[self.source], cluster_map.shards_by_id[self.target]
         for shard, what in ((source, "source"), (target, "target")):
             report = None if shard.leader is None else runs.live(shard.leader)
             if report is None or report.data is None:
@@ -158,7 +158,7 @@ class Migration:
                     "upgrade it first"
                 )
         begin = BeginImport(shard_id=self.target, source=self.source, slots=self.slots)
-        _, refused = amend(charter, [begin])
+        _, refused = amend(cluster_map, [begin])
         if refused:
             return self._end(refused[0][1])
         return Progress(change=begin, wake_ms=now_ms + REPEAT_MS)
@@ -166,14 +166,14 @@ class Migration:
     def _go_on(
         self,
         begun: SlotImport,
-        charter: Charter,
+        cluster_map: ClusterMap,
         runs: RunTable,
         *,
         is_ready: bool,
         now_ms: int,
     ) -> Progress:
         """Advance an import that is in the cluster map, which implies that neither primary has changed."""
-        source, target = charter.shards_by_id[self.source], charter.shards_by_id[self.target]
+        source, target = cluster_map.shards_by_id[self.source], cluster_map.shards_by_id[self.target]
         assert source.leader is not None, "an import is removed when its source loses its primary"
         wanted = ExportErrand(run=source.leader, number=begun.number, slots=begun.slots, target=target.owner)
         run = runs.live(source.leader)

@@ -6,7 +6,7 @@ from pycluster.cluster.care.migration import REPEAT_MS, Migration
 from pycluster.cluster.care.run_table import RunTable
 from pycluster.cluster.care.spare_replicas import ALONE_MS, has_replicas
 from pycluster.cluster.charter.changes import Change
-from pycluster.cluster.charter.charter import Charter
+from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.charter.slot_changes import DropImport
 from pycluster.cluster.messages.runs import ExportErrand
 from pycluster.cluster.slots import SlotRange
@@ -33,12 +33,12 @@ class Migrations:
         return migration
 
     def look(
-        self, charter: Charter, runs: RunTable, is_calm: Callable[[ShardId], bool], *, now_ms: int
+        self, cluster_map: ClusterMap, runs: RunTable, is_calm: Callable[[ShardId], bool], *, now_ms: int
     ) -> tuple[list[Change], list[ExportErrand]]:
         """Advance all migrations. Return the map changes to propose and the directives to send.
 
         Args:
-            charter: The latest committed cluster map.
+            cluster_map: The latest committed cluster map.
             runs: The reported state of all incarnations.
             is_calm: Returns whether a shard has a primary and no failover or switchover in progress.
             now_ms: The monotonic time.
@@ -46,15 +46,15 @@ class Migrations:
         wanted: list[Change | ExportErrand] = []
         deadlines: list[int] = []
         sources: set[ShardId] = set()
-        self._note_alone(charter, runs, now_ms)
+        self._note_alone(cluster_map, runs, now_ms)
         for migration in self._migrations:
             if migration.source in sources:
                 # Time spent queued behind an earlier migration does not count towards the stall timeout.
                 migration.advanced_ms = now_ms
                 continue
             is_ready = is_calm(migration.source) and is_calm(migration.target)
-            has_copy = self._has_copy(charter, migration.target, now_ms)
-            progress = migration.decide(charter, runs, is_calm=is_ready, has_copy=has_copy, now_ms=now_ms)
+            has_copy = self._has_copy(cluster_map, migration.target, now_ms)
+            progress = migration.decide(cluster_map, runs, is_calm=is_ready, has_copy=has_copy, now_ms=now_ms)
             if migration.is_over:
                 deadlines.append(now_ms)
             else:
@@ -66,7 +66,7 @@ class Migrations:
         # Abort orphaned imports, whose requesters have disconnected or already received a reply.
         wanted += [
             DropImport(shard_id=shard.shard_id, number=each.number)
-            for shard in charter.shards
+            for shard in cluster_map.shards
             for each in shard.imports
             if (each.source, shard.shard_id) not in known
         ]
@@ -83,17 +83,19 @@ class Migrations:
         errands = [each for each in fresh if isinstance(each, ExportErrand)]
         return [each for each in fresh if not isinstance(each, ExportErrand)], errands
 
-    def _note_alone(self, charter: Charter, runs: RunTable, now_ms: int) -> None:
-        targets = {migration.target for migration in self._migrations} & charter.shards_by_id.keys()
-        alone = [each for each in targets if not has_replicas(charter, charter.shards_by_id[each], runs)]
+    def _note_alone(self, cluster_map: ClusterMap, runs: RunTable, now_ms: int) -> None:
+        targets = {migration.target for migration in self._migrations} & cluster_map.shards_by_id.keys()
+        alone = [
+            each for each in targets if not has_replicas(cluster_map, cluster_map.shards_by_id[each], runs)
+        ]
         self._alone_since_ms = {each: self._alone_since_ms.get(each, now_ms) for each in alone}
 
-    def _has_copy(self, charter: Charter, shard_id: ShardId, now_ms: int) -> bool:
+    def _has_copy(self, cluster_map: ClusterMap, shard_id: ShardId, now_ms: int) -> bool:
         """Whether a shard has an in-sync replica or is not expected to get one. A replica that has just
         exited is expected to return within `ALONE_MS`.
         """
-        shard = charter.shards_by_id.get(shard_id)
-        if shard is None or shard.sync_set or len(charter.members_by_shard[shard_id]) == 1:
+        shard = cluster_map.shards_by_id.get(shard_id)
+        if shard is None or shard.sync_set or len(cluster_map.members_by_shard[shard_id]) == 1:
             return True
         return now_ms - self._alone_since_ms.get(shard_id, now_ms) >= ALONE_MS
 

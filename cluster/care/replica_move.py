@@ -4,7 +4,7 @@ import attrs
 
 from pycluster.cluster.care.run_table import RunTable
 from pycluster.cluster.charter.changes import Change, MoveMember
-from pycluster.cluster.charter.charter import Charter, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, ShardRecord
 from pycluster.cluster.charter.member_changes import RemoveMember
 from pycluster.cluster.charter.shard_changes import BeginShard
 from pycluster.cluster.view import NodeId, ShardId
@@ -36,9 +36,9 @@ class ReplicaMove:
         """Whether the move has succeeded or failed."""
         return self.has_moved or bool(self.problem)
 
-    def can_go(self, left: ShardRecord, charter: Charter, runs: RunTable) -> bool:
+    def can_go(self, left: ShardRecord, cluster_map: ClusterMap, runs: RunTable) -> bool:
         """Whether the shard can give up this replica: it holds no data, or another replica is up to date."""
-        members = charter.members_by_shard[left.shard_id]
+        members = cluster_map.members_by_shard[left.shard_id]
         counting = {report.run.node_id for report in runs.copies_of(left, members)}
         staying = {member.node_id for member in members} - {left.owner, self.node_id}
         # If this is the last replica, or the others are not running, the requester has accepted the lost
@@ -47,17 +47,19 @@ class ReplicaMove:
         holds_data = bool(left.slots or left.plain_port)
         return not holds_data or self.node_id not in counting or bool(counting & staying) or not are_coming
 
-    def decide(self, left: ShardRecord, charter: Charter, runs: RunTable, *, now_ms: int) -> Change | None:
+    def decide(
+        self, left: ShardRecord, cluster_map: ClusterMap, runs: RunTable, *, now_ms: int
+    ) -> Change | None:
         """Return the change that moves the node, once the node has left the old shard's in-sync set."""
-        member = charter.members_by_id.get(self.node_id)
+        member = cluster_map.members_by_id.get(self.node_id)
         if (None if member is None else member.shard_id) == self.shard_id:
             self.has_moved = True
         elif now_ms >= self.deadline_ms:
-            self.problem = STILL_NEEDED if self.can_go(left, charter, runs) else NO_OTHER_COPY
+            self.problem = STILL_NEEDED if self.can_go(left, cluster_map, runs) else NO_OTHER_COPY
         elif all(run.node_id != self.node_id for run in left.sync_set):
             if self.shard_id is None:
                 return RemoveMember(node_id=self.node_id)
-            if self.shard_id not in charter.shards_by_id:
+            if self.shard_id not in cluster_map.shards_by_id:
                 return BeginShard(node_id=self.node_id, shard_id=self.shard_id)
             return MoveMember(node_id=self.node_id, shard_id=self.shard_id)
         return None

@@ -6,7 +6,7 @@ The result only informs people and monitoring: no change of the cluster map depe
 from collections.abc import Iterator, Mapping
 
 from pycluster.cluster.care.health import NodeHealth, NodeLife
-from pycluster.cluster.charter.charter import Charter, Run, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, Run, ShardRecord
 from pycluster.cluster.messages.peers import NodeNews, ReplicationFault
 from pycluster.cluster.view import Health, NodeId
 
@@ -31,14 +31,14 @@ class ReplicationHealth:
         self._checked: tuple[int, int] | None = None
         self._has_faults = False
 
-    def needs_check(self, nodes: NodeHealth, charter: Charter) -> bool:
+    def needs_check(self, nodes: NodeHealth, cluster_map: ClusterMap) -> bool:
         """Whether a reported fault may have ended since the last :meth:`check`."""
-        return self._has_faults and self._checked != (nodes.changes, charter.version)
+        return self._has_faults and self._checked != (nodes.changes, cluster_map.version)
 
-    def check(self, nodes: NodeHealth, charter: Charter, lives: Lives, *, now_ms: int) -> None:
+    def check(self, nodes: NodeHealth, cluster_map: ClusterMap, lives: Lives, *, now_ms: int) -> None:
         """Update the faults of `nodes`. `lives` is the health of the nodes of all hosts."""
         conditions = (
-            each for life in nodes.lives.values() for each in self._conditions(life, charter, lives)
+            each for life in nodes.lives.values() for each in self._conditions(life, cluster_map, lives)
         )
         self._since_ms = {each: self._since_ms.get(each, now_ms) for each in conditions}
         lasting: dict[NodeId, list[NodeId | None]] = {}
@@ -51,26 +51,26 @@ class ReplicationHealth:
                 for node_id, found in lasting.items()
             }
         )
-        self._has_faults, self._checked = bool(lasting), (nodes.changes, charter.version)
+        self._has_faults, self._checked = bool(lasting), (nodes.changes, cluster_map.version)
 
-    def _conditions(self, life: NodeLife, charter: Charter, lives: Lives) -> Iterator[_Condition]:
-        shard = charter.shard_of(life.node_id)
+    def _conditions(self, life: NodeLife, cluster_map: ClusterMap, lives: Lives) -> Iterator[_Condition]:
+        shard = cluster_map.shard_of(life.node_id)
         if shard is None or shard.leader is None or shard.leader.run_id != life.run_id:
             return
         if life.data is None or life.data.counting is None or not shard.holds_data:
             return
         in_sync = life.data.counting
-        for node_id in _stalled(shard, in_sync, charter, lives):
+        for node_id in _stalled(shard, in_sync, cluster_map, lives):
             yield shard.leader, node_id
         if sum(run.run_id in in_sync for run in shard.sync_set) < self._ack_replicas:
             yield shard.leader, None
 
 
 def _stalled(
-    shard: ShardRecord, in_sync: tuple[str, ...], charter: Charter, lives: Lives
+    shard: ShardRecord, in_sync: tuple[str, ...], cluster_map: ClusterMap, lives: Lives
 ) -> Iterator[NodeId]:
     """The replicas that are online, but neither in sync nor loading data."""
-    for member in charter.members_by_shard[shard.shard_id]:
+    for member in cluster_map.members_by_shard[shard.shard_id]:
         life = lives.get(member.node_id)
         if member.node_id == shard.owner or life is None or life.health is not Health.ONLINE:
             continue

@@ -3,33 +3,33 @@
 from collections.abc import Iterator
 
 from pycluster.cluster.care.replication_health import Lives
-from pycluster.cluster.charter.charter import Charter, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, ShardRecord
 from pycluster.cluster.messages.local import ReplicationStall
 from pycluster.cluster.messages.peers import ReplicationFault
 from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeId, ShardId
 
 
-def acknowledgement_waits(charter: Charter, lives: Lives) -> dict[ShardId, str]:
+def acknowledgement_waits(cluster_map: ClusterMap, lives: Lives) -> dict[ShardId, str]:
     """Return the shards whose primaries cannot acknowledge writes, each with what it is waiting for."""
     return {
-        shard.shard_id: f"replicas to acknowledge writes (NOACK): {_cause(shard, fault, charter, lives)}"
-        for shard, fault in _faults(charter, lives)
+        shard.shard_id: f"replicas to acknowledge writes (NOACK): {_cause(shard, fault, cluster_map, lives)}"
+        for shard, fault in _faults(cluster_map, lives)
         if fault.blocks_writes
     }
 
 
-def replication_stalls(charter: Charter, lives: Lives) -> Iterator[ReplicationStall]:
+def replication_stalls(cluster_map: ClusterMap, lives: Lives) -> Iterator[ReplicationStall]:
     """Yield the shards that accept writes although replication to some of their running replicas has
     stalled.
     """
-    for shard, fault in _faults(charter, lives):
+    for shard, fault in _faults(cluster_map, lives):
         if not fault.blocks_writes:
-            problem = _cause(shard, fault, charter, lives)
+            problem = _cause(shard, fault, cluster_map, lives)
             yield ReplicationStall(slots=shard.slots, plain_port=shard.plain_port, problem=problem)
 
 
-def _faults(charter: Charter, lives: Lives) -> Iterator[tuple[ShardRecord, ReplicationFault]]:
-    for shard in charter.shards:
+def _faults(cluster_map: ClusterMap, lives: Lives) -> Iterator[tuple[ShardRecord, ReplicationFault]]:
+    for shard in cluster_map.shards:
         life = lives.get(shard.owner)
         # Gossip about a former primary may still be in transit.
         if life is None or life.run_id != shard.owner_run or life.health is not Health.ONLINE:
@@ -38,26 +38,26 @@ def _faults(charter: Charter, lives: Lives) -> Iterator[tuple[ShardRecord, Repli
             yield shard, life.replication_fault
 
 
-def _cause(shard: ShardRecord, fault: ReplicationFault, charter: Charter, lives: Lives) -> str:
+def _cause(shard: ShardRecord, fault: ReplicationFault, cluster_map: ClusterMap, lives: Lives) -> str:
     """Describe the cause of a fault and, after a semicolon, its remedy."""
-    primary = _address(shard.owner, charter)
+    primary = _address(shard.owner, cluster_map)
     replicas = [
-        each.node_id for each in charter.members_by_shard[shard.shard_id] if each.node_id != shard.owner
+        each.node_id for each in cluster_map.members_by_shard[shard.shard_id] if each.node_id != shard.owner
     ]
-    if stalled := [_address(each, charter) for each in replicas if each in fault.stalled]:
+    if stalled := [_address(each, cluster_map) for each in replicas if each in fault.stalled]:
         return (
             f"replication from {primary} to {', '.join(stalled)} is blocked or lagging; "
             f"check that firewalls and routes allow connections to {primary}"
         )
     known = {each: lives[each] for each in replicas if each in lives and lives[each].health is Health.ONLINE}
-    if loading := [_address(each, charter) for each, life in known.items() if life.is_loading]:
+    if loading := [_address(each, cluster_map) for each, life in known.items() if life.is_loading]:
         return f"writes resume when the data is loaded on {', '.join(loading)}"
-    if down := [_address(each, charter) for each in replicas if each not in known]:
+    if down := [_address(each, cluster_map) for each in replicas if each not in known]:
         return f"too few replicas of {primary} are running; start {', '.join(down)}"
     return f"{primary} has too few in-sync replicas; join another host, or run `add-node --replica-of`"
 
 
-def _address(node_id: NodeId, charter: Charter) -> str:
-    member = charter.members_by_id[node_id]
-    host = charter.hosts_by_id[member.host_id].bus_host if member.host in WILDCARD_HOSTS else member.host
+def _address(node_id: NodeId, cluster_map: ClusterMap) -> str:
+    member = cluster_map.members_by_id[node_id]
+    host = cluster_map.hosts_by_id[member.host_id].bus_host if member.host in WILDCARD_HOSTS else member.host
     return f"{host}:{member.port}" if host else member.name

@@ -1,7 +1,7 @@
 """Reports the state of a host's incarnations to the coordinator, and resends until it is acknowledged."""
 
 from pycluster.cluster.care.health import NodeHealth
-from pycluster.cluster.charter.charter import Charter
+from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.messages.peers import Ballot, HostReport
 from pycluster.cluster.rules import Rules
 from pycluster.cluster.votes.ballots import REPEAT_MS
@@ -37,13 +37,13 @@ class Reporter:
         else:
             self._heard = max(self._heard, number)
 
-    def handle_time(self, nodes: NodeHealth, charter: Charter, ballot: Ballot, *, now_ms: int) -> None:
+    def handle_time(self, nodes: NodeHealth, cluster_map: ClusterMap, ballot: Ballot, *, now_ms: int) -> None:
         """Send a report if the state or the coordinator has changed, or resend an unacknowledged one.
 
         `ballot` identifies the coordinator's term. The host id would not be enough, because the same host can
         be re-elected after losing all reports.
         """
-        state = (nodes.changes + charter.version, ballot)
+        state = (nodes.changes + cluster_map.version, ballot)
         if state != self._reported:
             self._reported = state
             self._number += 1
@@ -52,7 +52,7 @@ class Reporter:
         if self._heard >= self._number or now_ms < self._repeat_ms:
             return
         self._repeat_ms = now_ms + REPEAT_MS
-        named = [run for shard in charter.shards for run in (shard.leader, *shard.sync_set) if run]
+        named = [run for shard in cluster_map.shards for run in (shard.leader, *shard.sync_set) if run]
         ended = tuple(run for run in named if nodes.is_over(run))
         report = HostReport(
             number=self._number,

@@ -13,7 +13,7 @@ from pycluster.cluster.care.run_table import RunTable
 from pycluster.cluster.care.succession import Decision, Succession
 from pycluster.cluster.care.sync_set import SyncSet
 from pycluster.cluster.charter.changes import Change, EnterOwner
-from pycluster.cluster.charter.charter import Charter, Run, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, Run, ShardRecord
 from pycluster.cluster.messages.runs import Errand
 from pycluster.cluster.rules import Rules
 from pycluster.cluster.view import NodeId, ShardId
@@ -111,25 +111,25 @@ class ShardCare:
         return entered if entered is not None and entered.run == leader else None
 
     def look(
-        self, shard: ShardRecord, charter: Charter, runs: RunTable, rules: Rules, *, now_ms: int
+        self, shard: ShardRecord, cluster_map: ClusterMap, runs: RunTable, rules: Rules, *, now_ms: int
     ) -> tuple[list[Change], tuple[Errand, ...]]:
         """Reconcile the shard. Return the map changes to propose and the directives to send."""
         changes: list[Change] = []
         probes: tuple[Errand, ...] = ()
         leader = shard.leader
-        owner_host = charter.members_by_id[shard.owner].host_id
+        owner_host = cluster_map.members_by_id[shard.owner].host_id
         rules = runs.rules_of(owner_host, rules)
         if leader is None or not runs.can_write(leader, owner_host):
-            decision = self._find_owner(shard, charter, runs, rules, now_ms)
+            decision = self._find_owner(shard, cluster_map, runs, rules, now_ms)
         else:
             self.succession.handle_owner_alive(shard, now_ms=now_ms)
             self.seen = leader if runs.live(leader) else self.seen
-            members, owner = charter.members_by_shard[shard.shard_id], runs.get(leader.node_id)
+            members, owner = cluster_map.members_by_shard[shard.shard_id], runs.get(leader.node_id)
             is_spared = owner is not None and owner.is_spared
             self.waits_for = waits_for_spared(shard, members, runs) if is_spared else ""
             if self.handover is None and self.partition.began_ms(shard) is None:
                 probes = self.partition.watch(shard, members, runs, rules, now_ms=now_ms)
-            decision = self._look_after_owned(shard, leader, charter, runs, rules, changes, now_ms)
+            decision = self._look_after_owned(shard, leader, cluster_map, runs, rules, changes, now_ms)
         if decision.change is not None:
             changes.append(decision.change)
             self.entering = self._owner_change(shard, decision.change, decision, runs, now_ms)
@@ -162,11 +162,11 @@ class ShardCare:
         )
 
     def _find_owner(
-        self, shard: ShardRecord, charter: Charter, runs: RunTable, rules: Rules, now_ms: int
+        self, shard: ShardRecord, cluster_map: ClusterMap, runs: RunTable, rules: Rules, now_ms: int
     ) -> Decision:
         """Advance the failover of a shard whose primary can no longer accept writes."""
         rules = self._rules_without_owner(rules)
-        members = charter.members_by_shard[shard.shard_id]
+        members = cluster_map.members_by_shard[shard.shard_id]
         decision = self.succession.decide(shard, members, runs, rules, now_ms=now_ms)
         self.waits_for = waits_for_spared(shard, members, runs) or decision.waits_for or "a new primary"
         if self.move is not None:
@@ -189,14 +189,14 @@ class ShardCare:
         self,
         shard: ShardRecord,
         leader: Run,
-        charter: Charter,
+        cluster_map: ClusterMap,
         runs: RunTable,
         rules: Rules,
         changes: list[Change],
         now_ms: int,
     ) -> Decision:
         """Advance pending operations and maintain the in-sync set of a shard that has a working primary."""
-        members = charter.members_by_shard[shard.shard_id]
+        members = cluster_map.members_by_shard[shard.shard_id]
         if self.partition.began_ms(shard) is not None:
             self.waits_for = "a failover, as the replicas cannot reach the primary"
             return self.partition.decide(shard, members, runs, rules, now_ms=now_ms)
@@ -204,7 +204,7 @@ class ShardCare:
             self.begin_handover(shard, None, is_forced=False, now_ms=now_ms)
         if self.handover is not None:
             return self.handover.decide(shard, members, runs, now_ms=now_ms)
-        if _is_interrupted(shard, charter, runs):
+        if _is_interrupted(shard, cluster_map, runs):
             # A switchover or failover was abandoned. Commit the same primary again to release the fenced
             # nodes.
             return Decision(
@@ -217,10 +217,10 @@ class ShardCare:
             )
         leaving = None
         if self.move is not None:
-            if (change := self.move.decide(shard, charter, runs, now_ms=now_ms)) is not None:
+            if (change := self.move.decide(shard, cluster_map, runs, now_ms=now_ms)) is not None:
                 changes.append(change)
                 return Decision(wake_ms=now_ms + REPEAT_MS)
-            leaving = self.move.node_id if self.move.can_go(shard, charter, runs) else None
+            leaving = self.move.node_id if self.move.can_go(shard, cluster_map, runs) else None
             if self.move.is_over:
                 self.move = leaving = None
         # Longer than it takes to detect that the primary's host is unreachable, which also breaks replication
@@ -246,9 +246,9 @@ class ShardCare:
         return Decision(wake_ms=wake_ms)
 
 
-def _is_interrupted(shard: ShardRecord, charter: Charter, runs: RunTable) -> bool:
+def _is_interrupted(shard: ShardRecord, cluster_map: ClusterMap, runs: RunTable) -> bool:
     """Whether any node is paused or fenced at the current version of this shard's entry."""
-    reports = (runs.get(member.node_id) for member in charter.members_by_shard[shard.shard_id])
+    reports = (runs.get(member.node_id) for member in cluster_map.members_by_shard[shard.shard_id])
     return any(
         report is not None
         and report.is_connected

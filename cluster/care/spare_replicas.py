@@ -9,7 +9,7 @@ from collections.abc import Mapping
 import attrs
 
 from pycluster.cluster.care.run_table import RunTable
-from pycluster.cluster.charter.charter import Charter, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, ShardRecord
 from pycluster.cluster.view import NodeId, ShardId
 
 ALONE_MS = 5_000
@@ -33,17 +33,17 @@ class SpareReplicas:
         self._alone_since_ms: dict[ShardId, int] = {}
         self._wake_ms: int | None = None
 
-    def decide(self, charter: Charter, runs: RunTable, *, kept: int, now_ms: int) -> Gift | None:
+    def decide(self, cluster_map: ClusterMap, runs: RunTable, *, kept: int, now_ms: int) -> Gift | None:
         """Choose a replica to move to an orphaned shard, or return None if no move is due.
 
         Args:
-            charter: The latest committed cluster map.
+            cluster_map: The latest committed cluster map.
             runs: The reported state of all incarnations.
             kept: The number of up-to-date replicas that the donor shard must keep.
             now_ms: The monotonic time.
         """
-        shards = {shard.shard_id: shard for shard in charter.shards if not shard.plain_port}
-        members = charter.members_by_shard
+        shards = {shard.shard_id: shard for shard in cluster_map.shards if not shard.plain_port}
+        members = cluster_map.members_by_shard
         copies = {
             shard_id: [report.run.node_id for report in runs.copies_of(shard, members[shard_id])]
             for shard_id, shard in shards.items()
@@ -56,7 +56,7 @@ class SpareReplicas:
             if can_give
             and shard.slots
             and shard.leader is not None
-            and not has_replicas(charter, shard, runs)
+            and not has_replicas(cluster_map, shard, runs)
         ]
         self._alone_since_ms = {each: self._alone_since_ms.get(each, now_ms) for each in alone}
         due = [each for each in alone if now_ms - self._alone_since_ms[each] >= ALONE_MS]
@@ -67,7 +67,7 @@ class SpareReplicas:
         taker = min(due)
         self._alone_since_ms[taker] = now_ms
         self._wake_ms = now_ms + ALONE_MS
-        owner_host = charter.members_by_id[shards[taker].owner].host_id
+        owner_host = cluster_map.members_by_id[shards[taker].owner].host_id
         hosts = {member.node_id: member.host_id for member in members[best]}
         return Gift(min(copies[best], key=lambda node_id: (hosts[node_id] == owner_host, node_id)), taker)
 
@@ -76,9 +76,9 @@ class SpareReplicas:
         return self._wake_ms
 
 
-def has_replicas(charter: Charter, shard: ShardRecord, runs: RunTable) -> bool:
+def has_replicas(cluster_map: ClusterMap, shard: ShardRecord, runs: RunTable) -> bool:
     """Whether a shard has running replicas, even if they have not synced yet."""
-    members = charter.members_by_shard[shard.shard_id]
+    members = cluster_map.members_by_shard[shard.shard_id]
     reports = (runs.get(member.node_id) for member in members if member.node_id != shard.owner)
     return any(report is not None and report.is_connected for report in reports)
 

@@ -2,20 +2,20 @@
 
 from collections import Counter
 
-from pycluster.cluster.charter.charter import Charter, HostId, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostId, ShardRecord
 from pycluster.cluster.view import NodeId
 
 
-def owners_to_copy(charter: Charter, host_id: HostId, count: int) -> list[NodeId]:
+def owners_to_copy(cluster_map: ClusterMap, host_id: HostId, count: int) -> list[NodeId]:
     """Choose a primary to replicate for each of `count` new nodes on a host.
 
     Shards that span the fewest hosts come first, then those with the fewest nodes. Nodes of the same host
     replicate different shards while there are enough shards. The list is empty if no shard has slots or a
     plain port.
     """
-    shards = _shards_to_copy(charter)
+    shards = _shards_to_copy(cluster_map)
     hosts = {
-        shard.shard_id: Counter(member.host_id for member in charter.members_by_shard[shard.shard_id])
+        shard.shard_id: Counter(member.host_id for member in cluster_map.members_by_shard[shard.shard_id])
         for shard in shards
     }
     chosen: list[NodeId] = []
@@ -33,10 +33,10 @@ def owners_to_copy(charter: Charter, host_id: HostId, count: int) -> list[NodeId
     return chosen
 
 
-def shards_to_copy_count(charter: Charter) -> int:
+def shards_to_copy_count(cluster_map: ClusterMap) -> int:
     """Return the number of nodes needed for one replica of every shard that has slots or a plain port."""
-    return len(_shards_to_copy(charter))
+    return len(_shards_to_copy(cluster_map))
 
 
-def _shards_to_copy(charter: Charter) -> list[ShardRecord]:
-    return [shard for shard in charter.shards if shard.slots or shard.plain_port]
+def _shards_to_copy(cluster_map: ClusterMap) -> list[ShardRecord]:
+    return [shard for shard in cluster_map.shards if shard.slots or shard.plain_port]

@@ -16,7 +16,7 @@ import attrs
 
 from pycluster.cluster.care.run_table import RunTable
 from pycluster.cluster.charter.changes import ChangeSyncSet
-from pycluster.cluster.charter.charter import Charter, HostId, MemberRecord, Run, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostId, MemberRecord, Run, ShardRecord
 from pycluster.cluster.messages.runs import Errand
 from pycluster.cluster.view import NodeId
 
@@ -93,13 +93,13 @@ class SyncSet:
         return None if first_ms is None else first_ms + absent_ms
 
 
-def stands_back(charter: Charter, member: MemberRecord) -> bool:
+def stands_back(cluster_map: ClusterMap, member: MemberRecord) -> bool:
     """Whether a member may be up to date yet excluded from the in-sync set, because it shares the primary's
     host and replicas on other hosts acknowledge the writes.
     """
-    shard = charter.shards_by_id[member.shard_id]
-    hosts = {charter.members_by_id[run.node_id].host_id for run in shard.sync_set}
-    owner_host = charter.members_by_id[shard.owner].host_id
+    shard = cluster_map.shards_by_id[member.shard_id]
+    hosts = {cluster_map.members_by_id[run.node_id].host_id for run in shard.sync_set}
+    owner_host = cluster_map.members_by_id[shard.owner].host_id
     return bool(hosts) and member.host_id == owner_host not in hosts
 
 

@@ -9,7 +9,7 @@ from typing import TypeVar
 
 import attrs
 
-from pycluster.cluster.charter.charter import Charter, HostId, HostRecord, MemberRecord, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord, MemberRecord, ShardRecord
 from pycluster.cluster.charter.common_settings import CommonSettings
 from pycluster.cluster.view import NodeId, ShardId, is_counter
 from pycluster.cluster.wire import LATER
@@ -21,7 +21,7 @@ R = TypeVar("R", HostRecord, MemberRecord, ShardRecord)
 class Amendment:
     """The delta from map version `since` to `version`. New records are appended after the existing ones.
 
-    `digest` is the digest of the complete resulting map. The other fields are as in :class:`Charter`, except
+    `digest` is the digest of the complete resulting map. The other fields are as in :class:`ClusterMap`, except
     that `common` is None if the cluster-wide settings are unchanged.
     """
 
@@ -40,7 +40,7 @@ class Amendment:
     common: CommonSettings | None = attrs.field(default=None, metadata={LATER: True})
 
 
-def amendment_of(older: Charter, newer: Charter) -> Amendment:
+def amendment_of(older: ClusterMap, newer: ClusterMap) -> Amendment:
     """Compute the delta that turns `older` into `newer`."""
     return Amendment(
         since=older.version,
@@ -59,26 +59,26 @@ def amendment_of(older: Charter, newer: Charter) -> Amendment:
     )
 
 
-def amended(charter: Charter, amendment: Amendment) -> Charter | None:
+def amended(cluster_map: ClusterMap, amendment: Amendment) -> ClusterMap | None:
     """Apply a delta. Return None if it was computed for a different base map."""
     try:
         result = attrs.evolve(
-            charter,
+            cluster_map,
             version=amendment.version,
             voters=amendment.voters,
             voters_before=amendment.voters_before,
             voters_version=amendment.voters_version,
-            hosts=_merged(charter.hosts, amendment.hosts, amendment.hosts_gone, _host_id),
-            members=_merged(charter.members, amendment.members, amendment.members_gone, _node_id),
-            shards=_merged(charter.shards, amendment.shards, amendment.shards_gone, _shard_id),
-            common=charter.common if amendment.common is None else amendment.common,
+            hosts=_merged(cluster_map.hosts, amendment.hosts, amendment.hosts_gone, _host_id),
+            members=_merged(cluster_map.members, amendment.members, amendment.members_gone, _node_id),
+            shards=_merged(cluster_map.shards, amendment.shards, amendment.shards_gone, _shard_id),
+            common=cluster_map.common if amendment.common is None else amendment.common,
         )
     except ValueError:
         return None
     return result if _is_meant(result, amendment) else None
 
 
-def _is_meant(result: Charter, amendment: Amendment) -> bool:
+def _is_meant(result: ClusterMap, amendment: Amendment) -> bool:
     return result.digest == amendment.digest
 
 

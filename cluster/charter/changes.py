@@ -8,7 +8,7 @@ from typing import Protocol
 
 import attrs
 
-from pycluster.cluster.charter.charter import Charter, HostId, HostRecord, MemberRecord, Run, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord, MemberRecord, Run, ShardRecord
 from pycluster.cluster.view import NodeId, ShardId
 
 
@@ -19,7 +19,7 @@ class ChangeRefusedError(Exception):
 class Change(Protocol):
     """One change to the cluster map."""
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         """Return `draft` with this change applied.
 
         Args:
@@ -30,21 +30,21 @@ class Change(Protocol):
         """
 
 
-def amend(charter: Charter, changes: Iterable[Change]) -> tuple[Charter, list[tuple[Change, str]]]:
+def amend(cluster_map: ClusterMap, changes: Iterable[Change]) -> tuple[ClusterMap, list[tuple[Change, str]]]:
     """Apply a batch of changes. Return the next map version and the rejected changes with their reasons.
 
     If nothing changes, the same map object is returned. The exception is the version after a change of
     voters, which is always created because it ends the joint quorum with the previous voters.
     """
-    draft = attrs.evolve(charter, version=charter.version + 1, voters_before=charter.voters)
+    draft = attrs.evolve(cluster_map, version=cluster_map.version + 1, voters_before=cluster_map.voters)
     first, refused = draft, []
     for change in changes:
         try:
             draft = change.apply(draft)
         except ChangeRefusedError as exc:
             refused.append((change, str(exc)))
-    is_settled = charter.voters_before == charter.voters
-    return (charter if draft == first and is_settled else draft), refused
+    is_settled = cluster_map.voters_before == cluster_map.voters
+    return (cluster_map if draft == first and is_settled else draft), refused
 
 
 @attrs.frozen
@@ -53,7 +53,7 @@ class Together:
 
     changes: tuple[Change, ...]
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         for change in self.changes:
             draft = change.apply(draft)
         return draft
@@ -68,7 +68,7 @@ class EnterOwner:
     run: Run
     sync_set: tuple[Run, ...] = ()
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         shard = _current(draft, self.shard_id, self.entry_version)
         _check_members(draft, shard, (self.run, *self.sync_set))
         entered = attrs.evolve(
@@ -94,7 +94,7 @@ class ChangeSyncSet:
     entry_version: int
     sync_set: tuple[Run, ...]
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         shard = _current(draft, self.shard_id, self.entry_version)
         _check_members(draft, shard, self.sync_set)
         return with_shard(draft, attrs.evolve(shard, sync_set=tuple(sorted(self.sync_set))))
@@ -106,7 +106,7 @@ class ChangeMemberAddress:
 
     member: MemberRecord
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         known = draft.members_by_id.get(self.member.node_id)
         if known is None or (known.shard_id, known.host_id) != (self.member.shard_id, self.member.host_id):
             raise ChangeRefusedError(
@@ -123,7 +123,7 @@ class MoveMember:
     node_id: NodeId
     shard_id: ShardId
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         left, joined = draft.shard_of(self.node_id), draft.shards_by_id.get(self.shard_id)
         if left is None or joined is None:
             raise ChangeRefusedError(f"node {self.node_id} or shard {self.shard_id} does not exist")
@@ -153,7 +153,7 @@ class SetHostOut:
     host_id: HostId
     is_out: bool
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         host = draft.hosts_by_id.get(self.host_id)
         if host is None:
             raise ChangeRefusedError(f"host {self.host_id} is not part of the cluster")
@@ -171,7 +171,7 @@ class AddHost:
 
     host: HostRecord
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         if self.host.host_id in draft.hosts_by_id:
             raise ChangeRefusedError(f"host {self.host.host_id} is already part of the cluster")
         return attrs.evolve(draft, hosts=(*draft.hosts, self.host))
@@ -184,7 +184,7 @@ class ChangeVoter:
     host_id: HostId
     votes: bool
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         if draft.voters != draft.voters_before:
             raise ChangeRefusedError("only one voter can be added or removed at a time")
         if (self.host_id in draft.voters) == self.votes:
@@ -202,11 +202,11 @@ class ChangeVoter:
 class SettleVoters:
     """A no-op that forces the version after a change of voters, which ends the joint quorum."""
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         return draft
 
 
-def _current(draft: Charter, shard_id: ShardId, entry_version: int) -> ShardRecord:
+def _current(draft: ClusterMap, shard_id: ShardId, entry_version: int) -> ShardRecord:
     shard = draft.shards_by_id.get(shard_id)
     if shard is None:
         raise ChangeRefusedError(f"shard {shard_id} does not exist")
@@ -217,14 +217,14 @@ def _current(draft: Charter, shard_id: ShardId, entry_version: int) -> ShardReco
     return shard
 
 
-def _check_members(draft: Charter, shard: ShardRecord, runs: Iterable[Run]) -> None:
+def _check_members(draft: ClusterMap, shard: ShardRecord, runs: Iterable[Run]) -> None:
     for run in runs:
         member = draft.members_by_id.get(run.node_id)
         if member is None or member.shard_id != shard.shard_id:
             raise ChangeRefusedError(f"node {run.node_id} is not a member of shard {shard.shard_id}")
 
 
-def with_shard(draft: Charter, shard: ShardRecord) -> Charter:
+def with_shard(draft: ClusterMap, shard: ShardRecord) -> ClusterMap:
     """Return `draft` with one shard's record replaced, and its entry version bumped if the record differs.
 
     Raises:
@@ -240,7 +240,7 @@ def with_shard(draft: Charter, shard: ShardRecord) -> Charter:
         raise ChangeRefusedError(str(exc)) from exc
 
 
-def _without_imports(draft: Charter, shard: ShardRecord) -> tuple[Charter, ShardRecord]:
+def _without_imports(draft: ClusterMap, shard: ShardRecord) -> tuple[ClusterMap, ShardRecord]:
     """Abort all imports into and out of a shard."""
     for other in draft.shards:
         kept = tuple(each for each in other.imports if each.source != shard.shard_id)

@@ -153,7 +153,7 @@ class ShardRecord(_Entry):
 
 
 @attrs.frozen(kw_only=True)
-class Charter:
+class ClusterMap:
     """One version of the cluster map.
 
     Attributes:

@@ -3,7 +3,7 @@
 import attrs
 
 from pycluster.cluster.charter.changes import ChangeRefusedError
-from pycluster.cluster.charter.charter import Charter, HostId
+from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.view import is_host, is_port
 
 
@@ -15,7 +15,7 @@ class ChangeHostAddress:
     bus_host: str = attrs.field(validator=is_host)
     bus_port: int = attrs.field(validator=is_port)
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         host = draft.hosts_by_id.get(self.host_id)
         if host is None:
             raise ChangeRefusedError(f"host {self.host_id} is not part of the cluster")
@@ -29,7 +29,7 @@ class RemoveHost:
 
     host_id: HostId
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         host = draft.hosts_by_id.get(self.host_id)
         if host is None:
             raise ChangeRefusedError(f"host {self.host_id} is not part of the cluster")

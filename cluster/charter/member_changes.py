@@ -3,7 +3,7 @@
 import attrs
 
 from pycluster.cluster.charter.changes import ChangeRefusedError
-from pycluster.cluster.charter.charter import Charter, MemberRecord, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, MemberRecord, ShardRecord
 from pycluster.cluster.view import NodeId, ShardId, is_port
 from pycluster.cluster.wire import LATER
 
@@ -20,7 +20,7 @@ class AddMember:
     member: MemberRecord
     plain_port: int = attrs.field(default=0, validator=is_port)
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         member, shards = self.member, draft.shards
         if member.node_id in draft.members_by_id:
             raise ChangeRefusedError(f"node {member.node_id} is already a member")
@@ -47,7 +47,7 @@ class RemoveMember:
 
     node_id: NodeId
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         shard = draft.shard_of(self.node_id)
         if shard is None:
             raise ChangeRefusedError(f"node {self.node_id} is not a member")
@@ -78,7 +78,7 @@ class RemoveShard:
     shard_id: ShardId
     drops_data: bool = attrs.field(default=False, metadata={LATER: True})
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         shard = draft.shards_by_id.get(self.shard_id)
         if shard is None:
             raise ChangeRefusedError(f"shard {self.shard_id} does not exist")

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 import attrs
 
 from pycluster.cluster.charter.changes import ChangeRefusedError
-from pycluster.cluster.charter.charter import Charter
+from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.charter.common_settings import CommonSetting, CommonSettings
 from pycluster.cluster.view import is_counter
 
@@ -26,7 +26,7 @@ class ChangeSettings:
     given: Mapping[str, str] = attrs.field(factory=dict)
     taken_back: tuple[str, ...] = ()
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         if draft.common.version != self.since:
             raise ChangeRefusedError(OVERTAKEN)
         entries = {each.name: each for each in draft.common.entries}

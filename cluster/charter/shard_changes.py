@@ -3,7 +3,7 @@
 import attrs
 
 from pycluster.cluster.charter.changes import ChangeRefusedError
-from pycluster.cluster.charter.charter import Charter, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, ShardRecord
 from pycluster.cluster.view import NodeId, ShardId
 
 
@@ -14,7 +14,7 @@ class BeginShard:
     node_id: NodeId
     shard_id: ShardId
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         left = draft.shard_of(self.node_id)
         if left is None or self.shard_id in draft.shards_by_id:
             raise ChangeRefusedError(
@@ -42,7 +42,7 @@ class GiveShardUp:
     node_id: NodeId
     shard_id: ShardId
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         left, joined = draft.shard_of(self.node_id), draft.shards_by_id.get(self.shard_id)
         if left is None or joined is None or left is joined:
             raise ChangeRefusedError(
@@ -63,7 +63,9 @@ class GiveShardUp:
         return _moved(draft, self.node_id, self.shard_id, shards=shards)
 
 
-def _moved(draft: Charter, node_id: NodeId, shard_id: ShardId, *, shards: tuple[ShardRecord, ...]) -> Charter:
+def _moved(
+    draft: ClusterMap, node_id: NodeId, shard_id: ShardId, *, shards: tuple[ShardRecord, ...]
+) -> ClusterMap:
     members = tuple(
         attrs.evolve(each, shard_id=shard_id) if each.node_id == node_id else each for each in draft.members
     )

@@ -9,7 +9,7 @@ from itertools import count
 import attrs
 
 from pycluster.cluster.charter.changes import ChangeRefusedError, with_shard
-from pycluster.cluster.charter.charter import Charter, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, ShardRecord
 from pycluster.cluster.slots import SlotRange, bits_of, lowest_of, normal, ranges_of
 from pycluster.cluster.view import OpenSlot, ShardId, SlotImport
 
@@ -27,7 +27,7 @@ class BeginImport:
     source: ShardId
     slots: tuple[SlotRange, ...]
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         target, source = _shard(draft, self.shard_id), _shard(draft, self.source)
         if target.leader is None or source.leader is None:
             raise ChangeRefusedError("the source or target shard has no primary")
@@ -53,7 +53,7 @@ class EndPause:
     shard_id: ShardId
     number: int
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         shard = _shard(draft, self.shard_id)
         known = _import(shard, self.number)
         renewed = attrs.evolve(known, since=draft.version)
@@ -68,7 +68,7 @@ class DropImport:
     shard_id: ShardId
     number: int
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         shard = _shard(draft, self.shard_id)
         return with_shard(draft, _without_import(shard, _import(shard, self.number)))
 
@@ -84,7 +84,7 @@ class MoveSlots:
     number: int
     since: int
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         target = _shard(draft, self.shard_id)
         moved = _import(target, self.number)
         if moved.since != self.since:
@@ -109,7 +109,7 @@ class AssignSlots:
     shard_id: ShardId
     slots: tuple[SlotRange, ...]
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         target, wanted = _shard(draft, self.shard_id), bits_of(self.slots)
         opened = bits_of(SlotRange(each.slot, each.slot) for each in target.open_slots if each.is_import)
         for shard in draft.shards:
@@ -128,7 +128,7 @@ class UnassignSlots:
 
     slots: tuple[SlotRange, ...]
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         wanted = bits_of(self.slots)
         owned = bits_of(slots for shard in draft.shards for slots in shard.slots)
         if free := wanted & ~owned:
@@ -148,7 +148,7 @@ class OpenSlots:
     shard_id: ShardId
     slots: tuple[OpenSlot, ...]
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         shard = _shard(draft, self.shard_id)
         opened = {each.slot: each for each in (*shard.open_slots, *self.slots)}
         ordered = tuple(opened[slot] for slot in sorted(opened))
@@ -162,13 +162,13 @@ class CloseSlots:
     shard_id: ShardId
     slots: tuple[SlotRange, ...]
 
-    def apply(self, draft: Charter) -> Charter:
+    def apply(self, draft: ClusterMap) -> ClusterMap:
         shard, closed = _shard(draft, self.shard_id), bits_of(self.slots)
         kept = tuple(each for each in shard.open_slots if not closed >> each.slot & 1)
         return with_shard(draft, attrs.evolve(shard, open_slots=kept))
 
 
-def _shard(draft: Charter, shard_id: ShardId) -> ShardRecord:
+def _shard(draft: ClusterMap, shard_id: ShardId) -> ShardRecord:
     shard = draft.shards_by_id.get(shard_id)
     if shard is None:
         raise ChangeRefusedError(f"shard {shard_id} does not exist")
@@ -190,7 +190,7 @@ def _without_import(shard: ShardRecord, ended: SlotImport) -> ShardRecord:
     return attrs.evolve(shard, imports=tuple(each for each in shard.imports if each is not ended))
 
 
-def _with_slots(shard: ShardRecord, slots: int, draft: Charter) -> ShardRecord:
+def _with_slots(shard: ShardRecord, slots: int, draft: ClusterMap) -> ShardRecord:
     """Return the shard with new slots and a new config epoch. Slots that it gains or loses are no longer
     open.
     """

@@ -3,7 +3,7 @@
 import attrs
 
 from pycluster.cluster.charter.changes import ChangeVoter, SettleVoters
-from pycluster.cluster.charter.charter import VOTERS_MAX, Charter, HostId
+from pycluster.cluster.charter.charter import VOTERS_MAX, ClusterMap, HostId
 
 LOOK_MS = 1_200
 SETTLE_MS = 250
@@ -34,24 +34,26 @@ class VoterKeeper:
         """Record that a host has responded."""
         self._heard_ms[host_id] = now_ms
 
-    def unheard(self, charter: Charter, *, now_ms: int) -> set[HostId]:
+    def unheard(self, cluster_map: ClusterMap, *, now_ms: int) -> set[HostId]:
         """Return the hosts that have not responded recently. They may follow another coordinator, or none."""
         return {
             host.host_id
-            for host in charter.hosts
+            for host in cluster_map.hosts
             if now_ms - self._heard_ms.get(host.host_id, now_ms - PRESENT_MS - 1) > PRESENT_MS
         }
 
-    def decide(self, charter: Charter, host_id: HostId, *, now_ms: int) -> ChangeVoter | SettleVoters | None:
+    def decide(
+        self, cluster_map: ClusterMap, host_id: HostId, *, now_ms: int
+    ) -> ChangeVoter | SettleVoters | None:
         """Return the next single change towards the desired set of voters, if any.
 
         Args:
-            charter: The committed cluster map.
+            cluster_map: The committed cluster map.
             host_id: The coordinator, which remains a voter.
             now_ms: The monotonic time.
         """
-        voters = charter.voters
-        if charter.voters_before != voters and now_ms >= self._settle_ms:
+        voters = cluster_map.voters
+        if cluster_map.voters_before != voters and now_ms >= self._settle_ms:
             # Leave the joint quorum at once: until then, a commit may need the vote of a removed or failing
             # host.
             self._settle_ms = now_ms + SETTLE_MS
@@ -63,17 +65,17 @@ class VoterKeeper:
         # check.
         silent_ms = {
             host.host_id: now_ms - self._heard_ms.setdefault(host.host_id, now_ms - PRESENT_MS - 1)
-            for host in charter.hosts
+            for host in cluster_map.hosts
         }
         silent_ms[host_id] = 0
         candidates = [
             host.host_id
-            for host in charter.hosts
+            for host in cluster_map.hosts
             if host.host_id not in voters and not host.is_out and silent_ms[host.host_id] <= PRESENT_MS
         ]
         # Remove the voter that has been unreachable the longest, and the coordinator last.
         leaving = max(voters, key=lambda voter: (voter != host_id, silent_ms[voter], voter))
-        missing = wanted_count(len(charter.hosts)) - len(voters)
+        missing = wanted_count(len(cluster_map.hosts)) - len(voters)
         if missing < 0 or (missing == 0 and candidates and silent_ms[leaving] >= ABSENT_MS):
             return ChangeVoter(host_id=leaving, votes=False)
         # Growing from one voter to three passes through two, so start only if the third host is available.

@@ -8,13 +8,13 @@ from typing import Self
 import attrs
 from attrs.validators import instance_of
 
-from pycluster.cluster.charter.charter import Charter, HostId
+from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.messages.local import message_class
 from pycluster.cluster.messages.peers import version_for
 from pycluster.cluster.plan import PlannedNode
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import NodeId, is_counter, is_hex_id, is_host
-from pycluster.cluster.wire import LATER
+from pycluster.cluster.wire import LATER, wire_names
 
 NO_SETTINGS: Mapping[str, Mapping[str, str]] = MappingProxyType({})
 
@@ -28,12 +28,13 @@ class ClusterQuestion:
 
 
 @message_class
+@wire_names(cluster_map="charter")
 @attrs.frozen(kw_only=True)
 class ClusterAnswer:
     """The reply to `ClusterQuestion`.
 
     Attributes:
-        charter: The latest cluster map that the replying host knows.
+        cluster_map: The latest cluster map that the replying host knows.
         coordinator: The current coordinator, to which all change requests must be sent.
         replicas: The number of replicas per primary that the cluster was created with.
         settings: The node settings, by Redis name.
@@ -49,7 +50,7 @@ class ClusterAnswer:
 
     wire_name = "ClusterAnswer"
 
-    charter: Charter
+    cluster_map: ClusterMap
     coordinator: HostId = attrs.field(validator=is_hex_id)
     replicas: int = attrs.field(validator=is_counter)
     settings: Mapping[str, str]
@@ -64,7 +65,7 @@ class ClusterAnswer:
     @property
     def protocol_version(self) -> int:
         """See :func:`version_for`."""
-        return version_for(self.charter)
+        return version_for(self.cluster_map)
 
 
 @attrs.frozen(kw_only=True)
@@ -115,6 +116,7 @@ class JoinRequest:
 
 
 @message_class
+@wire_names(cluster_map="charter")
 @attrs.frozen(kw_only=True)
 class JoinAnswer:
     """The reply to `JoinRequest`: the first cluster map that includes the new host, or an error.
@@ -125,10 +127,10 @@ class JoinAnswer:
     wire_name = "JoinAnswer"
 
     problem: str = attrs.field(default="", validator=instance_of(str))
-    charter: Charter | None = None
+    cluster_map: ClusterMap | None = None
     hidden: bytes = attrs.field(default=b"", repr=False, metadata={LATER: True})
 
     @property
     def protocol_version(self) -> int:
         """See :func:`version_for`."""
-        return version_for(self.charter)
+        return version_for(self.cluster_map)

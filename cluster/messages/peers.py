@@ -6,19 +6,19 @@ from functools import cached_property
 import attrs
 
 from pycluster.cluster.charter.amendment import Amendment
-from pycluster.cluster.charter.charter import Charter, HostId, Run, RunId
+from pycluster.cluster.charter.charter import ClusterMap, HostId, Run, RunId
 from pycluster.cluster.messages.local import PROTOCOL_VERSION, VERSION_WITH_SETTINGS, message_class
 from pycluster.cluster.messages.runs import RunEnd, RunReport
 from pycluster.cluster.view import Announced, Health, LinkState, NodeId, is_counter, is_hex_id
-from pycluster.cluster.wire import LATER
+from pycluster.cluster.wire import LATER, wire_names
 
 MESSAGES_KNOWN = 1
 """The revision of the message set that this host supports. The first release has revision 0."""
 
 
-def version_for(charter: Charter | None) -> int:
+def version_for(cluster_map: ClusterMap | None) -> int:
     """Return the protocol version needed for a message that carries this cluster map."""
-    return VERSION_WITH_SETTINGS if charter is not None and charter.has_settings else PROTOCOL_VERSION
+    return VERSION_WITH_SETTINGS if cluster_map is not None and cluster_map.has_settings else PROTOCOL_VERSION
 
 
 @attrs.frozen(kw_only=True, order=True)
@@ -81,7 +81,7 @@ class Promise:
 
     ballot: Ballot
     accepted_ballot: Ballot
-    accepted: Charter
+    accepted: ClusterMap
 
     @property
     def protocol_version(self) -> int:
@@ -90,6 +90,7 @@ class Promise:
 
 
 @message_class
+@wire_names(cluster_map="charter")
 @attrs.frozen(kw_only=True)
 class Accept:
     """Paxos phase 2a: requests that an acceptor accept a version of the cluster map."""
@@ -97,12 +98,12 @@ class Accept:
     wire_name = "Accept"
 
     ballot: Ballot
-    charter: Charter
+    cluster_map: ClusterMap
 
     @property
     def protocol_version(self) -> int:
         """See :func:`version_for`."""
-        return version_for(self.charter)
+        return version_for(self.cluster_map)
 
 
 @message_class
@@ -272,18 +273,19 @@ class HostReportHeard:
 
 
 @message_class
+@wire_names(cluster_map="charter")
 @attrs.frozen(kw_only=True)
 class CharterNews:
     """A complete committed cluster map."""
 
     wire_name = "CharterNews"
 
-    charter: Charter
+    cluster_map: ClusterMap
 
     @property
     def protocol_version(self) -> int:
         """See :func:`version_for`."""
-        return version_for(self.charter)
+        return version_for(self.cluster_map)
 
 
 @message_class

@@ -3,7 +3,7 @@
 import random
 from collections.abc import Callable
 
-from pycluster.cluster.charter.charter import Charter, HostId
+from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.messages.peers import (
     Accept,
     AcceptAmended,
@@ -55,7 +55,7 @@ class Agreement:
         host_id: HostId,
         outbox: Outbox,
         rng: random.Random,
-        on_count: Callable[[Charter], None],
+        on_count: Callable[[ClusterMap], None],
         *,
         now_ms: int,
     ) -> None:
@@ -67,7 +67,7 @@ class Agreement:
         self,
         sender: HostId,
         message: Message,
-        charter: Charter,
+        cluster_map: ClusterMap,
         report: Callable[[], VoterReport],
         *,
         now_ms: int,
@@ -77,7 +77,7 @@ class Agreement:
         Args:
             sender: The sending host.
             message: The received message.
-            charter: The latest cluster map that is known to be committed.
+            cluster_map: The latest cluster map that is known to be committed.
             report: Builds this host's voter report, which is piggybacked on `Accepted`.
             now_ms: The monotonic time.
         """
@@ -94,7 +94,7 @@ class Agreement:
             case Canvass():
                 self.coordinator.handle_canvass(sender, whole, now_ms=now_ms)
             case CanvassAnswer():
-                self.coordinator.handle_canvass_answer(sender, whole, charter, now_ms=now_ms)
+                self.coordinator.handle_canvass_answer(sender, whole, cluster_map, now_ms=now_ms)
             case Prepare():
                 self.voter.handle_prepare(sender, whole)
                 if self.voter.vote.promised == whole.ballot:
@@ -113,15 +113,15 @@ class Agreement:
         """Whether this host's persistent state can be trusted enough to grant leases."""
         return self._recollection.may_give_leases(now_ms=now_ms)
 
-    def handle_time(self, charter: Charter, *, now_ms: int) -> None:
+    def handle_time(self, cluster_map: ClusterMap, *, now_ms: int) -> None:
         """Run the timers that are due."""
-        self._recollection.handle_time(charter, now_ms=now_ms)
+        self._recollection.handle_time(cluster_map, now_ms=now_ms)
         if self._recollection.may_vote:
-            self.coordinator.handle_time(charter, now_ms=now_ms)
+            self.coordinator.handle_time(cluster_map, now_ms=now_ms)
 
-    def next_deadline_ms(self, charter: Charter) -> int | None:
+    def next_deadline_ms(self, cluster_map: ClusterMap) -> int | None:
         """Return when :meth:`handle_time` must next be called, or None if no timer is pending."""
         deadlines = [self._recollection.next_deadline_ms()]
         if self._recollection.may_vote:
-            deadlines.append(self.coordinator.next_deadline_ms(charter))
+            deadlines.append(self.coordinator.next_deadline_ms(cluster_map))
         return min((each for each in deadlines if each is not None), default=None)

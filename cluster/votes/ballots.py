@@ -18,7 +18,7 @@ import attrs
 
 from pycluster.cluster.charter.amendment import amendment_of
 from pycluster.cluster.charter.changes import Change, ChangeVoter, amend
-from pycluster.cluster.charter.charter import Charter, HostId
+from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.messages.peers import (
     Accept,
     AcceptAmended,
@@ -84,7 +84,7 @@ class _Leading:
     """The leader state, in which the coordinator runs phase 2.
 
     Attributes:
-        charter: The last committed map or, at first, the map found in phase 1.
+        cluster_map: The last committed map or, at first, the map found in phase 1.
         proposed: The map that is in flight to the acceptors; None while idle.
         accepted_by: The acceptors that have the newest version on disk.
         heard_ms: When each acceptor last replied.
@@ -93,8 +93,8 @@ class _Leading:
         carried: The proposals included in `proposed`.
     """
 
-    charter: Charter
-    proposed: Charter | None
+    cluster_map: ClusterMap
+    proposed: ClusterMap | None
     accepted_by: set[HostId]
     repeat_ms: int
     heard_ms: dict[HostId, int]
@@ -119,7 +119,7 @@ class Coordinator:
         host_id: HostId,
         outbox: Outbox,
         rng: random.Random,
-        on_count: Callable[[Charter], None],
+        on_count: Callable[[ClusterMap], None],
         *,
         now_ms: int,
     ) -> None:
@@ -140,7 +140,7 @@ class Coordinator:
     @property
     def leads(self) -> bool:
         """Whether this host is the coordinator and has recommitted the map that it found in phase 1."""
-        return isinstance(self._state, _Leading) and self._state.charter is not self._state.proposed
+        return isinstance(self._state, _Leading) and self._state.cluster_map is not self._state.proposed
 
     @property
     def is_busy(self) -> bool:
@@ -181,27 +181,27 @@ class Coordinator:
             heard_ms = self._state.heard_ms
             self._state.heard_ms = {host: min(ms + late_ms, now_ms) for host, ms in heard_ms.items()}
 
-    def handle_time(self, charter: Charter, *, now_ms: int) -> None:
+    def handle_time(self, cluster_map: ClusterMap, *, now_ms: int) -> None:
         """Run the timers: start an election, resend requests, step down without a quorum, or propose queued
         changes.
 
         Args:
-            charter: The latest cluster map that is known to be committed.
+            cluster_map: The latest cluster map that is known to be committed.
             now_ms: The monotonic time.
         """
         match self._state:
             case None:
-                if self._host_id in charter.voters and self._is_silent(now_ms):
-                    self._canvass(charter, now_ms)
+                if self._host_id in cluster_map.voters and self._is_silent(now_ms):
+                    self._canvass(cluster_map, now_ms)
             case _Canvassing() as state:
                 if not self._is_silent(now_ms):
                     self._state = None
                 elif now_ms >= state.repeat_ms:
-                    self._canvass(charter, now_ms)
+                    self._canvass(cluster_map, now_ms)
             case _Preparing() as state:
                 if now_ms >= state.repeat_ms:
                     # Retry with a higher ballot, because the acceptors may have promised another candidate.
-                    self._prepare(charter, now_ms)
+                    self._prepare(cluster_map, now_ms)
             case _Leading() as state:
                 if not self._is_heard(state, now_ms):
                     # Check-quorum: a leader that can send but not receive would otherwise block elections
@@ -212,11 +212,11 @@ class Coordinator:
                 else:
                     self._propose_next(state, now_ms)
 
-    def next_deadline_ms(self, charter: Charter) -> int | None:
+    def next_deadline_ms(self, cluster_map: ClusterMap) -> int | None:
         """Return when :meth:`handle_time` must next be called, or None if no timer is pending."""
         match self._state:
             case None:
-                in_office = self._host_id in charter.voters
+                in_office = self._host_id in cluster_map.voters
                 return self._heard_ms + SILENCE_MS + self._patience_ms if in_office else None
             case _Leading() as state:
                 if state.proposed is not None:
@@ -233,14 +233,14 @@ class Coordinator:
         self._outbox.send(sender, CanvassAnswer(round=message.round, is_silent=is_silent))
 
     def handle_canvass_answer(
-        self, sender: HostId, message: CanvassAnswer, charter: Charter, *, now_ms: int
+        self, sender: HostId, message: CanvassAnswer, cluster_map: ClusterMap, *, now_ms: int
     ) -> None:
         """Count a pre-vote reply, and start phase 1 once a quorum has granted the pre-vote."""
         state = self._state
         if isinstance(state, _Canvassing) and state.round == message.round and message.is_silent:
             state.agree.add(sender)
-            if charter.has_majority(state.agree):
-                self._prepare(charter, now_ms)
+            if cluster_map.has_majority(state.agree):
+                self._prepare(cluster_map, now_ms)
 
     def handle_promise(self, sender: HostId, message: Promise, *, now_ms: int) -> None:
         """Count a promise (phase 1b). With a quorum, start phase 2 for the newest accepted map."""
@@ -255,7 +255,7 @@ class Coordinator:
         found = state.best.accepted
         if found.has_majority(state.promised):
             self._state = leading = _Leading(
-                charter=found,
+                cluster_map=found,
                 proposed=found,
                 accepted_by=set(),
                 repeat_ms=now_ms,
@@ -270,19 +270,19 @@ class Coordinator:
         if not isinstance(state, _Leading) or message.ballot != self.ballot:
             return
         state.heard_ms[sender] = now_ms
-        if message.version != (state.proposed or state.charter).version:
+        if message.version != (state.proposed or state.cluster_map).version:
             return
         state.accepted_by.add(sender)
         if state.proposed is not None and state.proposed.has_majority(state.accepted_by):
-            is_first = state.charter is state.proposed
-            if is_first or state.proposed.voters_version != state.charter.voters_version:
+            is_first = state.cluster_map is state.proposed
+            if is_first or state.proposed.voters_version != state.cluster_map.voters_version:
                 state.voters_until_ms = now_ms + PROMISE_MS
-            state.charter, state.proposed = state.proposed, None
+            state.cluster_map, state.proposed = state.proposed, None
             for proposal in state.carried:
                 proposal.counts = True
             state.carried = []
-            self._on_count(state.charter)
-            if self._host_id in state.charter.voters:
+            self._on_count(state.cluster_map)
+            if self._host_id in state.cluster_map.voters:
                 self._propose_next(state, now_ms)
             else:
                 self._stand_down(now_ms)
@@ -301,9 +301,9 @@ class Coordinator:
         if not isinstance(state, _Leading):
             return
         state.heard_ms[sender] = now_ms
-        if state.proposed is None and sender in _electorate(state.charter) - state.accepted_by:
+        if state.proposed is None and sender in _electorate(state.cluster_map) - state.accepted_by:
             # The voter missed this version, and bases its reports on an older map.
-            self._outbox.send(sender, Accept(ballot=self.ballot, charter=state.charter))
+            self._outbox.send(sender, Accept(ballot=self.ballot, cluster_map=state.cluster_map))
 
     def give_way(self, ballot: Ballot, *, now_ms: int) -> None:
         """Restart the election timer after promising another candidate, so that it has time to finish."""
@@ -314,33 +314,33 @@ class Coordinator:
     def _is_heard(self, state: _Leading, now_ms: int) -> bool:
         """Whether a quorum has replied recently."""
         lately = {host for host, ms in state.heard_ms.items() if now_ms - ms < 2 * SILENCE_MS}
-        return state.charter.has_majority(lately | {self._host_id})
+        return state.cluster_map.has_majority(lately | {self._host_id})
 
     def _is_silent(self, now_ms: int) -> bool:
         return now_ms - self._heard_ms >= SILENCE_MS + self._patience_ms
 
-    def _canvass(self, charter: Charter, now_ms: int) -> None:
+    def _canvass(self, cluster_map: ClusterMap, now_ms: int) -> None:
         self._round += 1
         # Randomize the election timeout, so that the first candidate can finish before the next one starts.
         self._patience_ms = self._rng.randrange(SILENCE_MS)
         state = _Canvassing(round=self._round, agree={self._host_id}, repeat_ms=now_ms + REPEAT_MS)
         self._state = state
-        if charter.has_majority(state.agree):
-            self._prepare(charter, now_ms)
+        if cluster_map.has_majority(state.agree):
+            self._prepare(cluster_map, now_ms)
             return
-        for voter in sorted(_electorate(charter) - {self._host_id}):
+        for voter in sorted(_electorate(cluster_map) - {self._host_id}):
             self._outbox.send(voter, Canvass(round=self._round))
 
-    def _prepare(self, charter: Charter, now_ms: int) -> None:
+    def _prepare(self, cluster_map: ClusterMap, now_ms: int) -> None:
         self._highest += 1
         self.ballot = Ballot(number=self._highest, host_id=self._host_id)
         self._voter.promise_self(self.ballot)
         repeat_ms = now_ms + REPEAT_MS + self._rng.randrange(2 * REPEAT_MS)
         self._state = state = _Preparing(promised=set(), best=None, repeat_ms=repeat_ms)
-        self._ask_promises(charter, state)
+        self._ask_promises(cluster_map, state)
 
-    def _ask_promises(self, charter: Charter, state: _Preparing) -> None:
-        for voter in sorted(_electorate(charter) - state.promised):
+    def _ask_promises(self, cluster_map: ClusterMap, state: _Preparing) -> None:
+        for voter in sorted(_electorate(cluster_map) - state.promised):
             self._outbox.send_saved(voter, Prepare(ballot=self.ballot))
 
     def _propose_next(self, state: _Leading, now_ms: int) -> None:
@@ -349,12 +349,12 @@ class Coordinator:
         is_early = now_ms < state.voters_until_ms
         later = [each for each in self._waiting if is_early and isinstance(each.change, ChangeVoter)]
         carried = [each for each in self._waiting if each not in later]
-        proposed, refused = amend(state.charter, [each.change for each in carried])
+        proposed, refused = amend(state.cluster_map, [each.change for each in carried])
         self._waiting = deque(later)
         reasons = {id(change): reason for change, reason in refused}
         for proposal in carried:
             proposal.problem = reasons.get(id(proposal.change), "")
-        if proposed is state.charter:
+        if proposed is state.cluster_map:
             # The map is unchanged, so the changes that were not rejected succeed without a Paxos round.
             for proposal in carried:
                 proposal.counts = not proposal.problem
@@ -369,8 +369,8 @@ class Coordinator:
         if state.proposed is None:
             return
         state.repeat_ms = now_ms + REPEAT_MS
-        whole = Accept(ballot=self.ballot, charter=state.proposed)
-        change = AcceptAmended(ballot=self.ballot, amendment=amendment_of(state.charter, state.proposed))
+        whole = Accept(ballot=self.ballot, cluster_map=state.proposed)
+        change = AcceptAmended(ballot=self.ballot, amendment=amendment_of(state.cluster_map, state.proposed))
         for voter in sorted(_electorate(state.proposed) - state.accepted_by):
             if voter in up_to_date:
                 self._outbox.send(voter, change, otherwise=whole)
@@ -393,8 +393,8 @@ class Coordinator:
         self._patience_ms = self._rng.randrange(SILENCE_MS)
 
 
-def _electorate(charter: Charter) -> set[HostId]:
-    return {*charter.voters, *charter.voters_before}
+def _electorate(cluster_map: ClusterMap) -> set[HostId]:
+    return {*cluster_map.voters, *cluster_map.voters_before}
 
 
 def _rank(promise: Promise) -> tuple[Ballot, int]:

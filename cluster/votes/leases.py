@@ -8,7 +8,7 @@ renewed, and its shards fail over once a quorum has seen the last lease expire.
 
 import attrs
 
-from pycluster.cluster.charter.charter import Charter, HostId
+from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.messages.peers import Ballot, LeaseAnswer, LeaseRequest, VoterReport
 from pycluster.cluster.votes.outbox import Outbox
 
@@ -37,15 +37,15 @@ class LeaseHolder:
         self._renew_ms = now_ms
         self._until_ms = 0
 
-    def until_ms(self, charter: Charter, accepted: Charter) -> int | None:
+    def until_ms(self, cluster_map: ClusterMap, accepted: ClusterMap) -> int | None:
         """Return when the lease expires, or None if this host is the sole voter and needs no lease.
 
         Args:
-            charter: The committed cluster map that this host has applied.
+            cluster_map: The committed cluster map that this host has applied.
             accepted: The map that this host last accepted as a voter, which may name additional voters.
         """
         alone = (self._host_id,)
-        if all(each == alone for each in (charter.voters, charter.voters_before, accepted.voters)):
+        if all(each == alone for each in (cluster_map.voters, cluster_map.voters_before, accepted.voters)):
             return None
         return self._until_ms
 
@@ -56,7 +56,7 @@ class LeaseHolder:
         self._until_ms = max(self._until_ms, now_ms + LEASE_MS)
         self._renew_ms = now_ms
 
-    def handle_time(self, charter: Charter, ballot: Ballot, *, now_ms: int) -> None:
+    def handle_time(self, cluster_map: ClusterMap, ballot: Ballot, *, now_ms: int) -> None:
         """Request a renewal from all voters if one is due. `ballot` is that of the coordinator this host
         follows.
         """
@@ -66,10 +66,10 @@ class LeaseHolder:
         self._round += 1
         self._asked[self._round] = (now_ms, set())
         self._asked.pop(self._round - ROUNDS_OPEN_MAX, None)
-        for voter in charter.voters:
+        for voter in cluster_map.voters:
             is_answered = self._round - self._answered.get(voter, -ROUNDS_OPEN_MAX) <= ROUNDS_OPEN_MAX
             request = LeaseRequest(
-                round=self._round, version=charter.version, is_answered=is_answered, ballot=ballot.mark
+                round=self._round, version=cluster_map.version, is_answered=is_answered, ballot=ballot.mark
             )
             self._outbox.send(voter, request)
 
@@ -77,13 +77,13 @@ class LeaseHolder:
         """Return when :meth:`handle_time` must next be called."""
         return self._renew_ms
 
-    def handle_answer(self, sender: HostId, message: LeaseAnswer, charter: Charter) -> None:
+    def handle_answer(self, sender: HostId, message: LeaseAnswer, cluster_map: ClusterMap) -> None:
         """Count a voter's reply, and extend the lease once a majority has granted the same round."""
         self._answered[sender] = max(message.round, self._answered.get(sender, 0))
         asked = self._asked.get(message.round)
         if asked is None:
             return
-        if message.voters_version > charter.voters_version:
+        if message.voters_version > cluster_map.voters_version:
             # The voters have changed, so grants from the old set are no longer valid.
             self._asked.clear()
             return
@@ -91,7 +91,7 @@ class LeaseHolder:
         if message.is_granted:
             granted.add(sender)
             # No joint quorum is needed: changes of voters are at least one lease apart.
-            if 2 * len(granted.intersection(charter.voters)) > len(charter.voters):
+            if 2 * len(granted.intersection(cluster_map.voters)) > len(cluster_map.voters):
                 self._until_ms = max(self._until_ms, asked_ms + LEASE_MS)
 
 
@@ -116,7 +116,13 @@ class LeaseGiver:
         self._hosts: dict[HostId, _Promised] = {}
 
     def handle_request(
-        self, sender: HostId, message: LeaseRequest, newest: Charter, *, may_grant: bool = True, now_ms: int
+        self,
+        sender: HostId,
+        message: LeaseRequest,
+        newest: ClusterMap,
+        *,
+        may_grant: bool = True,
+        now_ms: int,
     ) -> None:
         """Grant or deny a host's lease request.
 
@@ -151,7 +157,7 @@ class LeaseGiver:
         for promised in self._hosts.values():
             promised.heard_ms = min(promised.heard_ms + late_ms, now_ms)
 
-    def report(self, accepted: Charter, *, node_timeout_ms: int, now_ms: int) -> VoterReport:
+    def report(self, accepted: ClusterMap, *, node_timeout_ms: int, now_ms: int) -> VoterReport:
         """Report which hosts are unreachable, and which fenced hosts' leases have expired."""
         if accepted.voters_version != self._voters_version:
             if self._voters_version is not None:

@@ -8,57 +8,59 @@ import attrs
 from attrs.validators import instance_of
 
 from pycluster.cluster.charter.changes import amend
-from pycluster.cluster.charter.charter import Charter, HostId, HostRecord, MemberRecord, Run, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord, MemberRecord, Run, ShardRecord
 from pycluster.cluster.charter.member_changes import AddMember
 from pycluster.cluster.messages.peers import Ballot
 from pycluster.cluster.plan import PlanError, PlannedNode
 from pycluster.cluster.slots import split_evenly
 from pycluster.cluster.view import ClusterView, Role, ShardId, is_counter, is_hex_id
 from pycluster.cluster.votes.voter import Vote
+from pycluster.cluster.wire import wire_names
 
 UNKNOWN_RUN = "0" * 40
 """A placeholder run id for an incarnation that predates the recording of run ids."""
 
 
+@wire_names(cluster_map="charter")
 @attrs.frozen(kw_only=True)
 class Memory:
     """The state that a host persists: its id, the number of times its bus has started, and its acceptor
     state.
 
-    `charter` is the latest map that is known to be committed, or None if that is the last accepted map.
+    `cluster_map` is the latest map that is known to be committed, or None if that is the last accepted map.
     """
 
     host_id: HostId = attrs.field(validator=is_hex_id)
     incarnation: int = attrs.field(validator=[instance_of(int), is_counter])
     vote: Vote
-    charter: Charter | None = None
+    cluster_map: ClusterMap | None = None
 
     @property
-    def known(self) -> Charter:
+    def known(self) -> ClusterMap:
         """The latest cluster map that is known to be committed."""
         accepted = self.vote.accepted
         # A map that a sole voter has persisted is committed.
         is_alone = accepted.has_majority({self.host_id})
-        return accepted if is_alone or self.charter is None else self.charter
+        return accepted if is_alone or self.cluster_map is None else self.cluster_map
 
 
-def first_memory(charter: Charter, host_id: HostId, *, incarnation: int = 0) -> Memory:
+def first_memory(cluster_map: ClusterMap, host_id: HostId, *, incarnation: int = 0) -> Memory:
     """Create the initial persistent state of a host from a cluster map."""
     ballot = Ballot(number=0, host_id=host_id)
     return Memory(
         host_id=host_id,
         incarnation=incarnation,
-        vote=Vote(promised=ballot, accepted_ballot=ballot, accepted=charter),
+        vote=Vote(promised=ballot, accepted_ballot=ballot, accepted=cluster_map),
     )
 
 
-def first_charter(
+def initial_cluster_map(
     cluster_id: str,
     plan: Sequence[PlannedNode],
     host_id: HostId,
     *,
     new_id: Callable[[], str],
-) -> Charter:
+) -> ClusterMap:
     """Create the cluster map of a new single-host cluster, with one shard and one epoch per primary.
 
     The slots are split evenly among the primaries that have no plain port.
@@ -117,14 +119,14 @@ def member_of(planned: PlannedNode, host_id: HostId, shard_id: ShardId) -> Membe
 
 
 def joining(
-    charter: Charter, plan: Iterable[PlannedNode], host_id: HostId, *, new_id: Callable[[], str]
+    cluster_map: ClusterMap, plan: Iterable[PlannedNode], host_id: HostId, *, new_id: Callable[[], str]
 ) -> list[AddMember]:
     """Return one `AddMember` change for each planned node that is not a member yet.
 
     A replica joins the shard of its primary. A primary, or a replica whose primary is unknown, gets a new
     shard.
     """
-    shard_ids = {member.node_id: member.shard_id for member in charter.members}
+    shard_ids = {member.node_id: member.shard_id for member in cluster_map.members}
     changes = []
     for planned in sorted(plan, key=lambda planned: planned.replica_of is not None):
         if planned.node_id not in shard_ids:
@@ -135,23 +137,23 @@ def joining(
 
 
 def with_members_of(
-    charter: Charter, plan: Iterable[PlannedNode], host_id: HostId, *, new_id: Callable[[], str]
-) -> Charter:
+    cluster_map: ClusterMap, plan: Iterable[PlannedNode], host_id: HostId, *, new_id: Callable[[], str]
+) -> ClusterMap:
     """Return the next map version with all planned nodes added, or the same map if it already has them.
 
     Raises:
         PlanError: a node conflicts with the map.
     """
-    changes = joining(charter, plan, host_id, new_id=new_id)
+    changes = joining(cluster_map, plan, host_id, new_id=new_id)
     if not changes:
-        return charter
-    changed, refused = amend(charter, changes)
+        return cluster_map
+    changed, refused = amend(cluster_map, changes)
     if refused:
         raise PlanError(refused[0][1])
     return changed
 
 
-def charter_of_view(view: ClusterView, host_id: HostId) -> Charter:
+def cluster_map_from_view(view: ClusterView, host_id: HostId) -> ClusterMap:
     """Convert a view, which is what the first release stored, to a cluster map.
 
     A view does not record which incarnations held the data, so no primary incarnation is named.
@@ -193,9 +195,9 @@ def _charter(
     host_id: HostId,
     members: tuple[MemberRecord, ...],
     shards: tuple[ShardRecord, ...],
-) -> Charter:
+) -> ClusterMap:
     try:
-        return Charter(
+        return ClusterMap(
             cluster_id=cluster_id,
             version=version,
             voters=(host_id,),

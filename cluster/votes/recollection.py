@@ -9,7 +9,7 @@ Granting leases needs current state too, but a host without a lease cannot accep
 therefore withholds leases only briefly.
 """
 
-from pycluster.cluster.charter.charter import Charter, HostId
+from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.messages.peers import Accept, Accepted, Ballot, Prepare, Promise, Recall, Recalled
 from pycluster.cluster.votes.ballots import REPEAT_MS
 from pycluster.cluster.votes.outbox import Outbox
@@ -64,16 +64,16 @@ class Recollection:
         if message.promised is not None and message.promised > self._vote.promised:
             self.has_forgotten = True
 
-    def handle_time(self, charter: Charter, *, now_ms: int) -> None:
+    def handle_time(self, cluster_map: ClusterMap, *, now_ms: int) -> None:
         """Resend the query if necessary, and decide whether this host may vote."""
         if self.may_vote:
             return
-        voters = {*charter.voters, *charter.voters_before}
+        voters = {*cluster_map.voters, *cluster_map.voters_before}
         if self._host_id not in voters:
             # This host is not a voter, so its old promises do not matter to the coordinator that adds it
             # again.
             self.may_vote, self.has_forgotten = True, False
-        elif not self.has_forgotten and self._is_answered(charter, voters, now_ms):
+        elif not self.has_forgotten and self._is_answered(cluster_map, voters, now_ms):
             self.may_vote = True
         elif now_ms >= self._ask_ms:
             self._ask_ms = now_ms + REPEAT_MS
@@ -86,7 +86,7 @@ class Recollection:
         """
         return None if self.may_vote or self.has_forgotten else self._ask_ms
 
-    def _is_answered(self, charter: Charter, voters: set[HostId], now_ms: int) -> bool:
+    def _is_answered(self, cluster_map: ClusterMap, voters: set[HostId], now_ms: int) -> bool:
         if voters <= self._answered:
             return True
-        return now_ms - self._began_ms >= PATIENCE_MS and charter.has_majority(self._answered)
+        return now_ms - self._began_ms >= PATIENCE_MS and cluster_map.has_majority(self._answered)

@@ -9,7 +9,7 @@ from collections.abc import Collection
 
 import attrs
 
-from pycluster.cluster.charter.charter import Charter, HostId, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostId, ShardRecord
 from pycluster.cluster.messages.peers import Ballot
 from pycluster.cluster.votes.memory import Memory
 from pycluster.cluster.votes.voter import Vote
@@ -26,50 +26,52 @@ def without_hosts(memory: Memory, lost: Collection[HostId]) -> Memory:
         lost: The hosts to remove. Shards that existed only on them are dropped, and their slots become
             unassigned.
     """
-    charter = _remaining(memory.known, memory.host_id, lost)
+    cluster_map = _remaining(memory.known, memory.host_id, lost)
     ballot = Ballot(number=memory.vote.promised.number + HISTORY_STEP, host_id=memory.host_id)
     return attrs.evolve(
-        memory, vote=Vote(promised=ballot, accepted_ballot=ballot, accepted=charter), charter=None
+        memory, vote=Vote(promised=ballot, accepted_ballot=ballot, accepted=cluster_map), cluster_map=None
     )
 
 
-def lost_shards(charter: Charter, lost: Collection[HostId]) -> list[ShardRecord]:
+def lost_shards(cluster_map: ClusterMap, lost: Collection[HostId]) -> list[ShardRecord]:
     """Return the shards whose nodes are all on `lost` hosts."""
     return [
         shard
-        for shard in charter.shards
-        if all(member.host_id in lost for member in charter.members_by_shard[shard.shard_id])
+        for shard in cluster_map.shards
+        if all(member.host_id in lost for member in cluster_map.members_by_shard[shard.shard_id])
     ]
 
 
-def _remaining(charter: Charter, host_id: HostId, lost: Collection[HostId]) -> Charter:
-    version = charter.version + HISTORY_STEP
-    gone = {shard.shard_id for shard in lost_shards(charter, lost)}
-    members = tuple(member for member in charter.members if member.host_id not in lost)
+def _remaining(cluster_map: ClusterMap, host_id: HostId, lost: Collection[HostId]) -> ClusterMap:
+    version = cluster_map.version + HISTORY_STEP
+    gone = {shard.shard_id for shard in lost_shards(cluster_map, lost)}
+    members = tuple(member for member in cluster_map.members if member.host_id not in lost)
     nodes = {member.node_id for member in members}
     shards = []
-    for shard in charter.shards:
+    for shard in cluster_map.shards:
         if shard.shard_id in gone:
             continue
         if shard.imports or shard.open_slots:
             # Abort all migrations; the slots stay with their current owners.
             shard = attrs.evolve(shard, entry_version=version, imports=(), open_slots=())
         if not nodes.issuperset((shard.owner, *(run.node_id for run in shard.sync_set))):
-            shard = _without_nodes(shard, charter, nodes, version)
+            shard = _without_nodes(shard, cluster_map, nodes, version)
         shards.append(shard)
     return attrs.evolve(
-        charter,
+        cluster_map,
         version=version,
         voters=(host_id,),
         voters_before=(host_id,),
         voters_version=version,
-        hosts=tuple(host for host in charter.hosts if host.host_id not in lost),
+        hosts=tuple(host for host in cluster_map.hosts if host.host_id not in lost),
         members=members,
         shards=tuple(shards),
     )
 
 
-def _without_nodes(shard: ShardRecord, charter: Charter, nodes: Collection[str], version: int) -> ShardRecord:
+def _without_nodes(
+    shard: ShardRecord, cluster_map: ClusterMap, nodes: Collection[str], version: int
+) -> ShardRecord:
     """Return the shard's entry restricted to the surviving `nodes`."""
     counted = tuple(run for run in shard.sync_set if run.node_id in nodes)
     if shard.owner in nodes:
@@ -77,7 +79,9 @@ def _without_nodes(shard: ShardRecord, charter: Charter, nodes: Collection[str],
     # This primary is provisional. With no incarnation named, a failover compares all nodes and promotes the
     # one with the most data.
     candidates = [run.node_id for run in counted]
-    candidates += [each.node_id for each in charter.members_by_shard[shard.shard_id] if each.node_id in nodes]
+    candidates += [
+        each.node_id for each in cluster_map.members_by_shard[shard.shard_id] if each.node_id in nodes
+    ]
     return attrs.evolve(
         shard,
         entry_version=version,

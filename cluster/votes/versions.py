@@ -1,7 +1,7 @@
 """Distributes committed cluster maps to the other hosts (the Paxos learners), as deltas where possible."""
 
 from pycluster.cluster.charter.amendment import Amendment, amended, amendment_of
-from pycluster.cluster.charter.charter import Charter, HostId, HostRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord
 from pycluster.cluster.messages.peers import CharterAmended, CharterMissing, CharterNews
 from pycluster.cluster.votes.outbox import Outbox
 
@@ -15,26 +15,26 @@ class Versions:
 
     Args:
         host_id: This host.
-        charter: The initial cluster map.
+        cluster_map: The initial cluster map.
     """
 
-    def __init__(self, host_id: HostId, charter: Charter, outbox: Outbox) -> None:
+    def __init__(self, host_id: HostId, cluster_map: ClusterMap, outbox: Outbox) -> None:
         self._host_id = host_id
         self._outbox = outbox
-        self._kept: dict[int, Charter] = {}
+        self._kept: dict[int, ClusterMap] = {}
         self._amended: dict[int, CharterAmended] = {}
         self._followed: dict[HostId, int] = {}
         """The map version that each other host last reported having applied."""
-        self.enter(charter)
+        self.enter(cluster_map)
 
-    def enter(self, charter: Charter) -> None:
+    def enter(self, cluster_map: ClusterMap) -> None:
         """Record a newer committed map as the current one."""
-        self._kept[charter.version] = charter
+        self._kept[cluster_map.version] = cluster_map
         if len(self._kept) > KEPT_MAX:
             del self._kept[next(iter(self._kept))]
         # Messages are cached per version, so that one sent to many hosts is encoded only once.
         self._amended.clear()
-        self._whole = CharterNews(charter=charter)
+        self._whole = CharterNews(cluster_map=cluster_map)
 
     def announce(self) -> None:
         """Send all hosts the delta from the previous version to the current one.
@@ -44,7 +44,7 @@ class Versions:
         """
         if len(self._kept) > 1:
             before = list(self._kept)[-2]
-            for host in self._whole.charter.hosts:
+            for host in self._whole.cluster_map.hosts:
                 self.update(host.host_id, before)
 
     def handle_follower(self, host_id: HostId, version: int) -> None:
@@ -54,7 +54,7 @@ class Versions:
 
     def uninformed(self) -> tuple[HostRecord, ...]:
         """Return the unfenced hosts that have not yet confirmed the current version."""
-        newest = self._whole.charter
+        newest = self._whole.cluster_map
         return tuple(
             host
             for host in newest.hosts
@@ -65,7 +65,7 @@ class Versions:
 
     def update(self, host_id: HostId, version: int) -> None:
         """Send the current map to a host that has the older `version`. Version 0 forces the complete map."""
-        newest = self._whole.charter
+        newest = self._whole.cluster_map
         if version >= newest.version or host_id == self._host_id:
             return
         if version in self._kept and version not in self._amended:
@@ -73,19 +73,19 @@ class Versions:
             self._amended[version] = CharterAmended(amendment=amendment)
         self._outbox.send(host_id, self._amended.get(version, self._whole), otherwise=self._whole)
 
-    def amended(self, sender: HostId, amendment: Amendment) -> Charter | None:
+    def amended(self, sender: HostId, amendment: Amendment) -> ClusterMap | None:
         """Apply a delta from another host, and return the new map.
 
         Return None if the delta is stale or cannot be applied. In the second case, the missing data is
         requested from the sender.
         """
-        newest = self._whole.charter
+        newest = self._whole.cluster_map
         if amendment.version <= newest.version:
             return None
-        charter = amended(newest, amendment)
-        if charter is None:
+        cluster_map = amended(newest, amendment)
+        if cluster_map is None:
             # If the delta failed although its base version matches, only the complete map can help (version
             # 0).
             version = 0 if amendment.since == newest.version else newest.version
             self._outbox.send(sender, CharterMissing(version=version))
-        return charter
+        return cluster_map

@@ -5,7 +5,7 @@ from collections.abc import Callable
 import attrs
 
 from pycluster.cluster.charter.amendment import amended
-from pycluster.cluster.charter.charter import Charter, HostId
+from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.messages.peers import (
     Accept,
     AcceptAmended,
@@ -25,7 +25,7 @@ class Vote:
 
     promised: Ballot
     accepted_ballot: Ballot
-    accepted: Charter
+    accepted: ClusterMap
 
 
 class Voter:
@@ -63,21 +63,21 @@ class Voter:
             return
         is_older = (
             message.ballot == self.vote.accepted_ballot
-            and message.charter.version < self.vote.accepted.version
+            and message.cluster_map.version < self.vote.accepted.version
         )
         if not is_older:
             self.vote = Vote(
-                promised=message.ballot, accepted_ballot=message.ballot, accepted=message.charter
+                promised=message.ballot, accepted_ballot=message.ballot, accepted=message.cluster_map
             )
-        answer = Accepted(ballot=message.ballot, version=message.charter.version, report=report())
+        answer = Accepted(ballot=message.ballot, version=message.cluster_map.version, report=report())
         self._outbox.send_saved(sender, answer)
 
     def whole(self, message: AcceptAmended) -> Accept | None:
         """Expand a delta into a complete `Accept`. Return None if the last accepted map is not the delta's
         base.
         """
-        charter = amended(self.vote.accepted, message.amendment)
-        return None if charter is None else Accept(ballot=message.ballot, charter=charter)
+        cluster_map = amended(self.vote.accepted, message.amendment)
+        return None if cluster_map is None else Accept(ballot=message.ballot, cluster_map=cluster_map)
 
     def promise_self(self, ballot: Ballot) -> None:
         """Promise this host's own ballot before `Prepare` is sent, so that a restart cannot reuse the

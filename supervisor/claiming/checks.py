@@ -7,7 +7,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.state import (
     has_other_hosts,
-    load_charter,
+    load_cluster_map,
 )
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.plan.databases import check_databases
@@ -96,9 +96,9 @@ def confirm_data_loss(
 
     all_hosts = None
     if maxmemory is not None and is_running and (before.common or has_other_hosts(directory)):
-        charter = load_charter(directory)
-        if names_for_all(before, charter, {"maxmemory": maxmemory}):
-            all_hosts = charter
+        cluster_map = load_cluster_map(directory)
+        if names_for_all(before, cluster_map, {"maxmemory": maxmemory}):
+            all_hosts = cluster_map
             after = after.with_common_change({"maxmemory": maxmemory})
     confirm_impact(predict_impact(directory, before, after, all_hosts=all_hosts), assume_yes=assume_yes)
 

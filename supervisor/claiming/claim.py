@@ -233,9 +233,9 @@ def _join(directory: ClusterDirectory, up_options: UpOptions, guest: Guest) -> C
     if lock is None:
         raise _already_up(directory)
     with _released_unless_done(lock):
-        charter, config = guest.join(config)
-        config = config.with_common(charter.common)
-        move_in(directory, config, charter, guest.identity.host_id)
+        cluster_map, config = guest.join(config)
+        config = config.with_common(cluster_map.common)
+        move_in(directory, config, cluster_map, guest.identity.host_id)
         say(notes)
         return Claim(directory=directory, config=config, lock=lock, origin="joined")
 

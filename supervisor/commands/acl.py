@@ -20,7 +20,7 @@ from pycluster.runtime.user_lines import (
 )
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.directory.opening import open_running_cluster
-from pycluster.supervisor.directory.state import load_charter
+from pycluster.supervisor.directory.state import load_cluster_map
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.settings.user_rules import changed_user, words_of_user
 from pycluster.supervisor.settings.users import check_no_acl_file
@@ -96,7 +96,7 @@ def _delete(path: Path, names: Sequence[str]) -> None:
         known = {user_name(line) for line in each_line(config.with_common(common).settings.get(USERS, ""))}
         if not known.issuperset(join_words([name]) for name in names):
             # The users may have been created on individual nodes with ACL SETUSER.
-            known |= {each.name for each in look_at_users(config, load_charter(directory))[0]}
+            known |= {each.name for each in look_at_users(config, load_cluster_map(directory))[0]}
         if missing := [name for name in names if join_words([name]) not in known]:
             raise InputError(f"unknown user {few(missing)}")
         # An empty rule list deletes the user, even on a host where `up` defined it.
@@ -112,7 +112,7 @@ def _list(path: Path, names: Sequence[str], *, as_json: bool) -> None:
     from pycluster.supervisor.look.common_settings import look_at_users
 
     directory, config = open_running_cluster(path)
-    found, silent = look_at_users(config, load_charter(directory))
+    found, silent = look_at_users(config, load_cluster_map(directory))
     wanted = [join_words([name]) for name in names]
     shown = [each for each in found if not wanted or each.name in wanted]
     if as_json:

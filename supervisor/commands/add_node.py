@@ -17,7 +17,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import check_share
 from pycluster.supervisor.directory.opening import open_cluster
-from pycluster.supervisor.directory.state import has_other_hosts, load_charter
+from pycluster.supervisor.directory.state import has_other_hosts, load_cluster_map
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.links import control
 from pycluster.supervisor.plan.common_change import check_shares
@@ -127,7 +127,7 @@ def add_node(
 
 def _impact(directory: ClusterDirectory, config: ClusterConfig, new_nodes: NewNodes) -> Impact:
     """Predict the effect on memory. Raise `InputError` if the supervisor would reject the new nodes."""
-    after = config.with_nodes(new_nodes.plans(config, load_charter(directory)))
+    after = config.with_nodes(new_nodes.plans(config, load_cluster_map(directory)))
     check_share(after)
     check_shares(directory, config, after)
     impact, known = predict_impact(directory, config, after), notes_on_memory(config)

@@ -15,7 +15,7 @@ from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.completion import complete_setting
 from pycluster.supervisor.confirmation import confirm_impact, yes_option
 from pycluster.supervisor.directory.opening import open_running_cluster
-from pycluster.supervisor.directory.state import load_charter
+from pycluster.supervisor.directory.state import load_cluster_map
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.wording import few, listed, suggest
 
@@ -114,10 +114,12 @@ def _change(path: Path, given: dict[str, str], taken_back: Sequence[str], *, ass
         return ChangeSettings(since=common.version, given=given, taken_back=tuple(names))
 
     if "maxmemory" in (*given, *names):
-        charter = load_charter(directory)
-        try_all(directory, charter, change_of(charter.common))
+        cluster_map = load_cluster_map(directory)
+        try_all(directory, cluster_map, change_of(cluster_map.common))
         after = config.with_common_change(given, names)
-        impact = predict_impact(directory, config, after, all_hosts=charter if "maxmemory" in given else None)
+        impact = predict_impact(
+            directory, config, after, all_hosts=cluster_map if "maxmemory" in given else None
+        )
         confirm_impact(impact, assume_yes=assume_yes)
     late = change_all(directory, change_of)
     for name, value in given.items():
@@ -133,7 +135,7 @@ def _get(path: Path, patterns: Sequence[str], *, as_json: bool) -> None:
     from pycluster.supervisor.look.common_settings import look_at_settings
 
     directory, config = open_running_cluster(path)
-    found, silent = look_at_settings(config, load_charter(directory), [each.lower() for each in patterns])
+    found, silent = look_at_settings(config, load_cluster_map(directory), [each.lower() for each in patterns])
     if as_json:
         click.echo(json.dumps({each.name: _fields(each) for each in found}, indent=2, ensure_ascii=False))
     else:

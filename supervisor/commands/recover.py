@@ -18,7 +18,7 @@ from pycluster.supervisor.links import control
 from pycluster.supervisor.wording import few
 
 if TYPE_CHECKING:
-    from pycluster.cluster.charter.charter import Charter, HostRecord
+    from pycluster.cluster.charter.charter import ClusterMap, HostRecord
 
 ID_DIGITS_MIN = 4
 LOOK_S = 0.02
@@ -59,24 +59,24 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
     _state_file, memory = load(directory.path / STATE_NAME)
     if not isinstance(memory, Memory) or len(memory.known.hosts) == 1:
         raise InputError("this cluster has no other hosts")
-    charter = memory.known
-    lost = list(dict.fromkeys(_host_named(name, charter, memory.host_id) for name in names))
-    remaining = {host.host_id for host in charter.hosts} - {host.host_id for host in lost}
-    are_needed = not charter.has_majority(remaining)
+    cluster_map = memory.known
+    lost = list(dict.fromkeys(_host_named(name, cluster_map, memory.host_id) for name in names))
+    remaining = {host.host_id for host in cluster_map.hosts} - {host.host_id for host in lost}
+    are_needed = not cluster_map.has_majority(remaining)
     is_decided = has_lease(directory.path, renewed=are_needed)
     if not is_decided and not are_needed:
         raise InputError(
             "the remaining hosts can form a quorum without the lost ones: start them, or check the "
             "network between them"
         )
-    for line in _consequences(charter, lost):
+    for line in _consequences(cluster_map, lost):
         click.echo(line, err=True)
     if is_decided:
         if not yes:
             click.confirm("Are these hosts permanently off?", abort=True, err=True)
         _release(directory, lost)
         return
-    for shard in lost_shards(charter, {host.host_id for host in lost}):
+    for shard in lost_shards(cluster_map, {host.host_id for host in lost}):
         click.echo(f"{shard.title}: the data will be lost, because no remaining host has a replica", err=True)
     if not yes:
         click.confirm("Are these hosts off, and will they stay off?", abort=True, err=True)
@@ -134,29 +134,29 @@ def _request(directory: ClusterDirectory, path: Path, lost: Sequence[str]) -> No
         ) from exc
 
 
-def _consequences(charter: "Charter", lost: Sequence["HostRecord"]) -> list[str]:
+def _consequences(cluster_map: "ClusterMap", lost: Sequence["HostRecord"]) -> list[str]:
     from pycluster.bus.runner.shared_lease import name_of
 
     lines = []
     for host in lost:
-        nodes = [member.name for member in charter.members if member.host_id == host.host_id]
+        nodes = [member.name for member in cluster_map.members if member.host_id == host.host_id]
         which = f" and its nodes {', '.join(nodes)}" if nodes else ""
         lines.append(f"host {name_of(host)}{which} will be removed from the cluster")
     return lines
 
 
-def _host_named(name: str, charter: "Charter", host_id: str) -> "HostRecord":
+def _host_named(name: str, cluster_map: "ClusterMap", host_id: str) -> "HostRecord":
     """Find a host by address or id prefix. Raise `InputError` unless exactly one other host matches."""
     found = [
         host
-        for host in charter.hosts
+        for host in cluster_map.hosts
         if name in (host.bus_host, f"{host.bus_host}:{host.bus_port}")
         or (len(name) >= ID_DIGITS_MIN and host.host_id.startswith(name))
     ]
     if len(found) != 1:
         from pycluster.bus.runner.shared_lease import name_of
 
-        known = few([name_of(host) for host in found or charter.hosts])
+        known = few([name_of(host) for host in found or cluster_map.hosts])
         what = "is ambiguous; it matches" if found else "matches no host; the hosts are"
         raise InputError(f"--lost {name!r} {what} {known}")
     if found[0].host_id == host_id:

@@ -11,7 +11,7 @@ from pycluster.supervisor.advice import command_words
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.completion import complete_node
 from pycluster.supervisor.directory.opening import open_cluster
-from pycluster.supervisor.directory.state import load_charter
+from pycluster.supervisor.directory.state import load_cluster_map
 from pycluster.supervisor.errors import NotRunningError, SupervisorError
 from pycluster.supervisor.links import control
 from pycluster.supervisor.look.shards import shard_of
@@ -46,9 +46,9 @@ def remove_node(*, node: str, force: bool, path: Path, as_json: bool) -> None:
         control.request(directory.control_socket, {"t": "Ping"})
         # The removal is planned again after the migration. Planning it now reports errors before any slot
         # moves.
-        charter = load_charter(directory)
-        plan_departure(config, charter, plan, is_forced=force)
-        if any(shard.slots for shard in charter.shards if shard.owner == plan.node_id):
+        cluster_map = load_cluster_map(directory)
+        plan_departure(config, cluster_map, plan, is_forced=force)
+        if any(shard.slots for shard in cluster_map.shards if shard.owner == plan.node_id):
             change = SlotChange.begin(directory, config)
             if problem := disk_problem(directory.path):
                 raise SupervisorError(f"{problem}; no slots were moved")

@@ -114,8 +114,8 @@ def witness(
     check_bus_port(config)
     make_certificate(directory, config)
     if guest is not None:
-        charter, config = guest.join(config)
-        move_in(directory, config, charter, guest.identity.host_id)
+        cluster_map, config = guest.join(config)
+        move_in(directory, config, cluster_map, guest.identity.host_id)
     elif config != before:
         directory.write(config)
     identity = ProcessIdentity.of(os.getpid())
@@ -163,7 +163,7 @@ def _config_of(
     """Build the configuration of a witness, which is that of a host without nodes."""
     host, bus_host = main_host(bind), guest.identity.bus_host
     config = ClusterConfig(
-        cluster_id=guest.cluster.charter.cluster_id,
+        cluster_id=guest.cluster.cluster_map.cluster_id,
         secret=guest.cluster.secret,
         bus_secret=up_options.secret,
         host=host,

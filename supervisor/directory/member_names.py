@@ -1,6 +1,6 @@
 """Display names of nodes: the port for local nodes, and `HOST:PORT` for remote ones."""
 
-from pycluster.cluster.charter.charter import Charter, MemberRecord
+from pycluster.cluster.charter.charter import ClusterMap, MemberRecord
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
 
@@ -11,16 +11,16 @@ def name_of_member(member: MemberRecord, config: ClusterConfig) -> str:
     return member.name if is_here else f"{member.host}:{member.port}"
 
 
-def member_named(name: str, config: ClusterConfig, charter: Charter) -> MemberRecord:
+def member_named(name: str, config: ClusterConfig, cluster_map: ClusterMap) -> MemberRecord:
     """Find a local node like `ClusterConfig.node`, or a remote node by `HOST:PORT`.
 
     Raises:
         InputError: the node does not exist or is being removed.
     """
-    for member in charter.members:
+    for member in cluster_map.members:
         if name == f"{member.host}:{member.port}":
             return member
     plan = config.node(name)
-    if plan.is_leaving or plan.node_id not in charter.members_by_id:
+    if plan.is_leaving or plan.node_id not in cluster_map.members_by_id:
         raise InputError(f"node {plan.name} is being removed from the cluster")
-    return charter.members_by_id[plan.node_id]
+    return cluster_map.members_by_id[plan.node_id]

@@ -13,7 +13,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError, file_error
 
 if TYPE_CHECKING:
-    from pycluster.cluster.charter.charter import Charter
+    from pycluster.cluster.charter.charter import ClusterMap
     from pycluster.cluster.plan import PlannedNode
     from pycluster.cluster.votes.memory import Memory
 
@@ -113,15 +113,13 @@ def problem_of_state(directory: ClusterDirectory, config: ClusterConfig) -> str:
     except StateFileError as exc:
         return f"is corrupt ({exc})"
     memory = memory_of(saved, clock.new_node_id)
-    charter = memory.known
-    if charter.cluster_id != config.cluster_id:
-        return f"belongs to another cluster ({charter.cluster_id:.8})"
-    if charter.version < kept and charter.has_majority({memory.host_id}):
-        return f"is out of date (it has version {charter.version}, but a node has stored version {kept})"
-    if charter.version < followed and charter.has_majority({memory.host_id}):
-        return (
-            f"is out of date (it has version {charter.version}, but the settings are from version {followed})"
-        )
+    cluster_map = memory.known
+    if cluster_map.cluster_id != config.cluster_id:
+        return f"belongs to another cluster ({cluster_map.cluster_id:.8})"
+    if cluster_map.version < kept and cluster_map.has_majority({memory.host_id}):
+        return f"is out of date (it has version {cluster_map.version}, but a node has stored version {kept})"
+    if cluster_map.version < followed and cluster_map.has_majority({memory.host_id}):
+        return f"is out of date (it has version {cluster_map.version}, but the settings are from version {followed})"
     return ""
 
 
@@ -159,8 +157,10 @@ def replicas_of_all(directory: ClusterDirectory, config: ClusterConfig) -> int:
     """Return the lowest replica count of any shard with slots, across all hosts."""
     if not config.bus_port:
         return config.replicas
-    charter = load_charter(directory)
-    counts = [len(charter.members_by_shard[shard.shard_id]) - 1 for shard in charter.shards if shard.slots]
+    cluster_map = load_cluster_map(directory)
+    counts = [
+        len(cluster_map.members_by_shard[shard.shard_id]) - 1 for shard in cluster_map.shards if shard.slots
+    ]
     return min(counts, default=config.replicas)
 
 
@@ -220,7 +220,7 @@ def forgotten_nodes(directory: ClusterDirectory, config: ClusterConfig) -> tuple
         SupervisorError: the state file cannot be read.
     """
     memory = load_memory(directory)
-    charter, known = memory.known, {plan.node_id for plan in config.nodes}
+    cluster_map, known = memory.known, {plan.node_id for plan in config.nodes}
     return tuple(
         NodePlan(
             node_id=member.node_id,
@@ -228,13 +228,13 @@ def forgotten_nodes(directory: ClusterDirectory, config: ClusterConfig) -> tuple
             replica_of=None if shard.owner == member.node_id else shard.owner,
             plain_port=shard.plain_port,
         )
-        for member in charter.members
+        for member in cluster_map.members
         if member.host_id == memory.host_id and member.node_id not in known
-        for shard in (charter.shards_by_id[member.shard_id],)
+        for shard in (cluster_map.shards_by_id[member.shard_id],)
     )
 
 
-def load_charter(directory: ClusterDirectory) -> "Charter":
+def load_cluster_map(directory: ClusterDirectory) -> "ClusterMap":
     """Return this host's latest known cluster map. Raises `SupervisorError`."""
     return load_memory(directory).known
 

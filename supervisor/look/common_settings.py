@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import attrs
 
-from pycluster.cluster.charter.charter import Charter, MemberRecord
+from pycluster.cluster.charter.charter import ClusterMap, MemberRecord
 from pycluster.cluster.view import WILDCARD_HOSTS
 from pycluster.runtime.user_lines import (
     COMMON_USER,
@@ -42,10 +42,10 @@ class SeenSetting:
 
 
 def look_at_settings(
-    config: ClusterConfig, charter: Charter, patterns: Sequence[str]
+    config: ClusterConfig, cluster_map: ClusterMap, patterns: Sequence[str]
 ) -> tuple[list[SeenSetting], list[str]]:
     """Query all nodes for settings. Return the settings and the names of unreachable nodes. Blocks."""
-    replies = _ask_all(config, charter, ("CONFIG", "GET", *patterns))
+    replies = _ask_all(config, cluster_map, ("CONFIG", "GET", *patterns))
     answers = {
         node: {name: str(value) for name, value in fields_of(reply).items()}
         for node, reply in replies.items()
@@ -53,7 +53,7 @@ def look_at_settings(
     }
     common = {
         each.name: _shown(each.name, each.value)
-        for each in charter.common.entries
+        for each in cluster_map.common.entries
         if not each.name.startswith(COMMON_USER)
     }
     found = sorted({name for answer in answers.values() for name in answer})
@@ -61,9 +61,9 @@ def look_at_settings(
     return seen, [node for node, reply in replies.items() if reply is None]
 
 
-def look_at_users(config: ClusterConfig, charter: Charter) -> tuple[list[SeenSetting], list[str]]:
+def look_at_users(config: ClusterConfig, cluster_map: ClusterMap) -> tuple[list[SeenSetting], list[str]]:
     """Like `look_at_settings`, for users. Each value is an ACL file line, or empty for a deleted user."""
-    replies = _ask_all(config, charter, ("ACL", "LIST"))
+    replies = _ask_all(config, cluster_map, ("ACL", "LIST"))
     answers = {
         node: {user_name(line): line for line in map(_user_line, reply)}
         for node, reply in replies.items()
@@ -71,7 +71,7 @@ def look_at_users(config: ClusterConfig, charter: Charter) -> tuple[list[SeenSet
     }
     common = {
         join_words([name]): f"{join_words([name])} {each.value}" if each.value else ""
-        for each in charter.common.entries
+        for each in cluster_map.common.entries
         for name in users_among([each.name])
     }
     found = sorted({name for answer in answers.values() for name in answer})
@@ -106,26 +106,26 @@ def _shown(name: str, value: str) -> str:
 
 
 def _ask_all(
-    config: ClusterConfig, charter: Charter, command: tuple[str, ...]
+    config: ClusterConfig, cluster_map: ClusterMap, command: tuple[str, ...]
 ) -> dict[str, list[str] | None]:
     """Send a command to all nodes and return the replies by node name, with None for a failure."""
 
     def ask(member: MemberRecord) -> list[str] | None:
         try:
-            [reply] = execute(_target(config, charter, member), [command])
+            [reply] = execute(_target(config, cluster_map, member), [command])
         except OSError:
             return None
         return reply if isinstance(reply, list) else None
 
-    names = [name_of_member(member, config) for member in charter.members]
+    names = [name_of_member(member, config) for member in cluster_map.members]
     with ThreadPoolExecutor(ASKED_AT_ONCE_MAX) as pool:
-        return dict(zip(names, pool.map(ask, charter.members), strict=True))
+        return dict(zip(names, pool.map(ask, cluster_map.members), strict=True))
 
 
-def _target(config: ClusterConfig, charter: Charter, member: MemberRecord) -> Target:
+def _target(config: ClusterConfig, cluster_map: ClusterMap, member: MemberRecord) -> Target:
     for plan in config.nodes:
         if plan.node_id == member.node_id:
             return Target.to(config, plan)
     host = member.bus_host if member.host in WILDCARD_HOSTS else member.host
-    is_plain = bool(charter.shards_by_id[member.shard_id].plain_port)
+    is_plain = bool(cluster_map.shards_by_id[member.shard_id].plain_port)
     return Target.anywhere(config, host, member.port, is_plain=is_plain)

@@ -27,7 +27,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.member_names import name_of_member
 from pycluster.supervisor.directory.node_settings import settings_of
-from pycluster.supervisor.directory.state import load_charter, problem_of_state
+from pycluster.supervisor.directory.state import load_cluster_map, problem_of_state
 from pycluster.supervisor.links.bus_watch import NoStatusError, ask_bus
 from pycluster.supervisor.links.probe import ASKED_AT_ONCE_MAX, Target, ask_all, execute, fields_of
 from pycluster.supervisor.look.common_settings import look_at_settings
@@ -176,20 +176,20 @@ def _in_settings(directory: ClusterDirectory, config: ClusterConfig, words: Word
     """Report nodes that differ from a cluster-wide setting. Nodes behind plain ports may override
     settings.
     """
-    charter = load_charter(directory)
-    names = [each.name for each in charter.common.entries if not each.name.startswith(COMMON_USER)]
+    cluster_map = load_cluster_map(directory)
+    names = [each.name for each in cluster_map.common.entries if not each.name.startswith(COMMON_USER)]
     if not names:
         return []
-    seen, _silent = look_at_settings(config, charter, names)
+    seen, _silent = look_at_settings(config, cluster_map, names)
     plain = [
         name_of_member(member, config)
-        for member in charter.members
-        if charter.shards_by_id[member.shard_id].plain_port
+        for member in cluster_map.members
+        if cluster_map.shards_by_id[member.shard_id].plain_port
     ]
     if not any(each.is_common and each.others for each in seen):
         return []
-    hosts = trio.run(refusing_hosts, directory, charter)
-    refusing = [name_of_member(member, config) for member in charter.members if member.host_id in hosts]
+    hosts = trio.run(refusing_hosts, directory, cluster_map)
+    refusing = [name_of_member(member, config) for member in cluster_map.members if member.host_id in hosts]
     return list(in_settings(seen, plain, refusing, words))
 
 
@@ -236,11 +236,13 @@ def read_files(directory: ClusterDirectory, config: ClusterConfig) -> Files:
 def _with_state(files: Files) -> Files:
     _state_file, saved = load(files.state_path)
     memory = memory_of(saved, clock.new_node_id)
-    charter = memory.known
+    cluster_map = memory.known
     return attrs.evolve(
         files,
-        agreed=view_of(charter, {}, version=charter.version, host_id=memory.host_id),
-        local_ids=frozenset(member.node_id for member in charter.members if member.host_id == memory.host_id),
+        agreed=view_of(cluster_map, {}, version=cluster_map.version, host_id=memory.host_id),
+        local_ids=frozenset(
+            member.node_id for member in cluster_map.members if member.host_id == memory.host_id
+        ),
     )
 
 
@@ -271,12 +273,12 @@ def _answer(node: NodeRecord, target: Target, node_reply: NodeReply | None) -> A
     if node_reply is None or node_reply.myself != node.node_id:
         return None
     try:
-        stray = _stray_slots(target, node_reply) if node_reply.charter_version else frozenset()
+        stray = _stray_slots(target, node_reply) if node_reply.cluster_map_version else frozenset()
         (users,) = execute(target, [("ACL", "LIST")], timeout_s=ANSWER_TIMEOUT_S)
     except OSError:
         return None
     return Answer(
-        version=node_reply.charter_version,
+        version=node_reply.cluster_map_version,
         slots={
             role.node_id: tuple(SlotRange(start, end) for start, end in role.slots)
             for role in node_reply.roles.values()

@@ -5,7 +5,7 @@ from datetime import datetime
 
 import attrs
 
-from pycluster.cluster.charter.charter import Charter, HostId
+from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.slots import bits_of, ranges_of
 from pycluster.files.history import Passage
 from pycluster.files.restarts import KILLED, RESUMED, SPARED, Hang, Restart
@@ -79,7 +79,7 @@ def of_passage(passage: Passage) -> Happening:
     )
 
 
-def changes_between(before: Charter, after: Charter, *, unix_ms: int) -> Iterator[Happening]:
+def changes_between(before: ClusterMap, after: ClusterMap, *, unix_ms: int) -> Iterator[Happening]:
     """Yield the events between two cluster map versions, except for failovers, which come from the
     history.
     """
@@ -104,7 +104,7 @@ def changes_between(before: Charter, after: Charter, *, unix_ms: int) -> Iterato
         yield happened("vote", f"the voters are now {names}", f"removed {', '.join(gone)}" if gone else "")
 
 
-def new_owners(before: Charter, after: Charter, *, unix_ms: int) -> Iterator[tuple[str, Happening]]:
+def new_owners(before: ClusterMap, after: ClusterMap, *, unix_ms: int) -> Iterator[tuple[str, Happening]]:
     """Yield the name of each new primary with a fallback event, for use if no failover record arrives."""
     for shard in after.shards:
         old = before.shards_by_id.get(shard.shard_id)
@@ -121,7 +121,7 @@ def new_owners(before: Charter, after: Charter, *, unix_ms: int) -> Iterator[tup
             )
 
 
-def _moves(before: Charter, after: Charter) -> Iterator[str]:
+def _moves(before: ClusterMap, after: ClusterMap) -> Iterator[str]:
     """Describe the slots that moved between shards."""
     for shard in after.shards:
         for source in before.shards:
@@ -132,7 +132,7 @@ def _moves(before: Charter, after: Charter) -> Iterator[str]:
                 yield f"slots {' '.join(map(str, moved))} moved from {was} to {now}"
 
 
-def _host_name(charter: Charter, host_id: HostId) -> str:
+def _host_name(cluster_map: ClusterMap, host_id: HostId) -> str:
     """Return the host's bus address, or its abbreviated id if it has no bus port."""
-    host = charter.hosts_by_id.get(host_id)
+    host = cluster_map.hosts_by_id.get(host_id)
     return host.bus_host if host is not None and host.bus_port else f"{host_id:.8}"

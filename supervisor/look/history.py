@@ -10,7 +10,7 @@ import attrs
 from pycluster.files.history import HISTORY_NAME, Passage, passages_of, read_history
 from pycluster.runtime import clock
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.state import has_other_hosts, load_charter
+from pycluster.supervisor.directory.state import has_other_hosts, load_cluster_map
 from pycluster.supervisor.report.report import NodeReport
 
 if TYPE_CHECKING:
@@ -71,9 +71,9 @@ async def ask_others(
     from pycluster.supervisor.links.bus_watch import NoStatusError, ask
 
     own_id = own_host_id(directory)
-    charter = load_charter(directory)
-    asked = charter.voters if asks_voters else charter.hosts_by_id
-    hosts = [host for host in charter.hosts if host.host_id in asked and host.host_id != own_id]
+    cluster_map = load_cluster_map(directory)
+    asked = cluster_map.voters if asks_voters else cluster_map.hosts_by_id
+    hosts = [host for host in cluster_map.hosts if host.host_id in asked and host.host_id != own_id]
     answers: dict[str, HistoryAnswer] = {}
 
     async def ask_one(host: "HostRecord") -> None:

@@ -15,7 +15,7 @@ from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.look.versions import ask_versions
 
 if TYPE_CHECKING:
-    from pycluster.cluster.charter.charter import Charter
+    from pycluster.cluster.charter.charter import ClusterMap
 
 
 def notes_on_settings(config: ClusterConfig) -> list[str]:
@@ -79,17 +79,17 @@ def hosts_away(directory: ClusterDirectory) -> tuple[str, ...]:
     from pycluster.bus.runner.shared_lease import name_of
 
     try:
-        charter = load_memory(directory).known
+        cluster_map = load_memory(directory).known
     except SupervisorError:
         return ()
-    return tuple(name_of(host) for host in charter.hosts if host.is_out)
+    return tuple(name_of(host) for host in cluster_map.hosts if host.is_out)
 
 
-def is_needed(charter: "Charter", host_id: str) -> bool:
+def is_needed(cluster_map: "ClusterMap", host_id: str) -> bool:
     """Return whether the other hosts would lose their quorum if this host stopped."""
-    there = {host.host_id for host in charter.hosts if not host.is_out}
+    there = {host.host_id for host in cluster_map.hosts if not host.is_out}
     others = there - {host_id}
-    return bool(others) and charter.has_majority(there) and not charter.has_majority(others)
+    return bool(others) and cluster_map.has_majority(there) and not cluster_map.has_majority(others)
 
 
 def notes_on_hosts(directory: ClusterDirectory, config: ClusterConfig, *, is_up: bool) -> list[str]:
@@ -117,14 +117,14 @@ def notes_on_hosts(directory: ClusterDirectory, config: ClusterConfig, *, is_up:
     return [*lines, *([problem] if problem else [])]
 
 
-def confirmed_at_home(charter: "Charter") -> list[str]:
+def confirmed_at_home(cluster_map: "ClusterMap") -> list[str]:
     """Warn about shards whose in-sync replicas are all on the primary's host, although other hosts have
     replicas.
     """
     lines = []
-    for shard in charter.shards:
-        members = charter.members_by_shard[shard.shard_id]
-        home = charter.members_by_id[shard.owner].host_id
+    for shard in cluster_map.shards:
+        members = cluster_map.members_by_shard[shard.shard_id]
+        home = cluster_map.members_by_id[shard.owner].host_id
         counting = {run.node_id for run in shard.sync_set}
         hosts = {member.host_id for member in members if member.node_id in counting}
         if hosts == {home} and any(member.host_id != home for member in members):
@@ -135,22 +135,22 @@ def confirmed_at_home(charter: "Charter") -> list[str]:
     return lines
 
 
-def host_lines(charter: "Charter", host_id: str, problems: Mapping[str, str]) -> list[str]:
+def host_lines(cluster_map: "ClusterMap", host_id: str, problems: Mapping[str, str]) -> list[str]:
     """Describe the hosts as seen by `host_id`. `problems` holds its connection errors by host id."""
     from pycluster.bus.runner.shared_lease import name_of
 
     lines = []
-    for host in charter.hosts:
-        count = sum(member.host_id == host.host_id for member in charter.members)
+    for host in cluster_map.hosts:
+        count = sum(member.host_id == host.host_id for member in cluster_map.members)
         facts = ["this host"] if host.host_id == host_id else []
         facts.append(f"{count} node{'s' if count > 1 else ''}" if count else "no nodes")
-        facts += ["voter"] if host.host_id in charter.voters else []
+        facts += ["voter"] if host.host_id in cluster_map.voters else []
         facts += ["unreachable"] if host.is_out else []
         facts += [problems[host.host_id]] if host.host_id in problems else []
         lines.append(f"host {name_of(host)}: {', '.join(facts)}")
-    voters = len(charter.voters)
+    voters = len(cluster_map.voters)
     if voters == 1:
-        decides = charter.hosts_by_id[charter.voters[0]]
+        decides = cluster_map.hosts_by_id[cluster_map.voters[0]]
         lines.append(
             f"host {name_of(decides)} is the only voter: if it is lost, the cluster refuses writes "
             "(add a third host, which can be a `pycluster witness`)"

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import trio
 
-from pycluster.cluster.charter.charter import Charter, HostRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostRecord
 from pycluster.cluster.messages.questions import HistoryAnswer
 from pycluster.files.first_state import STATE_NAME
 from pycluster.files.history import HISTORY_NAME, last_lines, passages_of
@@ -12,7 +12,7 @@ from pycluster.files.restarts import RESTARTS_NAME, hangs_of, restarts_of
 from pycluster.runtime import clock
 from pycluster.supervisor.backups.schedule import Failure, Schedule
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.state import load_charter
+from pycluster.supervisor.directory.state import load_cluster_map
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.look.happenings import (
     Happening,
@@ -43,7 +43,7 @@ class News:
     def __init__(self, directory: ClusterDirectory) -> None:
         self._directory = directory
         self._stamp: tuple[int, int] | None = None
-        self._charter: Charter | None = None
+        self._cluster_map: ClusterMap | None = None
         self._told: dict[str, frozenset[str]] = {}
         self._next_ask_ms = 0
         self._failures: tuple[Failure, ...] = ()
@@ -52,13 +52,13 @@ class News:
 
     async def look(self) -> list[Happening]:
         """Return the events since the previous poll, oldest first."""
-        found = [*self._changes_of_charter(), *self._failed_backups()]
+        found = [*self._cluster_map_events(), *self._failed_backups()]
         lines = (
             last_lines(self._directory.path / name, LINES_BYTES_MAX) for name in (HISTORY_NAME, RESTARTS_NAME)
         )
         found += self._new(None, [line for file in lines for line in file])
         now_ms = clock.monotonic_ms()
-        if self._charter is not None and len(self._charter.hosts) > 1 and now_ms >= self._next_ask_ms:
+        if self._cluster_map is not None and len(self._cluster_map.hosts) > 1 and now_ms >= self._next_ask_ms:
             self._next_ask_ms = now_ms + OTHERS_INTERVAL_MS
             answers: list[tuple[HostRecord, HistoryAnswer]] = []
             # A query to a host that has just died blocks until the failure is detected. Do not freeze the
@@ -110,21 +110,21 @@ class News:
             if each not in before
         ]
 
-    def _changes_of_charter(self) -> list[Happening]:
+    def _cluster_map_events(self) -> list[Happening]:
         try:
             there = (self._directory.path / STATE_NAME).stat()
             stamp = (there.st_mtime_ns, there.st_ino)
             if stamp == self._stamp:
                 return []
-            charter = load_charter(self._directory)
+            cluster_map = load_cluster_map(self._directory)
         except (OSError, SupervisorError):
             # The file is being written, or has been deleted.
             return []
-        before, self._charter, self._stamp = self._charter, charter, stamp
-        if before is None or before.version == charter.version:
+        before, self._cluster_map, self._stamp = self._cluster_map, cluster_map, stamp
+        if before is None or before.version == cluster_map.version:
             return []
         unix_ms, due_ms = clock.unix_ms(), clock.monotonic_ms() + HISTORY_LATE_MS
         self._unexplained |= {
-            name: (due_ms, happening) for name, happening in new_owners(before, charter, unix_ms=unix_ms)
+            name: (due_ms, happening) for name, happening in new_owners(before, cluster_map, unix_ms=unix_ms)
         }
-        return list(changes_between(before, charter, unix_ms=unix_ms))
+        return list(changes_between(before, cluster_map, unix_ms=unix_ms))

@@ -4,7 +4,7 @@ from contextlib import suppress
 
 import trio
 
-from pycluster.cluster.charter.charter import Charter, HostId
+from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.messages.settings import AwaitSettings, SettingsAnswer
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.links.bus_watch import NoStatusError, ask
@@ -13,20 +13,20 @@ ANSWER_S = 10.0
 """Timeout for the local bus; longer than its own timeout for another host."""
 
 
-async def refusing_hosts(directory: ClusterDirectory, charter: Charter) -> set[HostId]:
+async def refusing_hosts(directory: ClusterDirectory, cluster_map: ClusterMap) -> set[HostId]:
     """Return the hosts whose supervisor reports that the last change failed. Unreachable hosts are not
     included.
     """
     refusing: set[HostId] = set()
 
     async def ask_one(host_id: HostId) -> None:
-        question = AwaitSettings(host_id=host_id, since=max(charter.common.version - 1, 0))
+        question = AwaitSettings(host_id=host_id, since=max(cluster_map.common.version - 1, 0))
         with suppress(NoStatusError):
             answer = await ask(directory.bus_socket, question, SettingsAnswer, timeout_s=ANSWER_S)
             if answer.is_failure:
                 refusing.add(host_id)
 
     async with trio.open_nursery() as tasks:
-        for host in charter.hosts:
+        for host in cluster_map.hosts:
             tasks.start_soon(ask_one, host.host_id)
     return refusing

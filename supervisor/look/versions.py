@@ -11,7 +11,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.formats import FORMATS
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked, read_record
-from pycluster.supervisor.directory.state import has_other_hosts, load_charter, problem_of_state
+from pycluster.supervisor.directory.state import has_other_hosts, load_cluster_map, problem_of_state
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.wording import few
 
@@ -38,7 +38,7 @@ def known_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict[s
     running = running_versions(directory, config)
     if BUS not in running or not has_other_hosts(directory) or (answer := ask_versions(directory)) is None:
         return running
-    hosts = load_charter(directory).hosts_by_id
+    hosts = load_cluster_map(directory).hosts_by_id
     others = {f"host {name_of(hosts[key])}": each for key, each in answer.hosts.items() if key in hosts}
     return {**running, **others}
 

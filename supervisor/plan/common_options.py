@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from pycluster.bus.spec import rules_of
-from pycluster.cluster.charter.charter import Charter
+from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.charter.common_settings import CommonSettings
 from pycluster.cluster.charter.setting_changes import ChangeSettings
 from pycluster.runtime.redis_conf import split_words
@@ -17,7 +17,7 @@ from pycluster.runtime.user_lines import COMMON_USER, DEFAULT_USER, USERS, each_
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.member_names import name_of_member
-from pycluster.supervisor.directory.state import load_charter
+from pycluster.supervisor.directory.state import load_cluster_map
 from pycluster.supervisor.errors import NOTHING_CHANGED, SupervisorError
 from pycluster.supervisor.look.common_settings import look_at_settings
 from pycluster.supervisor.plan.common_change import why_not_common
@@ -40,10 +40,10 @@ def give_all(directory: ClusterDirectory, config: ClusterConfig, given: Mapping[
         SupervisorError: an existing cluster-wide value cannot be changed, or users would change while a host
             is unresponsive. Nothing has been changed.
     """
-    charter = load_charter(directory)
+    cluster_map = load_cluster_map(directory)
     others = {name: value for name, value in given.items() if name not in (USERS, "requirepass")}
-    settings = {name: others[name] for name in sorted(names_for_all(config, charter, others))}
-    users = _changed_users(config, given, has_hosts=len(charter.hosts) > 1)
+    settings = {name: others[name] for name in sorted(names_for_all(config, cluster_map, others))}
+    users = _changed_users(config, given, has_hosts=len(cluster_map.hosts) > 1)
     if not settings and not users:
         return []
 
@@ -112,16 +112,16 @@ def _users_in(lines: str) -> Iterable[list[str]]:
     return map(split_words, each_line(lines))
 
 
-def names_for_all(config: ClusterConfig, charter: Charter, given: Mapping[str, str]) -> set[str]:
+def names_for_all(config: ClusterConfig, cluster_map: ClusterMap, given: Mapping[str, str]) -> set[str]:
     """Return the names of the changed settings that should be applied cluster-wide."""
     changed = {name for name, value in given.items() if config.settings.get(name) != value}
     common = changed & config.common.keys()
-    if len(charter.hosts) == 1:
+    if len(cluster_map.hosts) == 1:
         return common
     others = {name for name in changed - common if not why_not_common(name)}
     if _reach_the_bus(config, {name: given[name] for name in others}):
         others -= FOR_THE_BUS
-    return common | (others - _set_apart(config, charter, others))
+    return common | (others - _set_apart(config, cluster_map, others))
 
 
 def _reach_the_bus(config: ClusterConfig, settings: Mapping[str, str]) -> bool:
@@ -129,15 +129,15 @@ def _reach_the_bus(config: ClusterConfig, settings: Mapping[str, str]) -> bool:
     return rules_of(after.settings) != rules_of(config.settings)
 
 
-def _set_apart(config: ClusterConfig, charter: Charter, names: Collection[str]) -> set[str]:
+def _set_apart(config: ClusterConfig, cluster_map: ClusterMap, names: Collection[str]) -> set[str]:
     """Return the settings whose values differ between hosts."""
     if not names:
         return set()
-    seen, _silent = look_at_settings(config, charter, sorted(names))
+    seen, _silent = look_at_settings(config, cluster_map, sorted(names))
     hosts = {
         name_of_member(member, config): member.host_id
-        for member in charter.members
-        if not charter.shards_by_id[member.shard_id].plain_port
+        for member in cluster_map.members
+        if not cluster_map.shards_by_id[member.shard_id].plain_port
     }
     apart = set()
     for each in seen:

@@ -8,7 +8,7 @@ import trio
 
 from pycluster.bus.runner.runner import COULD_NOT_DECIDE
 from pycluster.bus.runner.shared_lease import name_of
-from pycluster.cluster.charter.charter import Charter, HostId, HostRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord
 from pycluster.cluster.charter.common_settings import CommonSettings
 from pycluster.cluster.charter.setting_changes import OVERTAKEN, ChangeSettings
 from pycluster.cluster.messages.requests import RequestEnded
@@ -20,7 +20,7 @@ from pycluster.cluster.messages.settings import (
     TrySettings,
 )
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.state import load_charter
+from pycluster.supervisor.directory.state import load_cluster_map
 from pycluster.supervisor.errors import NOTHING_CHANGED, InputError, SupervisorError
 from pycluster.supervisor.links.bus_watch import NoStatusError, ask
 from pycluster.supervisor.wording import by_reason, listed
@@ -57,11 +57,11 @@ def change_all(
         SupervisorError: the cluster could not commit the change, or nodes rejected it after the commit.
     """
     for left in reversed(range(ATTEMPTS_MAX)):
-        charter = load_charter(directory)
-        change = change_of(charter.common)
+        cluster_map = load_cluster_map(directory)
+        change = change_of(cluster_map.common)
         _check_utf8(change)
         try:
-            return trio.run(_change, directory, charter, change)
+            return trio.run(_change, directory, cluster_map, change)
         except _OvertakenError:
             if not left:
                 raise
@@ -69,10 +69,10 @@ def change_all(
     raise AssertionError("the last attempt returns or raises")
 
 
-def try_all(directory: ClusterDirectory, charter: Charter, change: ChangeSettings) -> None:
+def try_all(directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings) -> None:
     """Run the checks of `change_all` on every host without changing anything; raises the same errors."""
     _check_utf8(change)
-    trio.run(_try, directory, charter, change)
+    trio.run(_try, directory, cluster_map, change)
 
 
 def _check_utf8(change: ChangeSettings) -> None:
@@ -84,16 +84,16 @@ def _check_utf8(change: ChangeSettings) -> None:
             raise InputError(f"{name}: the name or value is not valid UTF-8") from None
 
 
-async def _try(directory: ClusterDirectory, charter: Charter, change: ChangeSettings) -> None:
-    hosts = [host for host in charter.hosts if not host.is_out]
+async def _try(directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings) -> None:
+    hosts = [host for host in cluster_map.hosts if not host.is_out]
     tried = await _ask_all(directory, hosts, lambda host: TrySettings(host_id=host.host_id, change=change))
-    if (error := error_of_trial(charter, tried)) is not None:
+    if (error := error_of_trial(cluster_map, tried)) is not None:
         raise error
 
 
-async def _change(directory: ClusterDirectory, charter: Charter, change: ChangeSettings) -> list[str]:
-    await _try(directory, charter, change)
-    hosts = [host for host in charter.hosts if not host.is_out]
+async def _change(directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings) -> list[str]:
+    await _try(directory, cluster_map, change)
+    hosts = [host for host in cluster_map.hosts if not host.is_out]
     request = ChangeCommon(number=0, change=change)
     try:
         answer = await ask(directory.bus_socket, request, RequestEnded, timeout_s=ANSWER_S)
@@ -113,29 +113,29 @@ async def _change(directory: ClusterDirectory, charter: Charter, change: ChangeS
         directory, hosts, lambda host: AwaitSettings(host_id=host.host_id, since=change.since)
     )
     if any(each.is_failure for each in followed.values()):
-        lines = "; ".join(_lines(charter, followed))
+        lines = "; ".join(_lines(cluster_map, followed))
         raise HalfWayError(f"the change was committed on all hosts, but some nodes cannot apply it: {lines}")
     away = [
         f"host {name_of(host)} is unreachable and will apply the change when it returns"
-        for host in charter.hosts
+        for host in cluster_map.hosts
         if host.is_out
     ]
-    return [*_lines(charter, followed), *away]
+    return [*_lines(cluster_map, followed), *away]
 
 
-def error_of_trial(charter: Charter, tried: Mapping[HostId, SettingsAnswer]) -> SupervisorError | None:
+def error_of_trial(cluster_map: ClusterMap, tried: Mapping[HostId, SettingsAnswer]) -> SupervisorError | None:
     """Return the error that the hosts' validation replies imply, or None if the change can proceed."""
     if refusals := {host: each for host, each in tried.items() if each.problem and not each.is_silent}:
         is_failure = all(each.is_failure for each in refusals.values())
-        text = "; ".join(_lines(charter, refusals))
+        text = "; ".join(_lines(cluster_map, refusals))
         text = text if text.endswith("...") else text.removesuffix(".")
         return (SupervisorError if is_failure else InputError)(f"{text}{NOTHING_CHANGED}")
-    silent = [host for host in charter.hosts if host.host_id in tried and tried[host.host_id].is_silent]
+    silent = [host for host in cluster_map.hosts if host.host_id in tried and tried[host.host_id].is_silent]
     if not silent:
         return None
     names = listed([f"host {name_of(host)}" for host in silent])
-    missing = {host.host_id for host in charter.hosts if host.is_out or host in silent}
-    if 2 * len(missing.intersection(charter.voters)) >= len(charter.voters):
+    missing = {host.host_id for host in cluster_map.hosts if host.is_out or host in silent}
+    if 2 * len(missing.intersection(cluster_map.voters)) >= len(cluster_map.voters):
         return SilentHostsError(f"no quorum of voting hosts: no response from {names}{NOTHING_CHANGED}")
     return SilentHostsError(
         f"no response from {names}{NOTHING_CHANGED}; retry in a few seconds, once the cluster "
@@ -165,13 +165,13 @@ async def _ask_all(
     return answers
 
 
-def _lines(charter: Charter, answers: Mapping[HostId, SettingsAnswer]) -> list[str]:
+def _lines(cluster_map: ClusterMap, answers: Mapping[HostId, SettingsAnswer]) -> list[str]:
     """Return one line per distinct problem, naming the affected hosts."""
     found = [
         (name_of(host), answers[host.host_id].problem)
-        for host in charter.hosts
+        for host in cluster_map.hosts
         if host.host_id in answers and answers[host.host_id].problem
     ]
-    if len(charter.hosts) == 1:
+    if len(cluster_map.hosts) == 1:
         return [problem for _name, problem in found]
     return [f"host {line}" for line in by_reason(found, ": ")]

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import attrs
 
-from pycluster.cluster.charter.charter import Charter
+from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.view import WILDCARD_HOSTS
 from pycluster.runtime.info import UNREADABLE, info_fields
 from pycluster.supervisor.confirmation import Impact
@@ -50,7 +50,7 @@ def predict_impact(
     before: ClusterConfig,
     after: ClusterConfig,
     *,
-    all_hosts: Charter | None = None,
+    all_hosts: ClusterMap | None = None,
 ) -> Impact:
     """Describe the effect of changing this host from `before` to `after`; blocks while it queries nodes.
 
@@ -124,12 +124,12 @@ def _local_node(directory: ClusterDirectory, config: ClusterConfig, plan: NodePl
     return _Node(name=plan.name, plan=plan, target=Target.to(config, plan) if is_running else None)
 
 
-def _remote_nodes(config: ClusterConfig, charter: Charter) -> list[_Node]:
+def _remote_nodes(config: ClusterConfig, cluster_map: ClusterMap) -> list[_Node]:
     """Return the primaries on other hosts to which the cluster-wide `maxmemory` applies."""
     local = {plan.node_id for plan in config.nodes}
     nodes = []
-    for shard in charter.shards:
-        primary = charter.members_by_id.get(shard.owner)
+    for shard in cluster_map.shards:
+        primary = cluster_map.members_by_id.get(shard.owner)
         if primary is None or primary.node_id in local or shard.plain_port in config.caches_of_memcached:
             continue
         plan = NodePlan(node_id=primary.node_id, port=primary.port, plain_port=shard.plain_port)

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import attrs
 
 from pycluster.bus.spec import rules_of
-from pycluster.cluster.charter.charter import Charter, MemberRecord, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, MemberRecord, ShardRecord
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.member_names import name_of_member
 from pycluster.supervisor.errors import InputError
@@ -25,7 +25,7 @@ class Departure:
 
 
 def plan_departure(
-    config: ClusterConfig, charter: Charter, plan: NodePlan, *, is_forced: bool = False
+    config: ClusterConfig, cluster_map: ClusterMap, plan: NodePlan, *, is_forced: bool = False
 ) -> Departure:
     """Plan the removal of a node, assuming that its slots have been migrated away.
 
@@ -34,20 +34,20 @@ def plan_departure(
 
     Args:
         config: This host's cluster config.
-        charter: The cluster map.
+        cluster_map: The cluster map.
         plan: The node to remove.
         is_forced: Allow removing a primary's last replica.
 
     Raises:
         InputError: the cluster needs the node. The message suggests a fix.
     """
-    shard = charter.shard_of(plan.node_id)
+    shard = cluster_map.shard_of(plan.node_id)
     if shard is None:
         # Another command has already removed the node from the cluster map.
         return Departure((plan,))
-    members = charter.members_by_shard[shard.shard_id]
+    members = cluster_map.members_by_shard[shard.shard_id]
     if shard.owner != plan.node_id:
-        owner = name_of_member(charter.members_by_id[shard.owner], config)
+        owner = name_of_member(cluster_map.members_by_id[shard.owner], config)
         _check_copies(config, shard, owner, plan, len(members) - 2, is_forced)
         return Departure((plan,))
     if shard.plain_port:
@@ -56,8 +56,8 @@ def plan_departure(
             "cannot be migrated to another shard"
         )
     takers = {
-        charter.members_by_id[each.owner]: len(charter.members_by_shard[each.shard_id]) - 1
-        for each in charter.shards
+        cluster_map.members_by_id[each.owner]: len(cluster_map.members_by_shard[each.shard_id]) - 1
+        for each in cluster_map.shards
         if each is not shard and not each.plain_port
     }
     if not takers:

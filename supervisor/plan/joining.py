@@ -19,7 +19,7 @@ from pycluster.supervisor.settings import tls_settings
 
 if TYPE_CHECKING:
     from pycluster.bus.peers.handshake import PeerIdentity
-    from pycluster.cluster.charter.charter import Charter
+    from pycluster.cluster.charter.charter import ClusterMap
     from pycluster.cluster.messages.hosts import ClusterAnswer, Confidences, NodeSlots
 
 ANSWER_S = 10
@@ -162,10 +162,10 @@ class Guest:
         """
         from pycluster.cluster.care.spreading_copies import owners_to_copy, shards_to_copy_count
 
-        charter = self.cluster.charter
-        count = primaries + shards_to_copy_count(charter) if nodes is None else nodes
-        owners = owners_to_copy(charter, self.identity.host_id, count - primaries)
-        plain_ports = {shard.owner: shard.plain_port for shard in charter.shards}
+        cluster_map = self.cluster.cluster_map
+        count = primaries + shards_to_copy_count(cluster_map) if nodes is None else nodes
+        owners = owners_to_copy(cluster_map, self.identity.host_id, count - primaries)
+        plain_ports = {shard.owner: shard.plain_port for shard in cluster_map.shards}
         roles = [*(None for _ in range(count - len(owners))), *owners]
         return tuple(
             NodePlan(
@@ -180,11 +180,11 @@ class Guest:
     @property
     def plain_ports(self) -> tuple[int, ...]:
         """The cluster's plain ports, on which every host listens."""
-        return tuple(shard.plain_port for shard in self.cluster.charter.shards if shard.plain_port)
+        return tuple(shard.plain_port for shard in self.cluster.cluster_map.shards if shard.plain_port)
 
     def join(
         self, config: ClusterConfig, slots: Iterable["NodeSlots"] = ()
-    ) -> tuple["Charter", ClusterConfig]:
+    ) -> tuple["ClusterMap", ClusterConfig]:
         """Join the cluster with the nodes of `config` and the slots that they own.
 
         Returns the first cluster map that includes this host, and the updated config. Call `move_in` next.
@@ -215,11 +215,11 @@ class Guest:
             is_undecided = answer.problem.startswith(COULD_NOT_DECIDE) and clock.monotonic_ms() <= end_ms
             if not (is_undecided and self._learn_coordinator()):
                 break
-        if answer.charter is None:
+        if answer.cluster_map is None:
             raise InputError(f"the cluster rejected this host: {answer.problem}")
         if told is not None:
             config = attrs.evolve(config, secret=told.secret, bus_secret=told.bus_secret)
-        return answer.charter, attrs.evolve(config, cluster_id=answer.charter.cluster_id)
+        return answer.cluster_map, attrs.evolve(config, cluster_id=answer.cluster_map.cluster_id)
 
     def _learn_coordinator(self) -> bool:
         """Look up the current coordinator. Return True if it has changed."""
@@ -233,13 +233,15 @@ class Guest:
         """Return where to send the join request: the coordinator if it has an address, otherwise the `--join`
         host.
         """
-        record = self.cluster.charter.hosts_by_id.get(self.cluster.coordinator)
+        record = self.cluster.cluster_map.hosts_by_id.get(self.cluster.coordinator)
         if record is None or not record.bus_port:
             return self.invitation
         return attrs.evolve(self.invitation, host=record.bus_host, port=record.bus_port)
 
 
-def move_in(directory: ClusterDirectory, config: ClusterConfig, charter: "Charter", host_id: str) -> None:
+def move_in(
+    directory: ClusterDirectory, config: ClusterConfig, cluster_map: "ClusterMap", host_id: str
+) -> None:
     """Write the state and config files of a host that has joined. Its bus must not be running.
 
     Raises:
@@ -250,7 +252,7 @@ def move_in(directory: ClusterDirectory, config: ClusterConfig, charter: "Charte
     from pycluster.files.state_file import StateFile
 
     try:
-        StateFile(directory.path / STATE_NAME).save(first_memory(charter, host_id))
+        StateFile(directory.path / STATE_NAME).save(first_memory(cluster_map, host_id))
     except OSError as exc:
         raise file_error(f"cannot write to {directory.path}", exc) from exc
     directory.write(config)

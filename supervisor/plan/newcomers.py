@@ -5,7 +5,7 @@ from typing import Any, Self
 import attrs
 
 from pycluster.bus.spec import rules_of
-from pycluster.cluster.charter.charter import Charter
+from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.runtime import clock
 from pycluster.runtime.bind import PORT_MAX
@@ -43,12 +43,12 @@ class NewNodes:
         others = {name: fields.get(name) for name in ("replicas", "replica_of", "port")}
         return cls(count=count, **others)
 
-    def plans(self, config: ClusterConfig, charter: Charter) -> tuple[NodePlan, ...]:
+    def plans(self, config: ClusterConfig, cluster_map: ClusterMap) -> tuple[NodePlan, ...]:
         """Plan the nodes, primaries first.
 
         Args:
             config: This host's cluster config.
-            charter: The cluster map.
+            cluster_map: The cluster map.
 
         Raises:
             InputError: the request is invalid for this cluster, or the ports are unavailable.
@@ -58,7 +58,7 @@ class NewNodes:
                 raise InputError(
                     "--replicas cannot be combined with --replica-of; it only applies to new primaries"
                 )
-            shard = charter.shards_by_id[member_named(self.replica_of, config, charter).shard_id]
+            shard = cluster_map.shards_by_id[member_named(self.replica_of, config, cluster_map).shard_id]
             return tuple(
                 NodePlan(
                     node_id=clock.new_node_id(),
@@ -71,7 +71,7 @@ class NewNodes:
         wanted = rules_of(config.settings)["ack_replicas"]
         replicas = max(config.replicas, wanted) if self.replicas is None else self.replicas
         # Other hosts can add the replicas later; slots do not move to the new shard before that.
-        if replicas < wanted and len(charter.hosts) == 1:
+        if replicas < wanted and len(cluster_map.hosts) == 1:
             raise InputError(
                 f"writes must be acknowledged by {wanted} of the replicas, but each new primary would "
                 f"have {replicas}; increase --replicas"

@@ -8,7 +8,7 @@ from pycluster.cluster.charter.charter import MemberRecord
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import POLICY
-from pycluster.supervisor.directory.state import has_other_hosts, load_charter
+from pycluster.supervisor.directory.state import has_other_hosts, load_cluster_map
 from pycluster.supervisor.plan.policies import (
     copies_to_keep,
     describe_kept,
@@ -30,11 +30,11 @@ def primaries_elsewhere(
     ports -= {*before.shared_ports}
     if not ports or not has_other_hosts(directory):
         return {}
-    charter = load_charter(directory)
+    cluster_map = load_cluster_map(directory)
     return {
-        shard.plain_port: charter.members_by_id[shard.owner]
-        for shard in charter.shards
-        if shard.plain_port in ports and shard.owner in charter.members_by_id
+        shard.plain_port: cluster_map.members_by_id[shard.owner]
+        for shard in cluster_map.shards
+        if shard.plain_port in ports and shard.owner in cluster_map.members_by_id
     }
 
 
@@ -57,7 +57,7 @@ def keeping_jobs_of_hosts(config: ClusterConfig, cluster: "ClusterAnswer") -> tu
     """Add `noeviction` overrides to a joining host where the cluster's `--cache` implies them. Return the
     config and messages.
     """
-    common = cluster.charter.common
+    common = cluster.cluster_map.common
     there = attrs.evolve(config, settings=cluster.settings, cache=cluster.cache).with_common(common)
     kept = ports_to_keep(there, config.with_common(common))
     config = config.with_port_settings(with_kept({}, kept))

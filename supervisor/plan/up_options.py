@@ -122,7 +122,7 @@ class UpOptions:
         if port + len(nodes) - 1 > PORT_MAX:
             raise InputError(f"{len(nodes)} nodes starting at port {port} would need ports above {PORT_MAX}")
         config = ClusterConfig(
-            cluster_id=guest.cluster.charter.cluster_id,
+            cluster_id=guest.cluster.cluster_map.cluster_id,
             secret=guest.cluster.secret,
             bus_secret=self.hosts.secret,
             host=main_host(bind),

@@ -8,7 +8,7 @@ import trio
 
 from pycluster.bus.requests.question_handler import EARLIER_VERSION
 from pycluster.bus.runner.shared_lease import name_of
-from pycluster.cluster.charter.charter import Charter, HostId, HostRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord
 from pycluster.cluster.messages.questions import HostRestart, RestartHost, RestartQuestion
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
@@ -25,10 +25,10 @@ Wait = Callable[[], object]
 Tell = Callable[[RestartHost | RestartQuestion], HostRestart]
 
 
-def others_in_order(charter: Charter, own_id: HostId) -> list[HostRecord]:
+def others_in_order(cluster_map: ClusterMap, own_id: HostId) -> list[HostRecord]:
     """Return all other hosts, with those that have no nodes last."""
-    with_nodes = {member.host_id for member in charter.members}
-    others = (host for host in charter.hosts if host.host_id != own_id)
+    with_nodes = {member.host_id for member in cluster_map.members}
+    others = (host for host in cluster_map.hosts if host.host_id != own_id)
     return sorted(others, key=lambda host: host.host_id not in with_nodes)
 
 

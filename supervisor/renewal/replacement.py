@@ -107,7 +107,7 @@ def look_around(directory: ClusterDirectory, config: ClusterConfig) -> Look:
         raise SupervisorError(f"{directory.path / STATE_NAME}: {exc}") from exc
     return Look(
         report=report,
-        charter=memory.known if isinstance(memory, Memory) else None,
+        cluster_map=memory.known if isinstance(memory, Memory) else None,
         runs={node_id: node.run_id for node_id, node in alive.items()},
         is_led=versions is None or versions.is_led,
     )

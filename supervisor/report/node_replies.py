@@ -91,7 +91,7 @@ class NodeReply:
         maxclients: Its connection limit; 0 if not reported.
         databases: The database counters of a node behind a plain port.
         uptime_s: The period that the database counters cover.
-        charter_version: The newest cluster map version that it knows; 0 if not reported.
+        cluster_map_version: The newest cluster map version that it knows; 0 if not reported.
         used_bytes: The memory that counts towards `maxmemory_bytes`.
         maxmemory_bytes: Its memory limit; 0 for none.
     """
@@ -111,7 +111,7 @@ class NodeReply:
     maxclients: int = 0
     databases: Mapping[int, DatabaseState] = attrs.field(factory=dict)
     uptime_s: int = 0
-    charter_version: int = 0
+    cluster_map_version: int = 0
     used_bytes: int = 0
     maxmemory_bytes: int = 0
     maxmemory_policy: str = ""
@@ -173,7 +173,9 @@ def parse_reply(info: str, nodes: str, replication: str) -> NodeReply:
     if myself is None:
         raise ProbeError("the node does not list itself")
     node_reply = _node_reply("cluster_state:ok" in info.split(), myself, roles, info_fields(replication))
-    return attrs.evolve(node_reply, charter_version=int(info_fields(info).get("cluster_current_epoch", "0")))
+    return attrs.evolve(
+        node_reply, cluster_map_version=int(info_fields(info).get("cluster_current_epoch", "0"))
+    )
 
 
 def parse_plain(info: str) -> NodeReply:

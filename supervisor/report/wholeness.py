@@ -6,7 +6,7 @@ import attrs
 
 from pycluster.bus.runner.shared_lease import name_of
 from pycluster.cluster.care.sync_set import stands_back
-from pycluster.cluster.charter.charter import Charter, MemberRecord
+from pycluster.cluster.charter.charter import ClusterMap, MemberRecord
 from pycluster.supervisor.report.report import SERVING, ClusterReport, NodeReport
 
 LOADING = "loading"
@@ -18,14 +18,14 @@ class Look:
 
     Attributes:
         report: The state of this host's nodes.
-        charter: The cluster map, with the in-sync sets of all hosts; None if the bus is from the first
+        cluster_map: The cluster map, with the in-sync sets of all hosts; None if the bus is from the first
             release, which does not report it.
         runs: The current incarnation of each local node, by node id.
         is_led: Whether there is a coordinator.
     """
 
     report: ClusterReport
-    charter: Charter | None = None
+    cluster_map: ClusterMap | None = None
     runs: Mapping[str, str] = attrs.field(factory=dict)
     is_led: bool = True
 
@@ -35,9 +35,9 @@ def missing(look: Look) -> list[str]:
     coordinator.
     """
     names = [node.name for node in look.report.nodes if not _is_whole(node)]
-    if look.charter is not None:
-        names += (f"host {name_of(host)}" for host in look.charter.hosts if host.is_out)
-        names += _uncounted(look, look.charter)
+    if look.cluster_map is not None:
+        names += (f"host {name_of(host)}" for host in look.cluster_map.hosts if host.is_out)
+        names += _uncounted(look, look.cluster_map)
     if not look.is_led:
         names.append("a coordinator")
     return list(dict.fromkeys(names))
@@ -54,16 +54,16 @@ def missing_copy(look: Look, node_id: str) -> dict[str, bool]:
 
 
 def _missing_of_shard(look: Look, node_id: str, *, is_own: bool) -> dict[str, bool]:
-    charter = look.charter
-    if charter is None or (shard := charter.shard_of(node_id)) is None:
+    cluster_map = look.cluster_map
+    if cluster_map is None or (shard := cluster_map.shard_of(node_id)) is None:
         return {}
     here = {node.node_id: node for node in look.report.nodes}
     missing = {}
-    for member in charter.members_by_shard[shard.shard_id]:
+    for member in cluster_map.members_by_shard[shard.shard_id]:
         node = here.get(member.node_id)
-        if (member.node_id == node_id) is not is_own or charter.hosts_by_id[member.host_id].is_out:
+        if (member.node_id == node_id) is not is_own or cluster_map.hosts_by_id[member.host_id].is_out:
             continue
-        if (node is not None and not _is_whole(node)) or not _counts(look, charter, member):
+        if (node is not None and not _is_whole(node)) or not _counts(look, cluster_map, member):
             name = node.name if node else f"{member.host}:{member.port}"
             missing[name] = node is not None and (node.link == "sync" or node.state == LOADING)
     return missing
@@ -71,9 +71,9 @@ def _missing_of_shard(look: Look, node_id: str, *, is_own: bool) -> dict[str, bo
 
 def lone_primaries(look: Look) -> list[str]:
     """Return the names of the local primaries that have no in-sync replica to fail over to."""
-    if look.charter is None:
+    if look.cluster_map is None:
         return []
-    alone = {shard.owner for shard in look.charter.shards if not shard.sync_set}
+    alone = {shard.owner for shard in look.cluster_map.shards if not shard.sync_set}
     return [node.name for node in look.report.nodes if node.node_id in alone]
 
 
@@ -81,28 +81,28 @@ def _is_whole(node: NodeReport) -> bool:
     return node.state == SERVING and (node.role != "replica" or node.link == "up")
 
 
-def _uncounted(look: Look, charter: Charter) -> Iterator[str]:
+def _uncounted(look: Look, cluster_map: ClusterMap) -> Iterator[str]:
     """Yield the members that are neither primary nor in sync. A restarted node is judged by its new
     incarnation.
     """
     here = {node.node_id: node.name for node in look.report.nodes}
-    for member in charter.members:
-        if charter.hosts_by_id[member.host_id].is_out:
+    for member in cluster_map.members:
+        if cluster_map.hosts_by_id[member.host_id].is_out:
             continue
-        if not _counts(look, charter, member):
+        if not _counts(look, cluster_map, member):
             yield here.get(member.node_id, f"{member.host}:{member.port}")
 
 
-def _counts(look: Look, charter: Charter, member: MemberRecord) -> bool:
-    run_id = _counted_run(charter, member)
+def _counts(look: Look, cluster_map: ClusterMap, member: MemberRecord) -> bool:
+    run_id = _counted_run(cluster_map, member)
     if run_id is None:
         # For a node that need not be in the in-sync set, its own host checks the replication link.
-        return stands_back(charter, member)
+        return stands_back(cluster_map, member)
     return look.runs.get(member.node_id, run_id) == run_id
 
 
-def _counted_run(charter: Charter, member: MemberRecord) -> str | None:
-    shard = charter.shards_by_id[member.shard_id]
+def _counted_run(cluster_map: ClusterMap, member: MemberRecord) -> str | None:
+    shard = cluster_map.shards_by_id[member.shard_id]
     if shard.owner == member.node_id:
         return shard.owner_run
     return next((run.run_id for run in shard.sync_set if run.node_id == member.node_id), None)

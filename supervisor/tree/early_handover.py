@@ -12,7 +12,7 @@ from pycluster.node.file_names import RESTART_NAME
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import read_record
-from pycluster.supervisor.directory.state import load_charter
+from pycluster.supervisor.directory.state import load_cluster_map
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.links.probe import Target, execute
 
@@ -35,14 +35,14 @@ def hand_over_early(directory: ClusterDirectory, config: ClusterConfig, plan: No
     Returns True on success. Otherwise the node performs its own switchover when it exits.
     """
     try:
-        charter = load_charter(directory)
+        cluster_map = load_cluster_map(directory)
     except SupervisorError as exc:
         log.warning("cannot switch over from %s before stopping it: %s", plan.name, exc)
         return False
-    shard = charter.shard_of(plan.node_id)
+    shard = cluster_map.shard_of(plan.node_id)
     if shard is None or shard.plain_port or shard.owner != plan.node_id or not shard.sync_set:
         return False
-    heir = charter.members_by_id[shard.sync_set[0].node_id]
+    heir = cluster_map.members_by_id[shard.sync_set[0].node_id]
     target = Target.anywhere(config, heir.host, heir.port)
     try:
         [reply] = execute(target, [("CLUSTER", "FAILOVER")], timeout_s=HAND_OVER_S)

@@ -23,7 +23,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePla
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.member_names import name_of_member
 from pycluster.supervisor.directory.node_settings import check_share
-from pycluster.supervisor.directory.state import load_charter, planned
+from pycluster.supervisor.directory.state import load_cluster_map, planned
 from pycluster.supervisor.errors import StartError, SupervisorError
 from pycluster.supervisor.links.bus_watch import NoStatusError, ask
 from pycluster.supervisor.links.probe import Target, execute
@@ -70,12 +70,12 @@ class Growth:
     async def handle_add(self, request: dict[str, Any]) -> dict[str, Any]:
         """Handle `add-node`: plan the nodes and add them."""
         wish, config = NewNodes.from_plain(request), self._tree.config
-        charter = await trio.to_thread.run_sync(load_charter, self._directory)
-        plans = await trio.to_thread.run_sync(wish.plans, config, charter)
+        cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
+        plans = await trio.to_thread.run_sync(wish.plans, config, cluster_map)
         check_share(config.with_nodes(plans))
         await trio.to_thread.run_sync(check_shares, self._directory, config, config.with_nodes(plans))
         await self.add(plans)
-        primary = charter.members_by_id.get(plans[0].replica_of or "")
+        primary = cluster_map.members_by_id.get(plans[0].replica_of or "")
         replicated = None if primary is None else name_of_member(primary, config)
         return {"t": "Done", "joined": names(plans), "replicated": replicated}
 
@@ -85,12 +85,12 @@ class Growth:
         """
         config = self._tree.config
         plan = config.node(str(request.get("node")))
-        charter = await trio.to_thread.run_sync(load_charter, self._directory)
-        departure = plan_departure(config, charter, plan, is_forced=request.get("is_forced") is True)
+        cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
+        departure = plan_departure(config, cluster_map, plan, is_forced=request.get("is_forced") is True)
         moved: dict[str, str] = {}
         try:
             for replica, primary in departure.moves:
-                await self._move(replica, primary, is_away=charter.hosts_by_id[replica.host_id].is_out)
+                await self._move(replica, primary, is_away=cluster_map.hosts_by_id[replica.host_id].is_out)
                 moved[name_of_member(replica, config)] = name_of_member(primary, config)
             await self.remove(departure.leaving)
         except SupervisorError as exc:
@@ -219,8 +219,8 @@ class Growth:
         before = self._tree.config.with_nodes(attrs.evolve(plan, is_leaving=False) for plan in leaving)
         config = before.without_nodes(node_ids)
         if ports := {plan.plain_port for plan in leaving if plan.plain_port}:
-            charter = await trio.to_thread.run_sync(load_charter, self._directory)
-            config = config.without_shards(ports - {shard.plain_port for shard in charter.shards})
+            cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
+            config = config.without_shards(ports - {shard.plain_port for shard in cluster_map.shards})
         self._directory.write(config)
         self._tree.follow(config)
         if adoption.bus_facts(before) != adoption.bus_facts(config):

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import attrs
 
-from pycluster.cluster.charter.charter import Charter
+from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.messages.hosts import NodeSlots
 from pycluster.cluster.votes.memory import Memory
 from pycluster.files.first_state import STATE_NAME
@@ -24,7 +24,7 @@ class Acceptance:
     `config` is the host's config as a member of that cluster.
     """
 
-    charter: Charter
+    cluster_map: ClusterMap
     host_id: str
     config: ClusterConfig
 
@@ -47,7 +47,7 @@ def meet(directory: ClusterDirectory, config: ClusterConfig, host: str, bus_port
         announce_host=config.announce_host,
         bus_port=config.bus_port,
     )
-    if guest.cluster.charter.cluster_id == config.cluster_id:
+    if guest.cluster.cluster_map.cluster_id == config.cluster_id:
         return None
     _state_file, memory = load(directory.path / STATE_NAME)
     assert isinstance(memory, Memory), "a running bus has written the state in the current format"
@@ -63,11 +63,11 @@ def meet(directory: ClusterDirectory, config: ClusterConfig, host: str, bus_port
                 "other cluster instead"
             )
     told = attrs.evolve(config, secret=guest.cluster.secret or config.secret)
-    charter, joined = guest.join(told, _slots_of(memory.known))
-    return Acceptance(charter, guest.identity.host_id, joined)
+    cluster_map, joined = guest.join(told, _slots_of(memory.known))
+    return Acceptance(cluster_map, guest.identity.host_id, joined)
 
 
-def _slots_of(charter: Charter) -> Iterator[NodeSlots]:
-    for shard in charter.shards:
+def _slots_of(cluster_map: ClusterMap) -> Iterator[NodeSlots]:
+    for shard in cluster_map.shards:
         if shard.slots:
             yield NodeSlots(node_id=shard.owner, slots=shard.slots)

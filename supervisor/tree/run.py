@@ -19,7 +19,7 @@ from pycluster.supervisor.directory.adoption import bus_facts
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.own_certificate import make_certificate
-from pycluster.supervisor.directory.state import load_charter, recover_state
+from pycluster.supervisor.directory.state import load_cluster_map, recover_state
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
 from pycluster.supervisor.links.control import ControlServer
 from pycluster.supervisor.look.host_notes import notes_on_stop
@@ -322,7 +322,7 @@ class SupervisorRun:
             if accepted is not None:
                 after = accepted.config
                 log.info("joining cluster %.8s at %s:%d", after.cluster_id, host, bus_port)
-                prepare = partial(move_in, self._directory, after, accepted.charter, accepted.host_id)
+                prepare = partial(move_in, self._directory, after, accepted.cluster_map, accepted.host_id)
                 await self._secrets.follow(after, prepare)
         return {"t": "Done"}
 
@@ -373,8 +373,8 @@ class SupervisorRun:
             )
             after = after.in_folder(self._directory.path)
             await trio.to_thread.run_sync(make_certificate, self._directory, after)
-            charter = await trio.to_thread.run_sync(load_charter, self._directory)
-            owners = {shard.plain_port: shard.owner for shard in charter.shards if shard.plain_port}
+            cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
+            owners = {shard.plain_port: shard.owner for shard in cluster_map.shards if shard.plain_port}
             wanted = given.with_ports(after, owners)
             after = attrs.evolve(after, memcached_ports=ports_of_shards(wanted.memcached_ports, after))
             self._tree.open_ports(after)

@@ -16,7 +16,7 @@ from support.waiting import wait_until
 from pycluster.client import Cluster, key_slot
 from pycluster.files.history import HISTORY_NAME, Passage, read_history
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.state import load_charter
+from pycluster.supervisor.directory.state import load_cluster_map
 from pycluster.supervisor.links.bus_watch import ask_bus
 from pycluster.supervisor.plan.ports import free_port_range
 from pycluster.supervisor.report.report import ClusterReport, NodeReport
@@ -247,7 +247,9 @@ def test_a_primary_and_its_replica_stopped_together_are_waited_for(command_line:
     port = free_port_range(2)
     command_line.succeed("up", "-d", "--nodes", "2", "--port", str(port), "--cluster-node-timeout", "500")
     wait_until(lambda: is_whole(command_line), "the first synchronisation")
-    wait_until(lambda: bool(load_charter(command_line.directory).shards[0].sync_set), "a copy that counts")
+    wait_until(
+        lambda: bool(load_cluster_map(command_line.directory).shards[0].sync_set), "a copy that counts"
+    )
     pids = command_line.pids()
 
     def waits() -> str:

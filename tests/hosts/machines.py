@@ -13,7 +13,7 @@ from support.waiting import wait_until
 
 from pycluster.chaos.hosts import memory_in
 from pycluster.chaos.namespaces import Machine
-from pycluster.cluster.charter.charter import Charter
+from pycluster.cluster.charter.charter import ClusterMap
 
 PORT, BUS_PORT = 7000, 17000
 
@@ -36,7 +36,7 @@ class Host:
         self.up("--join", f"{other.machine.address}:{BUS_PORT}", "--secret-file", secret, *words)
 
     @property
-    def charter(self) -> Charter:
+    def cluster_map(self) -> ClusterMap:
         """What its bus has on disk."""
         return memory_in(self.line.path).known
 
@@ -103,12 +103,12 @@ def connect(address: str, port: int, **options: Any) -> Any:
 
 def wait_for_voters(host: Host, count: int) -> None:
     """Wait until so many hosts vote."""
-    wait_until(lambda: len(host.charter.voters_before) == count, f"{count} voters")
+    wait_until(lambda: len(host.cluster_map.voters_before) == count, f"{count} voters")
 
 
 def wait_for_copies(host: Host, count: int) -> None:
     """Wait until each shard has so many copies that count."""
     wait_until(
-        lambda: all(shard.owner_run and len(shard.sync_set) >= count for shard in host.charter.shards),
+        lambda: all(shard.owner_run and len(shard.sync_set) >= count for shard in host.cluster_map.shards),
         f"{count} whole copies of each shard",
     )

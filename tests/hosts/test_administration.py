@@ -33,7 +33,7 @@ def test_administrative_commands_succeed_and_keep_the_data(hosts: tuple[Host, ..
     assert len(first.line.status()["elsewhere"]) == 4
 
     first.line.succeed("down")
-    wait_until(lambda: any(host.is_out for host in second.charter.hosts), "the first host is missed")
+    wait_until(lambda: any(host.is_out for host in second.cluster_map.hosts), "the first host is missed")
     third.line.succeed("recover", "--lost", first.machine.address, "--yes")
     with second.machine.entered(), Cluster(second.machine.address, PORT) as client:
         assert {key: client.get(key) for key in VALUES} == VALUES
@@ -69,5 +69,5 @@ def _inspect(host: Host) -> None:
 
 
 def _has_primary(host: Host, asked: Host) -> bool:
-    charter = asked.charter
-    return any(charter.members_by_id[shard.owner].host_id == host.host_id for shard in charter.shards)
+    cluster_map = asked.cluster_map
+    return any(cluster_map.members_by_id[shard.owner].host_id == host.host_id for shard in cluster_map.shards)

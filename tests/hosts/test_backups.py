@@ -54,8 +54,8 @@ def set_everywhere(host: Host, value: str) -> bool:
 
 
 def has_primary(host: Host, asked: Host) -> bool:
-    charter = asked.charter
-    return any(charter.members_by_id[shard.owner].host_id == host.host_id for shard in charter.shards)
+    cluster_map = asked.cluster_map
+    return any(cluster_map.members_by_id[shard.owner].host_id == host.host_id for shard in cluster_map.shards)
 
 
 def dumps_with(folder: Path, value: str) -> list[str]:
@@ -123,7 +123,7 @@ def test_no_tool_reads_from_a_partitioned_host_in_eventual_mode(
         # The partitioned host misses this shard, and never gets a node of it.
         survivor.line.succeed("up", "--plain-port", str(NEW_PORT))
         survivor.machine.run(lambda: connect(survivor.machine.address, NEW_PORT).set("key", "after-the-cut"))
-    wait_until(lambda: len(lost.charter.shards) == 3, "the new shard in the cluster map")
+    wait_until(lambda: len(lost.cluster_map.shards) == 3, "the new shard in the cluster map")
     wait_until(lambda: not others_needed(lost.line.directory), "a new lease")
     assert NEW_PORT not in lost.line.config.plain_ports
     lost.line.succeed("backup", str(folder / "healed"))

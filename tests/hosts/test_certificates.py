@@ -84,7 +84,9 @@ def test_nothing_crosses_in_the_clear_and_writes_go_on_without_a_host(
         writer.wait_for_all()
         with lan.cut_off(first.machine):
             writer.wait_for_all()
-            wait_until(lambda: second.charter.hosts_by_id[first.host_id].is_out, "others lead in its place")
+            wait_until(
+                lambda: second.cluster_map.hosts_by_id[first.host_id].is_out, "others lead in its place"
+            )
 
 
 def test_a_cluster_that_runs_gets_certificates_host_by_host(
@@ -115,5 +117,5 @@ def test_a_cluster_that_runs_gets_certificates_host_by_host(
 
 def _leading_hosts(host: Host) -> set[str]:
     """The hosts that have primaries."""
-    charter = host.charter
-    return {charter.members_by_id[shard.owner].host_id for shard in charter.shards}
+    cluster_map = host.cluster_map
+    return {cluster_map.members_by_id[shard.owner].host_id for shard in cluster_map.shards}

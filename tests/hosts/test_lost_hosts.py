@@ -60,11 +60,11 @@ def test_writes_go_on_elsewhere_when_a_host_is_lost(
     with Writer(lan.machines[3], addresses, KEYS).running() as writer:
         writer.wait_for_all()
         with fault(lan, lost):
-            wait_until(lambda: lost.host_id not in leading_in(others[0].charter), "others lead")
+            wait_until(lambda: lost.host_id not in leading_in(others[0].cluster_map), "others lead")
             writer.wait_for_all()
             if fault is not _killed:
                 assert "hears fewer than 2 of the 3 hosts" in lost.set(KEYS[0], "lost")
-            wait_until(lambda: others[0].charter.hosts_by_id[lost.host_id].is_out, "it is out")
+            wait_until(lambda: others[0].cluster_map.hosts_by_id[lost.host_id].is_out, "it is out")
         wait_for_copies(others[0], 2)
         writer.wait_for_all()
     for host in spread:

@@ -17,9 +17,9 @@ SLOT = 8_338
 
 def owner_of(hosts: tuple[Host, ...], slot: int) -> tuple[str, int]:
     """Where the primary of a slot is, as these hosts know it."""
-    charter = max((host.charter for host in hosts), key=lambda charter: charter.version)
-    shard = next(each for each in charter.shards if any(slot in slots for slots in each.slots))
-    owner = charter.members_by_id[shard.owner]
+    cluster_map = max((host.cluster_map for host in hosts), key=lambda cluster_map: cluster_map.version)
+    shard = next(each for each in cluster_map.shards if any(slot in slots for slots in each.slots))
+    owner = cluster_map.members_by_id[shard.owner]
     return owner.host, owner.port
 
 

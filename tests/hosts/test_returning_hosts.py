@@ -104,8 +104,8 @@ def _is_up(host: Host) -> bool:
 
 
 def _owner(host: Host) -> str:
-    (shard,) = host.charter.shards
-    return host.charter.members_by_id[shard.owner].host_id
+    (shard,) = host.cluster_map.shards
+    return host.cluster_map.members_by_id[shard.owner].host_id
 
 
 def _is_loading(host: Host) -> bool:

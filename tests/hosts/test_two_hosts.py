@@ -60,7 +60,7 @@ def test_a_witness_makes_either_host_dispensable(lan: Lan, hosts: tuple[Host, ..
         with lan.cut_off(first.machine):
             wait_until(lambda: second.set("key", "value") == "", "the other one has taken over")
             second.line.succeed("recover", "--lost", first.machine.address, "--yes")
-            assert first.host_id not in second.charter.hosts_by_id
+            assert first.host_id not in second.cluster_map.hosts_by_id
             assert second.set("key", "later") == ""
         wait_until(
             lambda: "belongs to the cluster no more" in first.set("key", "late"), "the lost one is told"

@@ -6,7 +6,7 @@ import attrs
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from unit.cluster.cluster_strategies import instances
-from unit.cluster.plans import HOST_ID, planned_charter
+from unit.cluster.plans import HOST_ID, planned_cluster_map
 
 from pycluster.cluster.charter.charter import HostRecord
 from pycluster.cluster.host import Host
@@ -39,8 +39,8 @@ KINDS = [
 def test_a_host_goes_on_whatever_others_say(said: list[tuple[str, object, int]]) -> None:
     hosts = tuple(HostRecord(host_id=host_id) for host_id in (HOST_ID, *PEERS))
     voters = (HOST_ID, *PEERS)
-    charter = attrs.evolve(planned_charter(), hosts=hosts, voters=voters, voters_before=voters)
-    host = Host(first_memory(charter, HOST_ID), Rules(node_timeout_ms=2_000), random.Random(1), now_ms=0)
+    cluster_map = attrs.evolve(planned_cluster_map(), hosts=hosts, voters=voters, voters_before=voters)
+    host = Host(first_memory(cluster_map, HOST_ID), Rules(node_timeout_ms=2_000), random.Random(1), now_ms=0)
     now_ms = 0
     for sender, message, passed_ms in said:
         now_ms += passed_ms

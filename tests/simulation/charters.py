@@ -1,6 +1,6 @@
 """Charters of new clusters on several hosts."""
 
-from pycluster.cluster.charter.charter import Charter, HostRecord, MemberRecord, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostRecord, MemberRecord, ShardRecord
 from pycluster.cluster.slots import split_evenly
 
 CLUSTER_ID = "c" * 40
@@ -12,7 +12,7 @@ def identifier(kind: str, number: int) -> str:
     return f"{kind}{number:039x}"
 
 
-def new_charter(hosts: int, shards: int, replicas: int, *, has_witness: bool = False) -> Charter:
+def new_cluster_map(hosts: int, shards: int, replicas: int, *, has_witness: bool = False) -> ClusterMap:
     """The first charter: nodes dealt over hosts, the copies of a shard on different ones if possible.
 
     The last of several shards is behind a plain port, and has no slots.
@@ -50,7 +50,7 @@ def new_charter(hosts: int, shards: int, replicas: int, *, has_witness: bool = F
                 plain_port=PLAIN_PORT if number > len(slots) else 0,
             )
         )
-    return Charter(
+    return ClusterMap(
         cluster_id=CLUSTER_ID,
         version=shards,
         voters=voters,

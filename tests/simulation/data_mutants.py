@@ -55,8 +55,10 @@ def _wait_for_nobody(*_args: object) -> Iterator[object]:
     return iter(())
 
 
-def _forget_ballots(self: Reporter, nodes: NodeHealth, charter: Any, ballot: Ballot, **kwargs: int) -> None:
-    _report(self, nodes, charter, Ballot(number=0, host_id=ballot.host_id), **kwargs)
+def _forget_ballots(
+    self: Reporter, nodes: NodeHealth, cluster_map: Any, ballot: Ballot, **kwargs: int
+) -> None:
+    _report(self, nodes, cluster_map, Ballot(number=0, host_id=ballot.host_id), **kwargs)
 
 
 def _believe_all_heard(self: Reporter, number: int) -> None:

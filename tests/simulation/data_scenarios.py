@@ -8,7 +8,7 @@ from simulation.staging import (
     demand,
     have_coordinator,
     is_served,
-    newest_charter,
+    newest_cluster_map,
     owner_of,
     started,
     wait,
@@ -134,7 +134,7 @@ def owner_ends_without_a_copy(seed: int) -> None:
 def coordinator_restarts_while_a_node_loads(seed: int) -> None:
     """A power cut; the host that decides has heard of two whole copies, forgets them, and decides again."""
     world = started(seed, replicas=2)
-    shard_id = world.charter.shards[0].shard_id
+    shard_id = world.cluster_map.shards[0].shard_id
     copies = {each.host_id: each for each in world.copies_of(shard_id)}
     for process in copies.values():
         world.save_files(process)
@@ -183,7 +183,7 @@ def host_is_restored(seed: int) -> None:
 def target_dies_after_migration(seed: int) -> None:
     """Slots have moved while the target's replica was behind, or had just ended; then the target dies."""
     world = started(seed)
-    source, target = (owner_of(world, shard.shard_id) for shard in world.charter.shards[:2])
+    source, target = (owner_of(world, shard.shard_id) for shard in world.cluster_map.shards[:2])
     copy = _copies(world, target)[0]
     slot = SLOTS[1]
     wait(world, lambda: slot in contents(source.log, world.slot_of), 9_000, "clients write")
@@ -199,7 +199,7 @@ def target_dies_after_migration(seed: int) -> None:
     have_coordinator(world, lambda core, now_ms: core.begin_migration(transfer, now_ms=now_ms))
 
     def has_moved() -> bool:
-        return any(slot in slots for slots in newest_charter(world).shards_by_id[taker].slots)
+        return any(slot in slots for slots in newest_cluster_map(world).shards_by_id[taker].slots)
 
     for _ in range(120):
         if has_moved():
@@ -253,7 +253,7 @@ def _copies(world: World, owner: Process) -> list[Process]:
 
 def _first(world: World, copies: int = 1) -> tuple[Process, ...]:
     """The owner of the first shard, and so many copies."""
-    owner = owner_of(world, world.charter.shards[0].shard_id)
+    owner = owner_of(world, world.cluster_map.shards[0].shard_id)
     return owner, *_copies(world, owner)[:copies]
 
 

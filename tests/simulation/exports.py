@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from pycluster.cluster.charter.charter import Charter, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, ShardRecord
 from pycluster.cluster.messages.runs import ExportErrand, ExportReport
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import SlotImport
@@ -61,9 +61,9 @@ class Export:
     problem: str = ""
 
 
-def find_import(charter: Charter | None, number: int) -> tuple[ShardRecord, SlotImport] | None:
+def find_import(cluster_map: ClusterMap | None, number: int) -> tuple[ShardRecord, SlotImport] | None:
     """An import that a charter has, and the shard that it goes to."""
-    for shard in () if charter is None else charter.shards:
+    for shard in () if cluster_map is None else cluster_map.shards:
         for each in shard.imports:
             if each.number == number:
                 return shard, each
@@ -83,7 +83,7 @@ class Exports:
         errand = process.export_errand
         if errand is None or errand.run != process.run:
             return
-        found = find_import(process.charter, errand.number)
+        found = find_import(process.cluster_map, errand.number)
         if found is None:
             process.export = None
         else:
@@ -130,7 +130,7 @@ class Exports:
 
     def _connect(self, process: "Process", errand: ExportErrand) -> Export | None:
         """Begin, if the other node knows of the import and is there."""
-        found = find_import(process.charter, errand.number)
+        found = find_import(process.cluster_map, errand.number)
         target = None if found is None else self._world.process(found[0].leader)
         if target is None or not self._is_linked(process, target) or target.has_paused:
             return None

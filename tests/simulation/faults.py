@@ -40,7 +40,7 @@ class Faults:
             self._nodes.delay_node,
             self._nodes.refuse_writes,
         ]
-        if sum(not shard.plain_port for shard in world.charter.shards) > 1:
+        if sum(not shard.plain_port for shard in world.cluster_map.shards) > 1:
             self._kinds += [wishes.move_slots, wishes.move_slots]
         if len(world.hosts) > 1:
             # Who has no other host has no network.

@@ -31,7 +31,7 @@ def copy_hangs_when_its_owner_dies(seed: int) -> None:
 def _shard(seed: int) -> tuple[World, str, Process, Process]:
     world = started(seed, shards=1)
     wait(world, lambda: has_copies(world), NODE_TIMEOUT_MS, "the start")
-    shard_id = world.charter.shards[0].shard_id
+    shard_id = world.cluster_map.shards[0].shard_id
     owner = owner_of(world, shard_id)
     return world, shard_id, owner, next(each for each in world.copies_of(shard_id) if each is not owner)
 

@@ -46,7 +46,7 @@ class HostFaults(Undoing):
     def restore_host(self, rng: random.Random) -> str:
         """A machine loses its disk, and comes back with what that had a while ago."""
         host = self._host(rng)
-        if host.core is None or len(host.core.charter.voters) < 3:
+        if host.core is None or len(host.core.cluster_map.voters) < 3:
             return "nobody would remember what this host has forgotten"
         self._crash(rng, host, partial(self._backups.restore, host))
         return f"restore host {host.host_id[-2:]}"

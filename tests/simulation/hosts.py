@@ -151,17 +151,17 @@ class SimulatedHost:
             self._do(core, step)
         if not self._deposed.are_any(core) or core.lease_until_ms is None:
             self.lease_until_ms = core.lease_until_ms
-        self.world.invariants.handle_charter(core.charter)
+        self.world.invariants.handle_cluster_map(core.cluster_map)
         for process in self.world.living(self.host_id):
-            shard = core.charter.shard_of(process.run.node_id)
+            shard = core.cluster_map.shard_of(process.run.node_id)
             if shard is None and process.is_running:
                 # It has left, or is yet to join: either way it owns nothing.
                 process.leads = False
             elif shard is not None and process.shard is not shard and process.is_running:
                 process.handle_shard(shard)
                 self.tell(process)
-            if process.charter is not core.charter and process.is_running:
-                process.handle_charter(core.charter)
+            if process.cluster_map is not core.cluster_map and process.is_running:
+                process.handle_cluster_map(core.cluster_map)
         deadline_ms = core.next_deadline_ms()
         if deadline_ms is not None:
             self._wake((deadline_ms + 1 - self.clock_offset) / self.clock_rate)

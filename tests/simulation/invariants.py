@@ -10,7 +10,7 @@ from simulation.measures import Forward
 from simulation.slot_writers import BrokenRuleError as BrokenRuleError
 from simulation.slot_writers import SlotWriters
 
-from pycluster.cluster.charter.charter import Charter, HostId
+from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.peers import Accepted, Ballot, Promise
 from pycluster.cluster.view import ShardId
@@ -42,7 +42,7 @@ class Invariants:
     """
 
     world: "World"
-    counted: dict[int, Charter] = attrs.field(factory=dict)
+    counted: dict[int, ClusterMap] = attrs.field(factory=dict)
     accepted_by: dict[tuple[Ballot, int], set[HostId]] = attrs.field(factory=dict)
     promised: dict[HostId, Ballot] = attrs.field(factory=dict)
     writers: dict[tuple[ShardId, int], str] = attrs.field(factory=dict)
@@ -54,7 +54,7 @@ class Invariants:
         default=attrs.Factory(lambda self: SlotWriters(self.world), takes_self=True)
     )
     forward: Forward = attrs.field(default=attrs.Factory(lambda self: Forward(self.world), takes_self=True))
-    newest: Charter = attrs.field(init=False)
+    newest: ClusterMap = attrs.field(init=False)
     changes_of_owner: int = 0
     messages: int = 0
     bytes_weighed: int = 0
@@ -64,27 +64,27 @@ class Invariants:
         """About how many bytes all messages had, by those that were weighed."""
         return self.bytes_weighed * WEIGHED_EVERY
 
-    def handle_charter(self, charter: Charter) -> None:
+    def handle_cluster_map(self, cluster_map: ClusterMap) -> None:
         """S1: of any two charters that count, one is a later version of the other."""
-        if not self.counted or charter.version > self.newest.version:
-            self.newest = charter
-        known = self.counted.setdefault(charter.version, charter)
-        if known is not charter and known != charter:
-            raise BrokenRuleError(f"S1: two charters of version {charter.version} count")
-        if known is charter:
-            self._check_settings(charter)
+        if not self.counted or cluster_map.version > self.newest.version:
+            self.newest = cluster_map
+        known = self.counted.setdefault(cluster_map.version, cluster_map)
+        if known is not cluster_map and known != cluster_map:
+            raise BrokenRuleError(f"S1: two charters of version {cluster_map.version} count")
+        if known is cluster_map:
+            self._check_settings(cluster_map)
 
     def handle_setting(self, name: str, version: int) -> None:
         """S9: whoever wanted a setting was told that all nodes have it from a version on."""
         self.settings[name] = max(version, self.settings.get(name, 0))
         self._check_settings(self.newest)
 
-    def _check_settings(self, charter: Charter) -> None:
+    def _check_settings(self, cluster_map: ClusterMap) -> None:
         """S9: no later version lacks a setting that was confirmed."""
-        versions = {each.name: each.version for each in charter.common.entries}
+        versions = {each.name: each.version for each in cluster_map.common.entries}
         for name, version in self.settings.items():
-            if charter.version >= version > versions.get(name, 0):
-                raise BrokenRuleError(f"S9: version {charter.version} lacks {name} of version {version}")
+            if cluster_map.version >= version > versions.get(name, 0):
+                raise BrokenRuleError(f"S9: version {cluster_map.version} lacks {name} of version {version}")
 
     def handle_disk(self, host_id: HostId, memory: Memory) -> None:
         """What a majority has on disk counts, whether anybody has noticed or not."""
@@ -93,7 +93,7 @@ class Invariants:
         if host_id not in hosts:
             hosts.add(host_id)
             if vote.accepted.has_majority(hosts):
-                self.handle_charter(vote.accepted)
+                self.handle_cluster_map(vote.accepted)
 
     def handle_message(self, sender: HostId, receiver: HostId, message: object) -> None:
         """S6: no voter accepts what it has promised not to. S7: nothing grows without end."""

@@ -17,7 +17,7 @@ def migration_meets_promotion(seed: int) -> None:
     """Valkey, issue 2724: a replica takes over while slots move, and claims what was removed already."""
     for name in HARMS:
         world = started(seed)
-        first, second = (shard.shard_id for shard in world.charter.shards[:2])
+        first, second = (shard.shard_id for shard in world.cluster_map.shards[:2])
         faults = Faults(world)
         source, target = owner_of(world, first), owner_of(world, second)
         _move(world, first, second, SLOTS[1:4])

@@ -36,7 +36,7 @@ from pycluster.cluster.care.run_table import RunTable
 from pycluster.cluster.care.sync_set import SyncSet
 from pycluster.cluster.charter import amendment
 from pycluster.cluster.charter.changes import ChangeSyncSet
-from pycluster.cluster.charter.charter import Charter, MemberRecord, Run, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, MemberRecord, Run, ShardRecord
 from pycluster.cluster.host import Host
 from pycluster.cluster.messages import peers
 from pycluster.cluster.messages.peers import LeaseRequest, Promise
@@ -57,19 +57,19 @@ def _send_promises_at_once(self: Outbox, to: str, message: object) -> None:
 def _change_at_once(self: ballots.Coordinator, *args: Any, **kwargs: Any) -> None:
     _handle_promise(self, *args, **kwargs)
     state = self._state
-    if isinstance(state, ballots._Leading) and state.proposed is state.charter:
+    if isinstance(state, ballots._Leading) and state.proposed is state.cluster_map:
         state.proposed = None
-        self._on_count(state.charter)
+        self._on_count(state.cluster_map)
 
 
 def _give_to_anybody(
-    self: leases.LeaseGiver, sender: str, message: LeaseRequest, accepted: Charter, **kwargs: Any
+    self: leases.LeaseGiver, sender: str, message: LeaseRequest, accepted: ClusterMap, **kwargs: Any
 ) -> None:
     up_to_date = attrs.evolve(message, version=accepted.version)
     _handle_request(self, sender, up_to_date, accepted, **kwargs)
 
 
-def _report_all_over(self: leases.LeaseGiver, accepted: Charter, **kwargs: int) -> object:
+def _report_all_over(self: leases.LeaseGiver, accepted: ClusterMap, **kwargs: int) -> object:
     out = tuple(host.host_id for host in accepted.hosts if host.is_out)
     return attrs.evolve(_report(self, accepted, **kwargs), over=out)
 
@@ -87,7 +87,7 @@ def _leave_at_once(self: SyncSet, shard: ShardRecord, *args: Any, **kwargs: Any)
     return ChangeSyncSet(shard_id=shard.shard_id, entry_version=shard.entry_version, sync_set=runs)
 
 
-def _half_is_enough(self: Charter, hosts: set[str]) -> bool:
+def _half_is_enough(self: ClusterMap, hosts: set[str]) -> bool:
     return all(2 * len(hosts.intersection(each)) >= len(each) for each in (self.voters, self.voters_before))
 
 
@@ -229,7 +229,7 @@ MUTANTS = (
     ),
     Mutant(
         name="half of the voters are enough",
-        patches=((Charter, "has_majority", _half_is_enough),),
+        patches=((ClusterMap, "has_majority", _half_is_enough),),
         shown_by=attrs.evolve(EVENTUAL, only=("change_voters", "cut_off_host")),
         seed=1,
     ),
@@ -272,7 +272,7 @@ MUTANTS = (
     ),
     Mutant(
         name="a host is told of settings as if it knew what they are",
-        patches=((peers, "version_for", lambda _charter: 1),),
+        patches=((peers, "version_for", lambda _cluster_map: 1),),
         shown_by=older_host_stays,
     ),
     Mutant(

@@ -4,7 +4,7 @@ from typing import Any
 
 import attrs
 
-from pycluster.cluster.charter.charter import Charter
+from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.charter.common_settings import NO_SETTINGS
 
 VERSION_KNOWN_MAX = 2
@@ -15,7 +15,7 @@ def as_heard(message: Any) -> Any:
     if getattr(message, "protocol_version", 1) > VERSION_KNOWN_MAX:
         return None
     for name in ("charter", "accepted"):
-        charter = getattr(message, name, None)
-        if isinstance(charter, Charter):
-            message = attrs.evolve(message, **{name: attrs.evolve(charter, common=NO_SETTINGS)})
+        cluster_map = getattr(message, name, None)
+        if isinstance(cluster_map, ClusterMap):
+            message = attrs.evolve(message, **{name: attrs.evolve(cluster_map, common=NO_SETTINGS)})
     return message

@@ -6,7 +6,7 @@ from simulation.charters import identifier
 from simulation.hosts import SimulatedHost
 from simulation.runs import check_healed
 from simulation.staging import (
-    NEWS_OF_CHARTERS,
+    NEWS_OF_CLUSTER_MAPS,
     coordinator_of,
     cut_off,
     demand,
@@ -26,14 +26,14 @@ from pycluster.cluster.messages.peers import CharterNews
 def plain_port_loses_its_host(seed: int) -> None:
     """All copies behind a plain port were on one host. Now others lead, and all hosts send clients there."""
     world = started(seed, replicas=2, copies=1)
-    shard_id = next(shard.shard_id for shard in world.charter.shards if shard.plain_port)
+    shard_id = next(shard.shard_id for shard in world.cluster_map.shards if shard.plain_port)
     old = replace_owner(world, shard_id)
     new = owner_of(world, shard_id)
     demand(new.accepts and new.host_id != old.host_id, "L1: nobody is accepted at the plain port")
 
     def lead_there(hosts: Iterable[SimulatedHost]) -> bool:
-        charters = [host.core.charter for host in hosts if host.core is not None]
-        return all(charter.shards_by_id[shard_id].leader == new.run for charter in charters)
+        cluster_maps = [host.core.cluster_map for host in hosts if host.core is not None]
+        return all(cluster_map.shards_by_id[shard_id].leader == new.run for cluster_map in cluster_maps)
 
     others = [host for host in world.hosts.values() if host.host_id != old.host_id]
     wait(world, lambda: lead_there(others), 500, "another host leads")
@@ -46,7 +46,7 @@ def plain_port_loses_its_host(seed: int) -> None:
 def half_of_the_primaries(seed: int, shards: int = 50) -> None:
     """Valkey, issues 2181 and 1018: after many primaries died at once, votes collided, shards stayed away."""
     world = started(seed, hosts=5, shards=shards, pace=30.0)
-    for shard in world.charter.shards[::2]:
+    for shard in world.cluster_map.shards[::2]:
         world.kill(owner_of(world, shard.shard_id).run)
     wait(world, lambda: is_served(world), 2 * NODE_TIMEOUT_MS, "half of the primaries died")
     check_healed(world)
@@ -55,7 +55,7 @@ def half_of_the_primaries(seed: int, shards: int = 50) -> None:
 def old_owner_returns(seed: int) -> None:
     """Valkey, issue 974: a primary that was cut off came back with an equal epoch, and both led."""
     world = started(seed)
-    shard_id = world.charter.shards[0].shard_id
+    shard_id = world.cluster_map.shards[0].shard_id
     old = replace_owner(world, shard_id)
     new = world.owner(shard_id)
     world.network.cuts.clear()
@@ -66,8 +66,8 @@ def old_owner_returns(seed: int) -> None:
 def stale_news(seed: int) -> None:
     """Valkey, issues 3468 and 753: old news sent replicas to a dead primary, or into a circle."""
     world = started(seed)
-    old = world.charter.shards[0]
-    news = CharterNews(charter=next(iter(world.hosts.values())).core.charter)  # type: ignore[union-attr]
+    old = world.cluster_map.shards[0]
+    news = CharterNews(cluster_map=next(iter(world.hosts.values())).core.cluster_map)  # type: ignore[union-attr]
     world.kill(owner_of(world, old.shard_id).run)
     world.pass_time(2_000)
     new = owner_of(world, old.shard_id)
@@ -81,7 +81,7 @@ def stale_news(seed: int) -> None:
 def last_copy_restarts(seed: int) -> None:
     """Kafka, KIP-966; Redis's manual on primaries without persistence: the empty one led."""
     world = started(seed)
-    shard_id = world.charter.shards[0].shard_id
+    shard_id = world.cluster_map.shards[0].shard_id
     owner = owner_of(world, shard_id)
     copy = next(each for each in world.copies_of(shard_id) if each is not owner)
     world.pass_time(2_000)
@@ -97,7 +97,7 @@ def last_copy_restarts(seed: int) -> None:
 def owner_dies_while_loading(seed: int) -> None:
     """All ends, as in a power cut, and the owner's next processes cannot read its damaged files."""
     world = started(seed)
-    shard_id = world.charter.shards[0].shard_id
+    shard_id = world.cluster_map.shards[0].shard_id
     owner = owner_of(world, shard_id)
     host = world.hosts[owner.host_id]
     host.core = None
@@ -121,7 +121,7 @@ def owner_dies_while_loading(seed: int) -> None:
 def late_acknowledgement(seed: int) -> None:
     """BookKeeper's reason to fence; Jepsen, 2013: without voters it confirmed on."""
     world = started(seed, replicas=2, copies=1)
-    shard_id = world.charter.shards[0].shard_id
+    shard_id = world.cluster_map.shards[0].shard_id
     owner = owner_of(world, shard_id)
     copies = [each for each in world.copies_of(shard_id) if each is not owner]
     host = world.hosts[owner.host_id]
@@ -143,7 +143,7 @@ def slow_observer(seed: int) -> None:
     """Hashicorp's Lifeguard: who is late itself accuses the healthy. L2: no owner changes."""
     world = started(seed, hosts=5, has_witness=True)
     observer = list(world.hosts.values())[-1]
-    owners = {shard.shard_id: world.owner(shard.shard_id) for shard in world.charter.shards}
+    owners = {shard.shard_id: world.owner(shard.shard_id) for shard in world.cluster_map.shards}
     for what in range(12):
         observer.is_stopped, observer.disk_ms = what % 3 == 0, 400.0 if what % 3 == 1 else 3.0
         if what % 3 == 2:
@@ -152,7 +152,7 @@ def slow_observer(seed: int) -> None:
         world.network.cuts.clear()
         observer.is_stopped = False
         observer.act()
-        now = {shard.shard_id: world.owner(shard.shard_id) for shard in world.charter.shards}
+        now = {shard.shard_id: world.owner(shard.shard_id) for shard in world.cluster_map.shards}
         demand(now == owners, "L2: an owner has changed though nothing was wrong with it")
 
 
@@ -168,7 +168,7 @@ def full_restart(seed: int) -> None:
     world.pass_time(1_000)
     for host in world.hosts.values():
         host.start()
-    for member in world.charter.members:
+    for member in world.cluster_map.members:
         world.restart(member.node_id)
     wait(world, lambda: is_served(world), 4 * NODE_TIMEOUT_MS, "all starts again")
 
@@ -177,7 +177,7 @@ def newest_copy_is_away(seed: int) -> None:
     """Who has more than the files of a node is waited for until the node timeout, however long it is away."""
     world = started(seed, hosts=2, node_timeout_ms=400)
     here = coordinator_of(world)
-    owners = {shard.shard_id: owner_of(world, shard.shard_id) for shard in world.charter.shards}
+    owners = {shard.shard_id: owner_of(world, shard.shard_id) for shard in world.cluster_map.shards}
     shard_id, owner = next(pair for pair in owners.items() if pair[1].host_id == here.host_id)
     world.save_files(owner)
     files = world.files[owner.run.node_id]
@@ -196,7 +196,7 @@ def newest_copy_is_away(seed: int) -> None:
 def pause_outlasts_hand_over(seed: int) -> None:
     """Redis's CLUSTER FAILOVER pauses for a time: a primary that hears nothing goes on when that is over."""
     world = started(seed)
-    shard_id = world.charter.shards[0].shard_id
+    shard_id = world.cluster_map.shards[0].shard_id
     owner = owner_of(world, shard_id)
     hand_over(world, shard_id)
     # It is over within milliseconds.
@@ -212,7 +212,7 @@ def pause_outlasts_hand_over(seed: int) -> None:
 def deadly_command(seed: int) -> None:
     """A command that kills every server it meets: clients send it again, and all copies die in a moment."""
     world = started(seed, replicas=2)
-    shard_id = world.charter.shards[0].shard_id
+    shard_id = world.cluster_map.shards[0].shard_id
     killed: list[float] = []
     while world.timeline.now < 20_000:
         owner = world.owner(shard_id)
@@ -226,7 +226,7 @@ def deadly_command(seed: int) -> None:
 def owner_hangs_on_return(seed: int) -> None:
     """A host comes back, and one of its primaries hangs just then: it hears last that it was replaced."""
     world = started(seed)
-    shard_id = world.charter.shards[0].shard_id
+    shard_id = world.cluster_map.shards[0].shard_id
     old = replace_owner(world, shard_id)
     old.is_stopped = True
     world.network.cuts.clear()
@@ -239,7 +239,7 @@ def owner_hangs_on_return(seed: int) -> None:
 def owner_hangs_while_its_bus_restarts(seed: int) -> None:
     """The same, and the bus that knew which of its nodes had yet to hear of it has a successor."""
     world = started(seed)
-    shard_id = world.charter.shards[0].shard_id
+    shard_id = world.cluster_map.shards[0].shard_id
     old = replace_owner(world, shard_id)
     old.is_stopped = True
     world.network.cuts.clear()
@@ -259,9 +259,9 @@ def owner_hangs_while_its_bus_restarts(seed: int) -> None:
 def lease_before_news(seed: int) -> None:
     """A host comes back, and is let in again before it has heard that its primaries were replaced."""
     world = started(seed)
-    shard_id = world.charter.shards[0].shard_id
+    shard_id = world.cluster_map.shards[0].shard_id
     old = replace_owner(world, shard_id)
-    world.lost = {(old.host_id, kind) for kind in NEWS_OF_CHARTERS}
+    world.lost = {(old.host_id, kind) for kind in NEWS_OF_CLUSTER_MAPS}
     world.network.cuts.clear()
     world.pass_time(3_000)
     world.lost.clear()
@@ -271,7 +271,7 @@ def lease_before_news(seed: int) -> None:
 def slow_copy_is_left(seed: int) -> None:
     """Kafka's unclean election: who confirmed the writes is gone for a while, and who is left is behind."""
     world = started(seed, replicas=2, copies=1)
-    shard_id = world.charter.shards[0].shard_id
+    shard_id = world.cluster_map.shards[0].shard_id
     owner = owner_of(world, shard_id)
     slow, quick = (each for each in world.copies_of(shard_id) if each is not owner)
     slow.is_slow = True

@@ -8,7 +8,7 @@ from simulation.exports import Entry, Export, Removed, find_import, written
 from simulation.measures import Counting
 
 from pycluster.bus.runner.watched import StreamPast
-from pycluster.cluster.charter.charter import Charter, Run, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, Run, ShardRecord
 from pycluster.cluster.messages.runs import Errand, ExportErrand, ExportReport, ProbeReport, RunData
 from pycluster.cluster.view import SlotImport
 
@@ -53,7 +53,7 @@ class Process:
     steady_since: float = 0.0
     accepts: bool = False
     is_foreign: bool = False
-    charter: Charter | None = None
+    cluster_map: ClusterMap | None = None
     export_errand: ExportErrand | None = None
     export: Export | None = None
     export_told: ExportReport | None = None
@@ -125,10 +125,10 @@ class Process:
         """Whether it has yet to load its files."""
         return self.world.timeline.now < self.loads_until
 
-    def handle_charter(self, charter: Charter) -> None:
+    def handle_cluster_map(self, cluster_map: ClusterMap) -> None:
         """The bus says what counts; what it has of this shard comes first."""
-        self.charter = charter
-        found = find_import(charter, self.export.number) if self.export is not None else None
+        self.cluster_map = cluster_map
+        found = find_import(cluster_map, self.export.number) if self.export is not None else None
         if self.slots_paused and self.may_resume(None if found is None else found[1]):
             self.slots_paused, self.paused_slots = 0, frozenset()
         if found is None:

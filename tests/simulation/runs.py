@@ -155,7 +155,7 @@ def check_healed(world: World) -> None:
 
 def _missing(world: World) -> str:
     """What is not as it should be; nothing if all is."""
-    for shard in world.charter.shards:
+    for shard in world.cluster_map.shards:
         owner = world.owner(shard.shard_id)
         if owner is not None and owner.accepts != bool(shard.plain_port):
             return f"nobody is accepted at port {shard.plain_port}"
@@ -167,10 +167,10 @@ def _missing(world: World) -> str:
     cores = [host.core for host in world.hosts.values() if host.core]
     if faulty := [life for core in cores for life in core.lives.values() if _blocks_writes(world, life)]:
         return f"{faulty[0].node_id[-3:]} is reported as unable to acknowledge writes"
-    versions = {core.charter.version for core in cores}
+    versions = {core.cluster_map.version for core in cores}
     if len(versions) > 1:
         return f"hosts follow different versions: {sorted(versions)}"
-    views = [view_of(core.charter, core.lives, version=0) for core in cores]
+    views = [view_of(core.cluster_map, core.lives, version=0) for core in cores]
     different = {node.name for view in views for node in view.nodes if node != views[0].node(node.node_id)}
     return f"hosts see different things of {sorted(different)}" if different else ""
 

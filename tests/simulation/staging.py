@@ -7,11 +7,11 @@ from simulation.invariants import BrokenRuleError
 from simulation.processes import Process
 from simulation.world import NODE_TIMEOUT_MS, World
 
-from pycluster.cluster.charter.charter import Charter
+from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.host import Host
 from pycluster.cluster.messages.peers import Accept, AcceptAmended, CharterAmended, CharterNews, Prepare
 
-NEWS_OF_CHARTERS = (Accept, AcceptAmended, CharterAmended, CharterNews, Prepare)
+NEWS_OF_CLUSTER_MAPS = (Accept, AcceptAmended, CharterAmended, CharterNews, Prepare)
 
 
 def started(seed: int, **options: object) -> World:
@@ -24,21 +24,22 @@ def started(seed: int, **options: object) -> World:
 
 def is_served(world: World) -> bool:
     """Whether each shard has an owner."""
-    return all(world.owner(shard.shard_id) is not None for shard in world.charter.shards)
+    return all(world.owner(shard.shard_id) is not None for shard in world.cluster_map.shards)
 
 
 def has_copies(world: World) -> bool:
     """Whether a copy counts for each node of a shard but its owner."""
-    charter = newest_charter(world)
+    cluster_map = newest_cluster_map(world)
     return all(
-        len(shard.sync_set) == len(charter.members_by_shard[shard.shard_id]) - 1 for shard in charter.shards
+        len(shard.sync_set) == len(cluster_map.members_by_shard[shard.shard_id]) - 1
+        for shard in cluster_map.shards
     )
 
 
-def newest_charter(world: World) -> Charter:
+def newest_cluster_map(world: World) -> ClusterMap:
     """The newest version that a host follows."""
     return max(
-        (host.core.charter for host in world.hosts.values() if host.core), key=lambda each: each.version
+        (host.core.cluster_map for host in world.hosts.values() if host.core), key=lambda each: each.version
     )
 
 

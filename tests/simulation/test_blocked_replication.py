@@ -10,7 +10,7 @@ import pytest
 from simulation.invariants import BrokenRuleError
 from simulation.processes import Process
 from simulation.runs import Plan, play
-from simulation.staging import coordinator_of, hand_over, newest_charter, owner_of, started, wait
+from simulation.staging import coordinator_of, hand_over, newest_cluster_map, owner_of, started, wait
 
 from pycluster.cluster.care import partition_failover
 from pycluster.cluster.care.replication_report import acknowledgement_waits, replication_stalls
@@ -24,7 +24,7 @@ def cluster(seed=1, **options):
 
 
 def shard(world):
-    return newest_charter(world).shards[-1]
+    return newest_cluster_map(world).shards[-1]
 
 
 def primary(world):
@@ -52,8 +52,8 @@ def reports(world):
     cores = [host.core for host in world.hosts.values()]
     return [
         (
-            list(acknowledgement_waits(core.charter, core.lives).values()),
-            [str(stall) for stall in replication_stalls(core.charter, core.lives)],
+            list(acknowledgement_waits(core.cluster_map, core.lives).values()),
+            [str(stall) for stall in replication_stalls(core.cluster_map, core.lives)],
         )
         for core in cores
     ]

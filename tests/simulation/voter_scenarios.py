@@ -4,14 +4,14 @@ import attrs
 from simulation.charters import identifier
 from simulation.runs import check_healed
 from simulation.staging import (
-    NEWS_OF_CHARTERS,
+    NEWS_OF_CLUSTER_MAPS,
     coordinator_of,
     cut_off,
     demand,
     has_copies,
     have_coordinator,
     is_served,
-    newest_charter,
+    newest_cluster_map,
     owner_of,
     started,
     wait,
@@ -30,15 +30,18 @@ def missed_version(seed: int) -> None:
     """A host doesn't hear of a version, and next hears what the one behind it has changed."""
     world = started(seed)
     host = next(each for each in world.hosts.values() if not each.leads)
-    first, second = (owner_of(world, shard.shard_id).run for shard in world.charter.shards[:2])
-    known = newest_charter(world).version
-    world.lost = {(host.host_id, kind) for kind in NEWS_OF_CHARTERS}
+    first, second = (owner_of(world, shard.shard_id).run for shard in world.cluster_map.shards[:2])
+    known = newest_cluster_map(world).version
+    world.lost = {(host.host_id, kind) for kind in NEWS_OF_CLUSTER_MAPS}
     world.kill(first)
-    wait(world, lambda: newest_charter(world).version > known, NODE_TIMEOUT_MS, "an owner died")
+    wait(world, lambda: newest_cluster_map(world).version > known, NODE_TIMEOUT_MS, "an owner died")
     world.lost.clear()
     world.kill(second)
     world.pass_time(1_000)
-    demand(host.core is not None and host.core.charter == newest_charter(world), "L1: a host lacks a version")
+    demand(
+        host.core is not None and host.core.cluster_map == newest_cluster_map(world),
+        "L1: a host lacks a version",
+    )
     check_healed(world)
 
 
@@ -48,13 +51,13 @@ def voters_change_twice(seed: int) -> None:
     changed: list[float] = []
     host = coordinator_of(world)
     assert host.core is not None
-    voters, wanted = host.core.charter.voters, [each for each in world.hosts if each != host.host_id][:2]
+    voters, wanted = host.core.cluster_map.voters, [each for each in world.hosts if each != host.host_id][:2]
     while len(changed) < 2 and world.timeline.now < 20_000:
         if wanted:
             host.core.propose(ChangeVoter(host_id=wanted.pop(0), votes=False), now_ms=host.now_ms)
             host.act()
         world.pass_time(5)
-        now = host.core.charter.voters
+        now = host.core.cluster_map.voters
         if now != voters:
             demand(len({*now} ^ {*voters}) == 1, "S1: two voters change at a time")
             voters = now
@@ -100,7 +103,7 @@ def found_version_is_lost(seed: int) -> None:
     first = coordinator_of(world)
     others = [host for host in world.hosts.values() if host is not first]
     world.lost = {(host.host_id, kind) for host in others for kind in (Accept, AcceptAmended)}
-    world.kill(owner_of(world, world.charter.shards[0].shard_id).run)
+    world.kill(owner_of(world, world.cluster_map.shards[0].shard_id).run)
     world.pass_time(300)
     first.core = None
     first.start()
@@ -108,7 +111,7 @@ def found_version_is_lost(seed: int) -> None:
     world.pass_time(5)
     first.core = None
     world.lost.clear()
-    world.kill(owner_of(world, world.charter.shards[1].shard_id).run)
+    world.kill(owner_of(world, world.cluster_map.shards[1].shard_id).run)
     world.pass_time(3_000)
     first.start()
     check_healed(world)
@@ -150,7 +153,7 @@ def yesterdays_memory(seed: int) -> None:
     world.pass_time(200)
     # Who could have told what has happened is gone. The other one knows nothing of it, and asks for a lease.
     third.core = None
-    world.lost = {(first.host_id, kind) for kind in NEWS_OF_CHARTERS}
+    world.lost = {(first.host_id, kind) for kind in NEWS_OF_CLUSTER_MAPS}
     world.network.cuts.clear()
     world.pass_time(LEASE_MS)
     world.lost.clear()
@@ -165,14 +168,14 @@ def older_host_stays(seed: int) -> None:
     first = coordinator_of(world)
     older, third = (host for host in world.hosts.values() if host is not first)
     world.older.add(older.host_id)
-    world.lost = {(third.host_id, kind) for kind in NEWS_OF_CHARTERS}
+    world.lost = {(third.host_id, kind) for kind in NEWS_OF_CLUSTER_MAPS}
     change = ChangeSettings(since=0, given={"hz": "20"})
     assert first.core is not None
     proposal = first.core.propose(change, now_ms=first.now_ms)
     first.act()
     world.pass_time(500)
     if proposal is not None and proposal.counts:
-        world.invariants.handle_setting("hz", newest_charter(world).common.version)
+        world.invariants.handle_setting("hz", newest_cluster_map(world).common.version)
     first.core = None
     world.lost.clear()
     wait(world, lambda: world.coordinator() is not None, 9_000, "the coordinator has ended")
@@ -189,7 +192,7 @@ def hosts_join(seed: int) -> None:
     first = coordinator_of(world)
     wait(
         world,
-        lambda: len(newest_charter(world).voters_before) == 3,
+        lambda: len(newest_cluster_map(world).voters_before) == 3,
         3 * NODE_TIMEOUT_MS,
         "all hosts are there",
     )
@@ -198,24 +201,29 @@ def hosts_join(seed: int) -> None:
         world.kill(process.run, restart=False)
     wait(world, lambda: is_served(world), 3 * NODE_TIMEOUT_MS, "the first host is lost")
     first.start()
-    for member in world.charter.members:
+    for member in world.cluster_map.members:
         world.restart(member.node_id)
     check_healed(world)
 
 
 def _join(world: World, host_id: str) -> None:
     """A host joins with a replica of each shard."""
-    charter = newest_charter(world)
+    cluster_map = newest_cluster_map(world)
     members = (
         attrs.evolve(
-            charter.members_by_id[shard.owner],
+            cluster_map.members_by_id[shard.owner],
             node_id=identifier("e", 100 * int(host_id[-1]) + index),
             host_id=host_id,
         )
-        for index, shard in enumerate(charter.shards)
+        for index, shard in enumerate(cluster_map.shards)
     )
     changes: list[Change] = [AddHost(host=HostRecord(host_id=host_id))]
     changes += [AddMember(member=member) for member in members]
     have_coordinator(world, lambda core, now_ms: core.propose(Together(tuple(changes)), now_ms=now_ms))
-    wait(world, lambda: host_id in newest_charter(world).hosts_by_id, NODE_TIMEOUT_MS, "a host wants to join")
-    world.join(newest_charter(world), host_id)
+    wait(
+        world,
+        lambda: host_id in newest_cluster_map(world).hosts_by_id,
+        NODE_TIMEOUT_MS,
+        "a host wants to join",
+    )
+    world.join(newest_cluster_map(world), host_id)

@@ -27,7 +27,7 @@ class UpOptions:
     def hand_over(self, rng: random.Random) -> str:
         """Somebody wants another owner for a shard."""
         host = self.world.coordinator()
-        shard = rng.choice(self.world.charter.shards)
+        shard = rng.choice(self.world.cluster_map.shards)
         if host is None or host.core is None:
             return "nobody could hand over"
         host.core.begin_handover(shard.shard_id, None, now_ms=host.now_ms)
@@ -36,14 +36,14 @@ class UpOptions:
 
     def join_node(self, rng: random.Random) -> str:
         """A node joins as a replica of a shard, and starts."""
-        host, shard = self.world.coordinator(), rng.choice(self.world.charter.shards)
+        host, shard = self.world.coordinator(), rng.choice(self.world.cluster_map.shards)
         if (
             host is None
             or host.core is None
-            or len(self.world.members) >= 2 * len(self.world.charter.members)
+            or len(self.world.members) >= 2 * len(self.world.cluster_map.members)
         ):
             return "nobody could join"
-        place = rng.choice(self.world.charter.members)
+        place = rng.choice(self.world.cluster_map.members)
         self._joined += 1
         node_id = identifier("d", self._joined)
         member = attrs.evolve(place, node_id=node_id, shard_id=shard.shard_id, name=node_id[-2:])
@@ -58,7 +58,7 @@ class UpOptions:
 
     def move_node(self, rng: random.Random) -> str:
         """A replica is to belong to another shard."""
-        shards = [shard.shard_id for shard in self.world.charter.shards if not shard.plain_port]
+        shards = [shard.shard_id for shard in self.world.cluster_map.shards if not shard.plain_port]
         return self._send_away(rng, rng.choice(shards) if shards else None)
 
     def move_slots(self, rng: random.Random) -> str:
@@ -66,7 +66,7 @@ class UpOptions:
         host = self.world.coordinator()
         if host is None or host.core is None:
             return "nobody could move slots"
-        shards = [shard for shard in host.core.charter.shards if not shard.plain_port]
+        shards = [shard for shard in host.core.cluster_map.shards if not shard.plain_port]
         source, target = rng.sample(shards, 2)
         owned = sorted(written(source.slots))
         slots = rng.sample(owned, rng.randrange(len(owned) + 1))
@@ -83,7 +83,7 @@ class UpOptions:
         wanted = []
         for _ in range(2):
             core = coordinator.core
-            voters = core.charter.voters
+            voters = core.cluster_map.voters
             host_id = rng.choice(sorted(self.world.hosts))
             if host_id in voters and not self._keeps_majority({*voters} - {host_id}):
                 continue
@@ -106,7 +106,7 @@ class UpOptions:
             # Nobody is asked as long as there is a host that knows nothing of it.
             return "nobody could change settings"
         name, value = rng.choice(("hz", "maxmemory", "timeout")), str(rng.randrange(1_000))
-        change = ChangeSettings(since=host.core.charter.common.version, given={name: value})
+        change = ChangeSettings(since=host.core.cluster_map.common.version, given={name: value})
         proposal = host.core.propose(change, now_ms=host.now_ms)
         host.act()
         if proposal is not None:
@@ -127,13 +127,13 @@ class UpOptions:
         host = self.world.coordinator()
         if host is None or host.core is None:
             return "nobody could leave"
-        charter = host.core.charter
+        cluster_map = host.core.cluster_map
         replicas = [
             member.node_id
-            for shard in charter.shards
-            for member in charter.members_by_shard[shard.shard_id]
+            for shard in cluster_map.shards
+            for member in cluster_map.members_by_shard[shard.shard_id]
             if member.node_id != shard.owner
-            and len(charter.members_by_shard[shard.shard_id]) > 2 + self.world.copies
+            and len(cluster_map.members_by_shard[shard.shard_id]) > 2 + self.world.copies
             and (shard_id is None or (shard_id != shard.shard_id and not shard.plain_port))
         ]
         if not replicas:

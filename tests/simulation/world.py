@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from functools import partial
 
 import attrs
-from simulation.charters import identifier, new_charter
+from simulation.charters import identifier, new_cluster_map
 from simulation.exports import Entry, Exports
 from simulation.hosts import SimulatedHost
 from simulation.invariants import Invariants
@@ -15,7 +15,7 @@ from simulation.processes import Process
 from simulation.streams import Streams
 
 from pycluster.cluster.care.handover import Handover
-from pycluster.cluster.charter.charter import Charter, HostId, MemberRecord, Run
+from pycluster.cluster.charter.charter import ClusterMap, HostId, MemberRecord, Run
 from pycluster.cluster.messages.runs import EndsInOrder
 from pycluster.cluster.rules import Rules
 from pycluster.cluster.view import NodeId, ShardId
@@ -89,14 +89,14 @@ class World:
         self._living: dict[HostId, dict[Run, Process]] = {}
         self._by_run: dict[Run, Process] = {}
         self._runs = self._writes = 0
-        self.charter = charter = new_charter(hosts, shards, replicas, has_witness=has_witness)
+        self.cluster_map = cluster_map = new_cluster_map(hosts, shards, replicas, has_witness=has_witness)
         """The first one: the shards stay, and nodes come and go."""
-        self.invariants.handle_charter(charter)
+        self.invariants.handle_cluster_map(cluster_map)
         versions = random.Random(f"{seed}/versions")
-        self.older = {host.host_id for host in charter.hosts if is_mixed and versions.random() < 0.5}
+        self.older = {host.host_id for host in cluster_map.hosts if is_mixed and versions.random() < 0.5}
         self.hosts = {
-            host.host_id: SimulatedHost(self, host.host_id, first_memory(charter, host.host_id))
-            for host in charter.hosts
+            host.host_id: SimulatedHost(self, host.host_id, first_memory(cluster_map, host.host_id))
+            for host in cluster_map.hosts
         }
         self.slot_of: dict[int, int | None] = {}
         """Of each write; None: it came by a plain port."""
@@ -108,7 +108,7 @@ class World:
             host.clock_offset = self.rng.randrange(1_000_000)
             host.clock_rate = 1 + self.rng.uniform(-0.02, 0.02)
             host.start()
-        for member in charter.members:
+        for member in cluster_map.members:
             self.start_node(member.node_id)
         self.timeline.after(WRITE_MS, self._write)
         self.timeline.after(SAVE_MS, self._save_files)
@@ -158,10 +158,10 @@ class World:
 
     # What somebody does
 
-    def join(self, charter: Charter, host_id: HostId) -> None:
+    def join(self, cluster_map: ClusterMap, host_id: HostId) -> None:
         """A machine starts that a charter has taken in, with its nodes."""
-        members = [member for member in charter.members if member.host_id == host_id]
-        self.hosts[host_id] = host = SimulatedHost(self, host_id, first_memory(charter, host_id))
+        members = [member for member in cluster_map.members if member.host_id == host_id]
+        self.hosts[host_id] = host = SimulatedHost(self, host_id, first_memory(cluster_map, host_id))
         host.clock_offset = self.rng.randrange(1_000_000)
         host.start()
         for member in members:

@@ -8,11 +8,11 @@ from typing import Any
 
 import attrs
 from hypothesis import strategies as st
-from unit.cluster.plans import planned_charter
+from unit.cluster.plans import planned_cluster_map
 
 from pycluster.bus.peers import handshake as peer_handshake
 from pycluster.cluster.charter.amendment import Amendment, amendment_of
-from pycluster.cluster.charter.charter import Charter
+from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.messages import local as messages
 from pycluster.cluster.messages import members as member_requests
 from pycluster.cluster.messages import peers as peer_messages
@@ -85,10 +85,10 @@ def instances(kind: type[Any]) -> st.SearchStrategy[Any]:
         return st.builds(
             SlotImport, number=counters, since=counters, source=hex_ids, slots=slot_ranges.filter(bool)
         )
-    if kind is Charter:
-        return st.builds(planned_charter, st.sampled_from([2, 6]), st.integers(0, 1))
+    if kind is ClusterMap:
+        return st.builds(planned_cluster_map, st.sampled_from([2, 6]), st.integers(0, 1))
     if kind is Amendment:
-        return st.builds(amendment_of, instances(Charter), instances(Charter))
+        return st.builds(amendment_of, instances(ClusterMap), instances(ClusterMap))
     return st.builds(kind, **{field.name: for_field(kind, field.name) for field in attrs.fields(kind)})
 
 

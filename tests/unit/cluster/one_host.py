@@ -2,9 +2,9 @@
 
 import random
 
-from unit.cluster.plans import HOST_ID, node_id, planned_charter, run_id, run_of
+from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map, run_id, run_of
 
-from pycluster.cluster.charter.charter import Charter, Run, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, Run, ShardRecord
 from pycluster.cluster.host import Host
 from pycluster.cluster.messages.runs import Errand, ExportErrand, RunData, RunEnd
 from pycluster.cluster.rules import Rules
@@ -16,9 +16,11 @@ TIMEOUT_MS = 2_000
 class OneHost:
     """The core, and what it wanted of runs and of the disk."""
 
-    def __init__(self, *, copies: int = 0, files_first: bool = False, charter: Charter | None = None) -> None:
+    def __init__(
+        self, *, copies: int = 0, files_first: bool = False, cluster_map: ClusterMap | None = None
+    ) -> None:
         rules = Rules(copies=copies, files_first=files_first, node_timeout_ms=TIMEOUT_MS)
-        self.memory: Memory = first_memory(charter or planned_charter(), HOST_ID)
+        self.memory: Memory = first_memory(cluster_map or planned_cluster_map(), HOST_ID)
         self.host = Host(self.memory, rules, random.Random(1), now_ms=0)
         self.now_ms = 0
         self.errands: list[Errand] = []
@@ -71,7 +73,7 @@ class OneHost:
 
     def shard(self, index: int = 0) -> ShardRecord:
         """The shard of a node."""
-        shard = self.host.charter.shard_of(node_id(index))
+        shard = self.host.cluster_map.shard_of(node_id(index))
         assert shard is not None
         return shard
 

@@ -4,11 +4,11 @@ import itertools
 from collections.abc import Callable
 
 from pycluster.cluster.care.charter_view import view_of
-from pycluster.cluster.charter.charter import Charter, Run
+from pycluster.cluster.charter.charter import ClusterMap, Run
 from pycluster.cluster.messages.local import NodeHello
 from pycluster.cluster.plan import PlannedNode, assign_roles
 from pycluster.cluster.view import ClusterView
-from pycluster.cluster.votes.memory import first_charter
+from pycluster.cluster.votes.memory import initial_cluster_map
 
 CLUSTER_ID = "c" * 40
 HOST_ID = "a" * 40
@@ -50,14 +50,14 @@ def shard_ids() -> Callable[[], str]:
     return lambda: f"{next(numbers):039x}5"
 
 
-def planned_charter(node_count: int = 6, replica_count: int = 1) -> Charter:
+def planned_cluster_map(node_count: int = 6, replica_count: int = 1) -> ClusterMap:
     """The first charter of a plan on one host."""
-    return first_charter(CLUSTER_ID, plan(node_count, replica_count), HOST_ID, new_id=shard_ids())
+    return initial_cluster_map(CLUSTER_ID, plan(node_count, replica_count), HOST_ID, new_id=shard_ids())
 
 
 def planned_view(node_count: int = 6, replica_count: int = 1) -> ClusterView:
     """The first view of a plan: nobody has said hello."""
-    return view_of(planned_charter(node_count, replica_count), {}, version=0)
+    return view_of(planned_cluster_map(node_count, replica_count), {}, version=0)
 
 
 def hello(index: int, run: int = 1, pid: int = 1) -> NodeHello:

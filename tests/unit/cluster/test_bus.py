@@ -94,9 +94,9 @@ async def test_silence_becomes_a_suspicion_after_the_node_timeout(spec: BusSpec)
 async def test_nodes_may_not_write_for_ever_where_other_hosts_decide(spec: BusSpec) -> None:
     state_file, memory = load(spec.directory / STATE_NAME)
     assert isinstance(memory, Memory)
-    charter, other = memory.known, HostRecord(host_id="b" * 40)
+    cluster_map, other = memory.known, HostRecord(host_id="b" * 40)
     voters = (memory.host_id, other.host_id)
-    shared = attrs.evolve(charter, hosts=(*charter.hosts, other), voters=voters, voters_before=voters)
+    shared = attrs.evolve(cluster_map, hosts=(*cluster_map.hosts, other), voters=voters, voters_before=voters)
     state_file.save(attrs.evolve(memory, vote=attrs.evolve(memory.vote, accepted=shared)))
     # It has no port for them, as when an old cluster.json was put back.
     async with running(spec):

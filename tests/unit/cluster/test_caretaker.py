@@ -2,7 +2,7 @@
 
 import attrs
 import pytest
-from unit.cluster.plans import HOST_ID, planned_charter, run_of
+from unit.cluster.plans import HOST_ID, planned_cluster_map, run_of
 
 from pycluster.cluster.care.caretaker import Controller
 from pycluster.cluster.charter.changes import EnterOwner
@@ -20,12 +20,12 @@ LATER_MS = 60_000
     ids=["acknowledged", "eventual", "earlier version"],
 )
 def test_copies_are_waited_for_as_the_owners_host_wants_it(copies, leader):
-    charter = planned_charter(3, 2)
-    (shard,) = charter.shards
+    cluster_map = planned_cluster_map(3, 2)
+    (shard,) = cluster_map.shards
     owner_run = run_of(0).run_id
     shard = attrs.evolve(shard, owner_run=owner_run, is_new=False, sync_set=(run_of(1), run_of(2)))
     controller = Controller(EVENTUAL)
-    controller.handle_charter(attrs.evolve(charter, shards=(shard,)))
+    controller.handle_cluster_map(attrs.evolve(cluster_map, shards=(shard,)))
     data = {1: RunData(seal=shard.entry_version, offset=5), 2: None}
     runs = tuple(RunReport(run=run_of(index), is_connected=True, data=shown) for index, shown in data.items())
     files_first = None if copies is None else False

@@ -2,7 +2,7 @@
 
 import attrs
 import pytest
-from unit.cluster.plans import CLUSTER_ID, HOST_ID, node_id, plan, planned_charter, run_of, shard_ids
+from unit.cluster.plans import CLUSTER_ID, HOST_ID, node_id, plan, planned_cluster_map, run_of, shard_ids
 
 from pycluster.cluster.charter.changes import (
     AddHost,
@@ -13,27 +13,30 @@ from pycluster.cluster.charter.changes import (
     SetHostOut,
     amend,
 )
-from pycluster.cluster.charter.charter import Charter, HostRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostRecord
 from pycluster.cluster.plan import PlanError
-from pycluster.cluster.votes.memory import first_charter
+from pycluster.cluster.votes.memory import initial_cluster_map
 
-CHARTER = planned_charter()
-FIRST = CHARTER.shards[0]
+CLUSTER_MAP = planned_cluster_map()
+FIRST = CLUSTER_MAP.shards[0]
 
 
-def enter(charter: Charter, index: int, run: int = 1) -> EnterOwner:
+def enter(cluster_map: ClusterMap, index: int, run: int = 1) -> EnterOwner:
     """The node at an index becomes the owner of its shard."""
-    shard = charter.shard_of(node_id(index))
+    shard = cluster_map.shard_of(node_id(index))
     assert shard is not None
     return EnterOwner(shard_id=shard.shard_id, entry_version=shard.entry_version, run=run_of(index, run))
 
 
 def test_a_plan_becomes_shards_with_slots_and_an_epoch_each():
-    assert [str(shard.slots[0]) for shard in CHARTER.shards] == ["0-5460", "5461-10922", "10923-16383"]
-    assert [shard.config_epoch for shard in CHARTER.shards] == [1, 2, 3]
-    assert (CHARTER.version, CHARTER.voters) == (3, (HOST_ID,))
-    assert [member.node_id for member in CHARTER.members_by_shard[FIRST.shard_id]] == [node_id(0), node_id(3)]
-    assert all(shard.leader is None and shard.is_new for shard in CHARTER.shards)
+    assert [str(shard.slots[0]) for shard in CLUSTER_MAP.shards] == ["0-5460", "5461-10922", "10923-16383"]
+    assert [shard.config_epoch for shard in CLUSTER_MAP.shards] == [1, 2, 3]
+    assert (CLUSTER_MAP.version, CLUSTER_MAP.voters) == (3, (HOST_ID,))
+    assert [member.node_id for member in CLUSTER_MAP.members_by_shard[FIRST.shard_id]] == [
+        node_id(0),
+        node_id(3),
+    ]
+    assert all(shard.leader is None and shard.is_new for shard in CLUSTER_MAP.shards)
 
 
 @pytest.mark.parametrize(
@@ -51,34 +54,34 @@ def test_a_plan_becomes_shards_with_slots_and_an_epoch_each():
 )
 def test_a_plan_of_no_cluster_is_refused(broken, complaint):
     with pytest.raises(PlanError, match=complaint):
-        first_charter(CLUSTER_ID, broken, HOST_ID, new_id=shard_ids())
+        initial_cluster_map(CLUSTER_ID, broken, HOST_ID, new_id=shard_ids())
 
 
 def test_many_changes_are_one_version():
-    charter, refused = amend(CHARTER, [enter(CHARTER, index) for index in (0, 1, 5)])
+    cluster_map, refused = amend(CLUSTER_MAP, [enter(CLUSTER_MAP, index) for index in (0, 1, 5)])
     assert not refused
-    assert charter.version == CHARTER.version + 1
-    assert [shard.owner for shard in charter.shards] == [node_id(0), node_id(1), node_id(5)]
+    assert cluster_map.version == CLUSTER_MAP.version + 1
+    assert [shard.owner for shard in cluster_map.shards] == [node_id(0), node_id(1), node_id(5)]
     # The owner is another node in the last one alone.
-    assert [shard.config_epoch for shard in charter.shards] == [1, 2, charter.version]
+    assert [shard.config_epoch for shard in cluster_map.shards] == [1, 2, cluster_map.version]
 
 
 def test_a_change_that_was_thought_out_for_an_older_entry_is_refused():
-    late = enter(CHARTER, 3)
-    charter, _ = amend(CHARTER, [enter(CHARTER, 0)])
-    same, refused = amend(charter, [late])
-    assert same is charter
+    late = enter(CLUSTER_MAP, 3)
+    cluster_map, _ = amend(CLUSTER_MAP, [enter(CLUSTER_MAP, 0)])
+    same, refused = amend(cluster_map, [late])
+    assert same is cluster_map
     assert [reason for _, reason in refused] == [f"shard {FIRST.shard_id} has changed in version 4"]
 
 
 def test_of_two_changes_of_one_shard_the_first_counts():
-    charter, refused = amend(CHARTER, [enter(CHARTER, 3), enter(CHARTER, 0)])
-    assert charter.shards[0].owner == node_id(3)
+    cluster_map, refused = amend(CLUSTER_MAP, [enter(CLUSTER_MAP, 3), enter(CLUSTER_MAP, 0)])
+    assert cluster_map.shards[0].owner == node_id(3)
     assert len(refused) == 1
 
 
 def test_an_owner_that_is_entered_anew_has_a_new_entry_and_its_old_epoch():
-    once, _ = amend(CHARTER, [enter(CHARTER, 0)])
+    once, _ = amend(CLUSTER_MAP, [enter(CLUSTER_MAP, 0)])
     twice, _ = amend(once, [enter(once, 0)])
     assert twice.shards[0].entry_version == once.shards[0].entry_version + 1
     assert twice.shards[0].config_epoch == once.shards[0].config_epoch
@@ -98,29 +101,32 @@ def test_an_owner_that_is_entered_anew_has_a_new_entry_and_its_old_epoch():
         (AddHost(host=HostRecord(host_id=HOST_ID)), "already"),
         (ChangeVoter(host_id=HOST_ID, votes=True), "votes already"),
         (ChangeVoter(host_id=HOST_ID, votes=False), "1 to 5 voters"),
-        (ChangeMemberAddress(member=attrs.evolve(CHARTER.members[0], node_id="f" * 40)), "no such member"),
+        (
+            ChangeMemberAddress(member=attrs.evolve(CLUSTER_MAP.members[0], node_id="f" * 40)),
+            "no such member",
+        ),
     ],
 )
 def test_a_change_that_does_not_fit_is_refused_with_its_reason(change, reason):
-    same, refused = amend(CHARTER, [change])
-    assert same is CHARTER
+    same, refused = amend(CLUSTER_MAP, [change])
+    assert same is CLUSTER_MAP
     assert reason in refused[0][1]
 
 
 def test_voters_change_one_at_a_time():
     hosts = [HostRecord(host_id=letter * 40) for letter in "bc"]
-    charter, refused = amend(CHARTER, [AddHost(host=host) for host in hosts])
+    cluster_map, refused = amend(CLUSTER_MAP, [AddHost(host=host) for host in hosts])
     assert not refused
     changes = [ChangeVoter(host_id=host.host_id, votes=True) for host in hosts]
-    charter, refused = amend(charter, changes)
-    assert charter.voters == (HOST_ID, "b" * 40)
+    cluster_map, refused = amend(cluster_map, changes)
+    assert cluster_map.voters == (HOST_ID, "b" * 40)
     assert refused[0][1] == "voters change one at a time"
     # A majority of the old and of the new is needed: here both, and both.
-    assert not charter.has_majority({HOST_ID})
-    assert charter.has_majority({HOST_ID, "b" * 40})
+    assert not cluster_map.has_majority({HOST_ID})
+    assert cluster_map.has_majority({HOST_ID, "b" * 40})
 
 
 def test_a_charter_with_two_owners_of_a_slot_cannot_be_made():
-    twice = attrs.evolve(CHARTER.shards[1], slots=CHARTER.shards[0].slots)
+    twice = attrs.evolve(CLUSTER_MAP.shards[1], slots=CLUSTER_MAP.shards[0].slots)
     with pytest.raises(ValueError, match="slot 0 has two owners"):
-        attrs.evolve(CHARTER, shards=(CHARTER.shards[0], twice, CHARTER.shards[2]))
+        attrs.evolve(CLUSTER_MAP, shards=(CLUSTER_MAP.shards[0], twice, CLUSTER_MAP.shards[2]))

@@ -4,12 +4,12 @@ import attrs
 import pytest
 import trio
 from unit.cluster.bus_clients import connect, next_of, running
-from unit.cluster.plans import planned_charter
+from unit.cluster.plans import planned_cluster_map
 
 from pycluster.bus.spec import BusSpec
 from pycluster.cluster.charter.amendment import amended, amendment_of
 from pycluster.cluster.charter.changes import AddHost, amend
-from pycluster.cluster.charter.charter import Charter, HostRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostRecord
 from pycluster.cluster.charter.common_settings import CHARS_MAX
 from pycluster.cluster.charter.setting_changes import ChangeSettings
 from pycluster.cluster.messages.local import (
@@ -24,25 +24,25 @@ from pycluster.cluster.messages.settings import ChangeCommon, FollowSettings, Se
 from pycluster.cluster.votes.memory import first_memory
 from pycluster.cluster.votes.recovery import without_hosts
 
-CHARTER = planned_charter()
+CLUSTER_MAP = planned_cluster_map()
 BALLOT = Ballot(number=1, host_id="a" * 40)
 
 
-def given(charter: Charter, **settings: str) -> Charter:
+def given(cluster_map: ClusterMap, **settings: str) -> ClusterMap:
     """The next version, with these settings."""
-    change = ChangeSettings(since=charter.common.version, given=settings)
-    changed, refused = amend(charter, [change])
+    change = ChangeSettings(since=cluster_map.common.version, given=settings)
+    changed, refused = amend(cluster_map, [change])
     assert not refused
     return changed
 
 
-def values(charter: Charter) -> dict[str, str]:
+def values(cluster_map: ClusterMap) -> dict[str, str]:
     """What the charter gives all nodes."""
-    return {each.name: each.value for each in charter.common.entries}
+    return {each.name: each.value for each in cluster_map.common.entries}
 
 
 def test_settings_are_kept_by_all_later_versions() -> None:
-    first = given(CHARTER, maxmemory="1gb", hz="20")
+    first = given(CLUSTER_MAP, maxmemory="1gb", hz="20")
     second = given(first, hz="30")
     assert values(second) == {"hz": "30", "maxmemory": "1gb"}
     assert [each.version for each in second.common.entries] == [second.version, first.version]
@@ -53,13 +53,13 @@ def test_settings_are_kept_by_all_later_versions() -> None:
 
 
 def test_the_same_value_again_is_a_change() -> None:
-    first = given(CHARTER, hz="20")
+    first = given(CLUSTER_MAP, hz="20")
     assert given(first, hz="20").common.version > first.common.version
 
 
 def test_who_has_not_seen_the_newest_settings_changes_none() -> None:
     late = ChangeSettings(since=0, given={"hz": "20"})
-    same, [(_, reason)] = amend(given(CHARTER, hz="10"), [late])
+    same, [(_, reason)] = amend(given(CLUSTER_MAP, hz="10"), [late])
     assert values(same) == {"hz": "10"}
     assert "somebody else" in reason
 
@@ -72,23 +72,23 @@ def test_who_has_not_seen_the_newest_settings_changes_none() -> None:
     ],
 )
 def test_a_change_that_does_not_fit_is_refused(change: ChangeSettings, reason: str) -> None:
-    same, refused = amend(CHARTER, [change])
-    assert same is CHARTER
+    same, refused = amend(CLUSTER_MAP, [change])
+    assert same is CLUSTER_MAP
     assert reason in refused[0][1]
 
 
 def test_settings_that_are_taken_back_are_gone_and_their_version_stays() -> None:
-    first = given(CHARTER, hz="20", maxmemory="1gb")
+    first = given(CLUSTER_MAP, hz="20", maxmemory="1gb")
     change = ChangeSettings(since=first.common.version, taken_back=("hz", "maxmemory"))
     second, _ = amend(first, [change])
     assert (values(second), second.common.version) == ({}, second.version)
 
 
 def test_an_amendment_has_settings_only_if_they_changed() -> None:
-    first = given(CHARTER, hz="20")
-    news = amendment_of(CHARTER, first)
+    first = given(CLUSTER_MAP, hz="20")
+    news = amendment_of(CLUSTER_MAP, first)
     assert news.common == first.common
-    assert amended(CHARTER, news) == first
+    assert amended(CLUSTER_MAP, news) == first
     with_host, _ = amend(first, [AddHost(host=HostRecord(host_id="b" * 40))])
     news = amendment_of(first, with_host)
     assert news.common is None
@@ -96,16 +96,16 @@ def test_an_amendment_has_settings_only_if_they_changed() -> None:
 
 
 def test_a_host_that_drops_settings_notices_that_it_lacks_something() -> None:
-    with_settings = given(CHARTER, hz="20")
-    assert amended(CHARTER, attrs.evolve(amendment_of(CHARTER, with_settings), common=None)) is None
+    with_settings = given(CLUSTER_MAP, hz="20")
+    assert amended(CLUSTER_MAP, attrs.evolve(amendment_of(CLUSTER_MAP, with_settings), common=None)) is None
 
 
 def test_hosts_that_know_no_settings_pass_over_a_charter_that_has_some() -> None:
-    for charter, version in ((CHARTER, 1), (given(CHARTER, hz="20"), VERSION_WITH_SETTINGS)):
+    for cluster_map, version in ((CLUSTER_MAP, 1), (given(CLUSTER_MAP, hz="20"), VERSION_WITH_SETTINGS)):
         for message in (
-            CharterNews(charter=charter),
-            Accept(ballot=BALLOT, charter=charter),
-            Promise(ballot=BALLOT, accepted_ballot=BALLOT, accepted=charter),
+            CharterNews(cluster_map=cluster_map),
+            Accept(ballot=BALLOT, cluster_map=cluster_map),
+            Promise(ballot=BALLOT, accepted_ballot=BALLOT, accepted=cluster_map),
         ):
             assert encode(message)["v"] == version
             assert decode(encode(message)) == message

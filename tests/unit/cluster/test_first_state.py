@@ -7,7 +7,7 @@ from unit.cluster.plans import CLUSTER_ID, HOST_ID, node_id, plan, planned_view,
 from pycluster.cluster.care.charter_view import view_of
 from pycluster.cluster.plan import PlanError, PlannedNode
 from pycluster.cluster.view import Role
-from pycluster.cluster.votes.memory import Memory, first_charter
+from pycluster.cluster.votes.memory import Memory, initial_cluster_map
 from pycluster.files.first_state import (
     STATE_NAME,
     NothingKnownError,
@@ -33,7 +33,7 @@ def promoted_view():
     return attrs.evolve(view, current_epoch=9, nodes=nodes)
 
 
-def charter_in(directory):
+def cluster_map_in(directory):
     """What the state says."""
     memory = load(directory / STATE_NAME)[1]
     assert isinstance(memory, Memory)
@@ -49,7 +49,7 @@ def test_a_lost_state_is_made_from_the_newest_view_that_a_node_has(tmp_path):
     save_view(folders[node_id(1)], promoted_view())
     (tmp_path / STATE_NAME).unlink()
     assert rebuild_state(tmp_path, CLUSTER_ID, folders) == 9
-    shard = charter_in(tmp_path).shard_of(node_id(0))
+    shard = cluster_map_in(tmp_path).shard_of(node_id(0))
     assert (shard.owner, shard.config_epoch) == (node_id(3), 9)
     # Whose copy was whole is not known, so all have to show what they hold.
     assert (shard.leader, [run.node_id for run in shard.sync_set]) == (None, [node_id(0)])
@@ -91,28 +91,33 @@ def behind_port(first, plain_port=6379):
 
 def test_a_shard_behind_a_plain_port_is_added_once_and_owned_like_any_other(tmp_path):
     create_state(tmp_path, CLUSTER_ID, plan())
-    before = charter_in(tmp_path)
+    before = cluster_map_in(tmp_path)
     for _ in range(2):
         add_members(tmp_path, (*plan(), *behind_port(6)))
-    charter = charter_in(tmp_path)
-    assert charter.version == before.version + 1
-    assert charter.shards[:-1] == before.shards
-    added = charter.shard_of(node_id(7))
+    cluster_map = cluster_map_in(tmp_path)
+    assert cluster_map.version == before.version + 1
+    assert cluster_map.shards[:-1] == before.shards
+    added = cluster_map.shard_of(node_id(7))
     assert (added.owner, added.slots, added.plain_port, added.is_new) == (node_id(6), (), 6379, True)
-    assert added.config_epoch == charter.version
+    assert added.config_epoch == cluster_map.version
     with pytest.raises(PlanError, match="plain port has two owners"):
         add_members(tmp_path, (*plan(), *behind_port(8)))
 
 
 def test_a_new_cluster_deals_its_slots_to_the_others(tmp_path):
     create_state(tmp_path, CLUSTER_ID, (*plan(), *behind_port(6)))
-    charter = charter_in(tmp_path)
-    assert [shard.title for shard in charter.shards] == ["0-5460", "5461-10922", "10923-16383", "port 6379"]
+    cluster_map = cluster_map_in(tmp_path)
+    assert [shard.title for shard in cluster_map.shards] == [
+        "0-5460",
+        "5461-10922",
+        "10923-16383",
+        "port 6379",
+    ]
 
 
 def test_a_state_that_is_rebuilt_knows_the_plain_port(tmp_path):
-    charter = first_charter(CLUSTER_ID, (*plan(), *behind_port(6)), HOST_ID, new_id=shard_ids())
-    save_view(tmp_path, view_of(charter, {}, version=1))
+    cluster_map = initial_cluster_map(CLUSTER_ID, (*plan(), *behind_port(6)), HOST_ID, new_id=shard_ids())
+    save_view(tmp_path, view_of(cluster_map, {}, version=1))
     rebuild_state(tmp_path, CLUSTER_ID, dict.fromkeys(map(node_id, range(8)), tmp_path))
-    shard = charter_in(tmp_path).shard_of(node_id(7))
+    shard = cluster_map_in(tmp_path).shard_of(node_id(7))
     assert (shard.owner, shard.plain_port, shard.slots) == (node_id(6), 6379, ())

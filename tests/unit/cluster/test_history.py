@@ -39,13 +39,13 @@ def promoted():
     world.now_ms += 5
     world.say(3, seal=version, offset=12)
     (change,) = world.host.take_owner_changes()
-    return change, world.host.charter
+    return change, world.host.cluster_map
 
 
 def test_a_promotion_is_told_with_its_reason_and_steps():
-    change, charter = promoted()
+    change, cluster_map = promoted()
     assert (change.before.run_id, change.run.run_id, change.is_planned) == (run_id(0), run_id(3), False)
-    line = passage(change, charter, **SEEN)
+    line = passage(change, cluster_map, **SEEN)
     assert (line.before, line.after, line.slots, line.offsets) == (
         "node-0",
         "node-3",
@@ -60,11 +60,15 @@ def test_a_promotion_is_told_with_its_reason_and_steps():
 
 
 def test_nodes_of_several_hosts_are_told_apart():
-    change, charter = promoted()
+    change, cluster_map = promoted()
     other = HostRecord(host_id="b" * 40)
-    moved = attrs.evolve(charter.members[3], name="node-0", host="10.0.0.2", port=7000, host_id=other.host_id)
-    members = tuple(moved if each.node_id == moved.node_id else each for each in charter.members)
-    line = passage(change, attrs.evolve(charter, hosts=(*charter.hosts, other), members=members), **SEEN)
+    moved = attrs.evolve(
+        cluster_map.members[3], name="node-0", host="10.0.0.2", port=7000, host_id=other.host_id
+    )
+    members = tuple(moved if each.node_id == moved.node_id else each for each in cluster_map.members)
+    line = passage(
+        change, attrs.evolve(cluster_map, hosts=(*cluster_map.hosts, other), members=members), **SEEN
+    )
     assert (line.before, line.after) == ("node-0", "node-0")
     assert "127.0.0.1:7000 -> 10.0.0.2:7000: exited" in line_of(line)
     assert line.offsets == {"10.0.0.2:7000": 12}
@@ -73,22 +77,22 @@ def test_nodes_of_several_hosts_are_told_apart():
 def test_a_cluster_that_was_stopped_as_a_whole_has_started():
     world = OneHost()
     world.serve()
-    again = OneHost(charter=world.host.charter)
+    again = OneHost(cluster_map=world.host.cluster_map)
     for index in range(6):
         again.start(index, run=2, history="first", offset=10)
     changes = again.host.take_owner_changes()
     assert len(changes) == 3
     for change in changes:
         assert change.before is not None
-        assert reason_of_change(change, None, again.host.charter) == "started"
+        assert reason_of_change(change, None, again.host.cluster_map) == "started"
         other = attrs.evolve(change, before=attrs.evolve(change.before, node_id="f" * 40))
-        assert reason_of_change(other, None, again.host.charter) == "stopped"
+        assert reason_of_change(other, None, again.host.cluster_map) == "stopped"
 
 
 def test_an_owner_whose_host_is_silent_is_not_said_to_have_exited():
-    change, charter = promoted()
-    assert reason_of_change(change, None, charter) == "exited"
-    silent = attrs.evolve(charter, hosts=(attrs.evolve(charter.hosts[0], is_out=True),))
+    change, cluster_map = promoted()
+    assert reason_of_change(change, None, cluster_map) == "exited"
+    silent = attrs.evolve(cluster_map, hosts=(attrs.evolve(cluster_map.hosts[0], is_out=True),))
     assert reason_of_change(change, None, silent) == "not heard"
 
 

@@ -3,7 +3,7 @@
 import attrs
 import pytest
 from unit.cluster.one_host import TIMEOUT_MS, OneHost
-from unit.cluster.plans import node_id, planned_charter, run_id, run_of
+from unit.cluster.plans import node_id, planned_cluster_map, run_id, run_of
 
 from pycluster.cluster.care.caretaker import Controller
 from pycluster.cluster.care.handover import HANDOVER_MS, Outcome
@@ -50,7 +50,7 @@ def test_a_killed_primarys_replica_leads_after_it_has_shown_its_offset(world):
     assert world.errands == [Errand(run=run_of(3), seal=version)]
     world.say(3, seal=version, offset=12)
     assert world.shard().leader == run_of(3)
-    assert world.shard().config_epoch == world.host.charter.version
+    assert world.shard().config_epoch == world.host.cluster_map.version
     assert world.memory.known.shard_of(node_id(0)).leader == run_of(3)
 
 
@@ -104,7 +104,7 @@ def test_a_copy_that_is_late_is_not_waited_for_long_in_eventual_mode(three_copie
 
 @pytest.fixture
 def three_copies():
-    world = OneHost(charter=planned_charter(3, 2))
+    world = OneHost(cluster_map=planned_cluster_map(3, 2))
     for index in range(3):
         world.start(index)
     for index in (1, 2):
@@ -130,7 +130,7 @@ def test_an_owner_that_dies_at_once_is_replaced_ever_later(world):
 
 
 def test_who_led_before_this_bus_began_is_replaced_at_once(world):
-    again = OneHost(charter=world.host.charter)
+    again = OneHost(cluster_map=world.host.cluster_map)
     for index in range(6):
         again.start(index, follows=run_id(index - 3) if index > 2 else None)
     version = again.shard().entry_version
@@ -174,7 +174,7 @@ def test_a_copy_counts_no_more_when_its_link_was_down_for_long(world):
 
 
 def test_in_acknowledged_mode_a_copy_that_may_have_more_is_waited_for():
-    world = OneHost(copies=1, charter=planned_charter(3, 2))
+    world = OneHost(copies=1, cluster_map=planned_cluster_map(3, 2))
     for index in range(3):
         world.start(index)
     for index in (1, 2):
@@ -194,7 +194,7 @@ def test_in_acknowledged_mode_a_copy_that_may_have_more_is_waited_for():
 
 
 def test_after_a_full_stop_the_one_with_the_most_of_the_history_leads(world):
-    again = OneHost(charter=world.host.charter)
+    again = OneHost(cluster_map=world.host.cluster_map)
     again.start(0, run=2, history="first", offset=10, keys_count=5)
     assert again.shard().leader == run_of(0)
     again.start(3, run=2, history="first", offset=12, keys_count=6)
@@ -202,7 +202,7 @@ def test_after_a_full_stop_the_one_with_the_most_of_the_history_leads(world):
 
 
 def test_after_a_full_stop_who_is_missing_is_waited_for_until_the_node_timeout(world):
-    again = OneHost(charter=world.host.charter)
+    again = OneHost(cluster_map=world.host.cluster_map)
     again.start(0, run=2, history="first", offset=10, keys_count=5)
     again.pass_time(TIMEOUT_MS - 100)
     assert again.shard().leader == run_of(0)
@@ -211,7 +211,7 @@ def test_after_a_full_stop_who_is_missing_is_waited_for_until_the_node_timeout(w
 
 
 def test_who_has_nothing_does_not_lead_while_somebody_has_something(world):
-    again = OneHost(charter=world.host.charter)
+    again = OneHost(cluster_map=world.host.cluster_map)
     again.start(0, run=2)
     again.start(3, run=2, history="first", offset=10, keys_count=5, written_unix_ms=1)
     assert again.shard().leader == run_of(3, 2)
@@ -270,7 +270,7 @@ def test_a_restarted_bus_knows_who_owns_what(world):
     version = world.shard().entry_version
     world.end(0)
     world.say(3, seal=version)
-    again = OneHost(charter=world.memory.known)
+    again = OneHost(cluster_map=world.memory.known)
     assert again.shard().leader == run_of(3)
 
 
@@ -309,20 +309,20 @@ def test_what_a_run_says_that_is_over_changes_nothing(world):
     version = world.shard().entry_version
     world.end(0)
     world.say(3, seal=version)
-    charter = world.host.charter
+    cluster_map = world.host.cluster_map
     world.say(0, seal=version, offset=1_000_000)
     world.end(0)
-    assert world.host.charter is charter
+    assert world.host.cluster_map is cluster_map
 
 
 @pytest.mark.parametrize("unix_ms", [0, 4_000_000_000_000])
 def test_a_clock_that_is_set_ends_nobody(world, unix_ms):
-    charter, awake = world.host.charter, {node_id(index) for index in range(6)}
+    cluster_map, awake = world.host.cluster_map, {node_id(index) for index in range(6)}
     for now_unix_ms in (1_700_000_000_000, unix_ms):
         world.now_ms += 200
         world.host.look_at_nodes(awake, now_ms=world.now_ms, unix_ms=now_unix_ms)
         world.settle()
-    assert (world.host.charter, world.ended) == (charter, [])
+    assert (world.host.cluster_map, world.ended) == (cluster_map, [])
 
 
 def test_a_replica_moves_to_another_shard_and_counts_there_when_it_has_that_data(world):
@@ -334,18 +334,18 @@ def test_a_replica_moves_to_another_shard_and_counts_there_when_it_has_that_data
     assert world.shard(3).sync_set == (run_of(4),)
     world.say(3, follows=run_id(1), history="second")
     assert world.shard(1).sync_set == (run_of(3), run_of(4))
-    assert world.host.charter.members_by_shard[here][0].node_id == node_id(0)
+    assert world.host.cluster_map.members_by_shard[here][0].node_id == node_id(0)
 
 
 def test_a_replica_leaves_the_cluster_when_its_copy_counts_no_more(world):
     move = world.host.begin_move(node_id(3), None, now_ms=world.now_ms)
     world.settle()
     assert (move.has_moved, world.shard(0).sync_set) == (True, ())
-    assert node_id(3) not in world.host.charter.members_by_id
+    assert node_id(3) not in world.host.cluster_map.members_by_id
 
 
 def test_a_shard_without_a_copy_gets_one_from_a_shard_that_has_two():
-    world = OneHost(charter=planned_charter(6, 2))
+    world = OneHost(cluster_map=planned_cluster_map(6, 2))
     for index in range(6):
         world.start(index)
     for index in range(2, 6):
@@ -372,7 +372,7 @@ def test_no_shard_gives_its_only_copy_away(world):
 
 
 def test_a_replica_that_confirms_writes_stays_until_the_others_can_do_without_it():
-    world = OneHost(copies=1, charter=planned_charter(6, 2))
+    world = OneHost(copies=1, cluster_map=planned_cluster_map(6, 2))
     for index in range(6):
         world.start(index)
     for index in range(2, 6):
@@ -406,7 +406,7 @@ def test_a_copy_that_joins_a_new_owner_counts_when_it_has_what_was_confirmed_bef
 
 
 def test_a_node_that_joins_leads_its_new_shard_and_one_that_has_left_is_refused(world):
-    first = world.host.charter.members[0]
+    first = world.host.cluster_map.members[0]
     joined = attrs.evolve(first, node_id=node_id(6), shard_id="5" * 40, port=7006)
     with pytest.raises(HelloRefusedError):
         world.start(6)
@@ -423,9 +423,9 @@ def test_a_node_that_joins_leads_its_new_shard_and_one_that_has_left_is_refused(
 
 def test_whoever_waits_for_a_coordinator_that_is_replaced_hears_of_it():
     controller = Controller(Rules(node_timeout_ms=TIMEOUT_MS))
-    charter = planned_charter()
-    controller.handle_charter(charter)
-    first, second, _ = (shard.shard_id for shard in charter.shards)
+    cluster_map = planned_cluster_map()
+    controller.handle_cluster_map(cluster_map)
+    first, second, _ = (shard.shard_id for shard in cluster_map.shards)
     handover = controller.begin_handover(first, None, now_ms=0)
     move = controller.begin_move(node_id(4), first, now_ms=0)
     migration = controller.begin_migration(first, second, (SlotRange(1, 1),), now_ms=0)
@@ -436,12 +436,12 @@ def test_whoever_waits_for_a_coordinator_that_is_replaced_hears_of_it():
 
 def test_a_coordinator_knows_which_hosts_have_yet_to_hear_of_its_last_change():
     other = HostRecord(host_id="b" * 40, bus_host="10.0.0.2", bus_port=17000)
-    charter = planned_charter()
-    world = OneHost(charter=attrs.evolve(charter, hosts=(*charter.hosts, other)))
+    cluster_map = planned_cluster_map()
+    world = OneHost(cluster_map=attrs.evolve(cluster_map, hosts=(*cluster_map.hosts, other)))
     host = world.host
     assert host.leads
     assert host.uninformed == (other,)
-    host.handle_message(other.host_id, LeaseRequest(round=1, version=host.charter.version), now_ms=0)
+    host.handle_message(other.host_id, LeaseRequest(round=1, version=host.cluster_map.version), now_ms=0)
     assert not host.uninformed
 
 
@@ -454,7 +454,7 @@ def test_a_replica_moves_to_another_shard_though_it_is_away(world):
 
 
 def test_a_whole_replica_stays_while_the_only_other_one_still_gets_its_data():
-    world = OneHost(charter=planned_charter(3, 2))
+    world = OneHost(cluster_map=planned_cluster_map(3, 2))
     for index in range(3):
         world.start(index)
     world.say(1, follows=run_id(0))

@@ -1,7 +1,7 @@
 """What a host may believe of its lease, and what voters say of hosts."""
 
 import attrs
-from unit.cluster.plans import HOST_ID, planned_charter
+from unit.cluster.plans import HOST_ID, planned_cluster_map
 
 from pycluster.cluster.care.host_health import HostHealth
 from pycluster.cluster.charter.changes import AddHost, SetHostOut, amend
@@ -15,43 +15,43 @@ BALLOT = Ballot(number=1, host_id=HOST_ID)
 
 
 def two_hosts():
-    charter, refused = amend(planned_charter(), [AddHost(host=HostRecord(host_id=OTHER))])
+    cluster_map, refused = amend(planned_cluster_map(), [AddHost(host=HostRecord(host_id=OTHER))])
     assert not refused
-    return charter
+    return cluster_map
 
 
-def ask(giver, charter, now_ms, **fields):
-    request = LeaseRequest(round=1, version=charter.version, **fields)
-    giver.handle_request(OTHER, request, charter, now_ms=now_ms)
+def ask(giver, cluster_map, now_ms, **fields):
+    request = LeaseRequest(round=1, version=cluster_map.version, **fields)
+    giver.handle_request(OTHER, request, cluster_map, now_ms=now_ms)
 
 
 def test_a_lease_is_counted_from_before_the_question_left():
-    charter = two_hosts()
+    cluster_map = two_hosts()
     holder = LeaseHolder(OTHER, Outbox(), now_ms=0)
-    holder.handle_time(charter, BALLOT, now_ms=0)
-    holder.handle_answer(HOST_ID, LeaseAnswer(round=1, is_granted=True, voters_version=0), charter)
-    assert holder.until_ms(charter, charter) == LEASE_MS
+    holder.handle_time(cluster_map, BALLOT, now_ms=0)
+    holder.handle_answer(HOST_ID, LeaseAnswer(round=1, is_granted=True, voters_version=0), cluster_map)
+    assert holder.until_ms(cluster_map, cluster_map) == LEASE_MS
 
 
 def test_a_host_that_does_not_hear_the_answers_is_silent():
-    charter, giver = two_hosts(), LeaseGiver(Outbox(), now_ms=0)
+    cluster_map, giver = two_hosts(), LeaseGiver(Outbox(), now_ms=0)
     for now_ms in range(0, 3_000, 250):
-        ask(giver, charter, now_ms, is_answered=now_ms < 500)
-    report = giver.report(charter, node_timeout_ms=2_000, now_ms=3_000)
+        ask(giver, cluster_map, now_ms, is_answered=now_ms < 500)
+    report = giver.report(cluster_map, node_timeout_ms=2_000, now_ms=3_000)
     assert OTHER in report.silent
 
 
 def test_a_new_voter_has_to_be_asked_before_it_calls_anybody_silent():
-    charter, giver = two_hosts(), LeaseGiver(Outbox(), now_ms=0)
-    assert giver.report(charter, node_timeout_ms=2_000, now_ms=1_000).silent == ()
-    changed = attrs.evolve(charter, voters_version=charter.version)
+    cluster_map, giver = two_hosts(), LeaseGiver(Outbox(), now_ms=0)
+    assert giver.report(cluster_map, node_timeout_ms=2_000, now_ms=1_000).silent == ()
+    changed = attrs.evolve(cluster_map, voters_version=cluster_map.version)
     assert giver.report(changed, node_timeout_ms=2_000, now_ms=9_000).silent == ()
     assert OTHER in giver.report(changed, node_timeout_ms=2_000, now_ms=11_000).silent
 
 
 def test_a_host_that_is_out_stays_so_until_a_majority_hears_it():
-    charter = attrs.evolve(two_hosts(), voters=(HOST_ID, OTHER), voters_before=(HOST_ID, OTHER))
-    out, _ = amend(charter, [SetHostOut(host_id=OTHER, is_out=True)])
+    cluster_map = attrs.evolve(two_hosts(), voters=(HOST_ID, OTHER), voters_before=(HOST_ID, OTHER))
+    out, _ = amend(cluster_map, [SetHostOut(host_id=OTHER, is_out=True)])
     health, givers = HostHealth(), {voter: LeaseGiver(Outbox(), now_ms=0) for voter in out.voters}
     assert health.judge(out).changes == ()
     for now_ms, heard_by in ((100, []), (200, [HOST_ID]), (300, out.voters)):
@@ -64,9 +64,9 @@ def test_a_host_that_is_out_stays_so_until_a_majority_hears_it():
 
 
 def test_a_host_is_over_only_when_what_was_promised_has_passed():
-    charter, giver = two_hosts(), LeaseGiver(Outbox(), now_ms=0)
-    ask(giver, charter, 5_000)
-    out, _ = amend(charter, [SetHostOut(host_id=OTHER, is_out=True)])
+    cluster_map, giver = two_hosts(), LeaseGiver(Outbox(), now_ms=0)
+    ask(giver, cluster_map, 5_000)
+    out, _ = amend(cluster_map, [SetHostOut(host_id=OTHER, is_out=True)])
     ask(giver, out, 5_500)
     assert giver.report(out, node_timeout_ms=2_000, now_ms=5_000 + PROMISE_MS - 1).over == ()
     assert giver.report(out, node_timeout_ms=2_000, now_ms=5_000 + PROMISE_MS).over == (OTHER,)

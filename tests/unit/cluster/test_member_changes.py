@@ -2,84 +2,84 @@
 
 import attrs
 import pytest
-from unit.cluster.plans import node_id, planned_charter, run_of
+from unit.cluster.plans import node_id, planned_cluster_map, run_of
 
 from pycluster.cluster.charter.changes import ChangeSyncSet, amend
-from pycluster.cluster.charter.charter import Charter, MemberRecord
+from pycluster.cluster.charter.charter import ClusterMap, MemberRecord
 from pycluster.cluster.charter.member_changes import AddMember, RemoveMember, RemoveShard
 
-CHARTER = planned_charter()
-FIRST = CHARTER.shards[0]
+CLUSTER_MAP = planned_cluster_map()
+FIRST = CLUSTER_MAP.shards[0]
 NEW_SHARD = "5" * 40
 
 
 def newcomer(index: int = 6, shard_id: str = NEW_SHARD) -> MemberRecord:
     """A node that is yet to join."""
     return attrs.evolve(
-        CHARTER.members[0], node_id=node_id(index), shard_id=shard_id, name=str(index), port=7000 + index
+        CLUSTER_MAP.members[0], node_id=node_id(index), shard_id=shard_id, name=str(index), port=7000 + index
     )
 
 
-def amended(charter: Charter, *changes: object) -> Charter:
+def amended(cluster_map: ClusterMap, *changes: object) -> ClusterMap:
     """The charter with changes that fit."""
-    changed, refused = amend(charter, changes)  # type: ignore[arg-type]
+    changed, refused = amend(cluster_map, changes)  # type: ignore[arg-type]
     assert not refused
     return changed
 
 
-def refusal(charter: Charter, change: object) -> str:
+def refusal(cluster_map: ClusterMap, change: object) -> str:
     """Why a change does not fit."""
-    same, refused = amend(charter, [change])  # type: ignore[list-item]
-    assert same is charter
+    same, refused = amend(cluster_map, [change])  # type: ignore[list-item]
+    assert same is cluster_map
     return refused[0][1]
 
 
 def test_a_node_begins_a_shard_without_slots_and_another_one_replicates_it() -> None:
-    charter = amended(CHARTER, AddMember(member=newcomer()), AddMember(member=newcomer(7)))
-    shard = charter.shards_by_id[NEW_SHARD]
+    cluster_map = amended(CLUSTER_MAP, AddMember(member=newcomer()), AddMember(member=newcomer(7)))
+    shard = cluster_map.shards_by_id[NEW_SHARD]
     assert (shard.owner, shard.slots, shard.plain_port, shard.is_new) == (node_id(6), (), 0, True)
-    assert shard.config_epoch == shard.entry_version == charter.version == CHARTER.version + 1
-    assert [member.node_id for member in charter.members_by_shard[NEW_SHARD]] == [node_id(6), node_id(7)]
-    assert charter.shards[:-1] == CHARTER.shards
+    assert shard.config_epoch == shard.entry_version == cluster_map.version == CLUSTER_MAP.version + 1
+    assert [member.node_id for member in cluster_map.members_by_shard[NEW_SHARD]] == [node_id(6), node_id(7)]
+    assert cluster_map.shards[:-1] == CLUSTER_MAP.shards
 
 
 def test_a_new_replica_counts_only_when_its_copy_is_whole() -> None:
-    charter = amended(CHARTER, AddMember(member=newcomer(6, FIRST.shard_id)))
-    assert charter.shard_of(node_id(6)) == FIRST
+    cluster_map = amended(CLUSTER_MAP, AddMember(member=newcomer(6, FIRST.shard_id)))
+    assert cluster_map.shard_of(node_id(6)) == FIRST
 
 
 def test_a_member_joins_once() -> None:
-    assert refusal(CHARTER, AddMember(member=CHARTER.members[0])).endswith("is a member already")
+    assert refusal(CLUSTER_MAP, AddMember(member=CLUSTER_MAP.members[0])).endswith("is a member already")
 
 
 def test_a_replica_leaves_when_its_copy_counts_no_more() -> None:
     counts = ChangeSyncSet(shard_id=FIRST.shard_id, entry_version=FIRST.entry_version, sync_set=(run_of(3),))
-    charter = amended(CHARTER, counts)
-    assert refusal(charter, RemoveMember(node_id=node_id(3))).endswith(
+    cluster_map = amended(CLUSTER_MAP, counts)
+    assert refusal(cluster_map, RemoveMember(node_id=node_id(3))).endswith(
         f"still counts in shard {FIRST.shard_id}"
     )
-    assert refusal(charter, RemoveMember(node_id=node_id(0))).endswith(
+    assert refusal(cluster_map, RemoveMember(node_id=node_id(0))).endswith(
         f"still counts in shard {FIRST.shard_id}"
     )
-    without = amended(CHARTER, RemoveMember(node_id=node_id(3)))
-    assert without.members == (*CHARTER.members[:3], *CHARTER.members[4:])
+    without = amended(CLUSTER_MAP, RemoveMember(node_id=node_id(3)))
+    assert without.members == (*CLUSTER_MAP.members[:3], *CLUSTER_MAP.members[4:])
     assert refusal(without, RemoveMember(node_id=node_id(3))).endswith("is no member")
 
 
 def test_a_shard_ends_with_its_nodes_once_it_has_no_slots() -> None:
-    assert refusal(CHARTER, RemoveShard(shard_id=FIRST.shard_id)).endswith("still holds 0-5460")
-    grown = amended(CHARTER, AddMember(member=newcomer()), AddMember(member=newcomer(7)))
+    assert refusal(CLUSTER_MAP, RemoveShard(shard_id=FIRST.shard_id)).endswith("still holds 0-5460")
+    grown = amended(CLUSTER_MAP, AddMember(member=newcomer()), AddMember(member=newcomer(7)))
     shrunk = amended(grown, RemoveShard(shard_id=NEW_SHARD))
-    assert (shrunk.members, shrunk.shards) == (CHARTER.members, CHARTER.shards)
+    assert (shrunk.members, shrunk.shards) == (CLUSTER_MAP.members, CLUSTER_MAP.shards)
     assert refusal(shrunk, RemoveShard(shard_id=NEW_SHARD)) == f"there is no shard {NEW_SHARD}"
 
 
 def test_data_behind_a_plain_port_is_removed_with_its_shard_only_if_that_is_said() -> None:
-    charter = amended(CHARTER, AddMember(member=newcomer(), plain_port=6379))
-    assert refusal(charter, RemoveShard(shard_id=NEW_SHARD)).endswith("still holds port 6379")
-    shrunk = amended(charter, RemoveShard(shard_id=NEW_SHARD, drops_data=True))
-    assert (shrunk.members, shrunk.shards) == (CHARTER.members, CHARTER.shards)
-    assert refusal(CHARTER, RemoveShard(shard_id=FIRST.shard_id, drops_data=True)).endswith(
+    cluster_map = amended(CLUSTER_MAP, AddMember(member=newcomer(), plain_port=6379))
+    assert refusal(cluster_map, RemoveShard(shard_id=NEW_SHARD)).endswith("still holds port 6379")
+    shrunk = amended(cluster_map, RemoveShard(shard_id=NEW_SHARD, drops_data=True))
+    assert (shrunk.members, shrunk.shards) == (CLUSTER_MAP.members, CLUSTER_MAP.shards)
+    assert refusal(CLUSTER_MAP, RemoveShard(shard_id=FIRST.shard_id, drops_data=True)).endswith(
         "still holds 0-5460"
     )
 
@@ -92,4 +92,4 @@ def test_a_plain_port_is_a_port(port: int) -> None:
 
 def test_the_host_of_a_new_member_has_to_be_known() -> None:
     stranger = attrs.evolve(newcomer(), host_id="b" * 40)
-    assert "on a host" in refusal(CHARTER, AddMember(member=stranger))
+    assert "on a host" in refusal(CLUSTER_MAP, AddMember(member=stranger))

@@ -3,7 +3,7 @@
 import attrs
 import pytest
 from unit.cluster.one_host import OneHost
-from unit.cluster.plans import node_id, planned_charter, run_id
+from unit.cluster.plans import node_id, planned_cluster_map, run_id
 
 from pycluster.cluster.care import migration
 from pycluster.cluster.care.migration import CANCELLED, PATIENCE_MS, PAUSE_MS, TOO_BUSY, Migration
@@ -21,7 +21,7 @@ class Moving(OneHost):
     """Three shards with an owner each, and slots that are to move from one to another."""
 
     def __init__(self) -> None:
-        super().__init__(charter=planned_charter(3, 0))
+        super().__init__(cluster_map=planned_cluster_map(3, 0))
         for index in range(3):
             self.start(index, moves_slots=True)
         self.wishes = [self.wish(0, 1)]
@@ -74,7 +74,7 @@ class MovingToReplica(OneHost):
     """Two shards with a replica each; all keys of some slots have been sent from the first to the second."""
 
     def __init__(self) -> None:
-        super().__init__(charter=planned_charter(4, 1))
+        super().__init__(cluster_map=planned_cluster_map(4, 1))
         for index in range(4):
             self.start(index, moves_slots=True)
         transfer = Transfer(source=self.shard(0).shard_id, target=self.shard(1).shard_id, slots=MOVED)
@@ -229,7 +229,7 @@ def test_slots_stay_where_they_are_when_the_other_shard_ends():
     world = Moving()
     world.wishes[0].cancel()
     world.pass_time(500)
-    joined = attrs.evolve(world.host.charter.members[0], node_id=node_id(9), shard_id="9" * 40)
+    joined = attrs.evolve(world.host.cluster_map.members[0], node_id=node_id(9), shard_id="9" * 40)
     world.host.propose(AddMember(member=joined), now_ms=world.now_ms)
     wish = world.host.begin_migration(
         Transfer(source=world.shard(0).shard_id, target="9" * 40, slots=MOVED), now_ms=world.now_ms
@@ -251,7 +251,7 @@ def test_a_cancelled_migration_leaves_nothing_half_done():
 def test_what_was_begun_by_a_coordinator_that_has_gone_is_dropped():
     world = Moving()
     assert world.imports()
-    successor = OneHost(charter=world.host.charter)
+    successor = OneHost(cluster_map=world.host.cluster_map)
     successor.pass_time(1_000)
     assert successor.shard(1).imports == ()
 

@@ -1,6 +1,6 @@
 """What is sent to other hosts, as frames."""
 
-from unit.cluster.plans import planned_charter
+from unit.cluster.plans import planned_cluster_map
 
 from pycluster.bus.peers.links import FrameMaker
 from pycluster.cluster.messages.local import encode
@@ -9,7 +9,7 @@ from pycluster.runtime.frames import encode_frame
 
 
 def test_a_charter_that_goes_to_all_hosts_is_encoded_once():
-    frames, news = FrameMaker(), CharterNews(charter=planned_charter())
+    frames, news = FrameMaker(), CharterNews(cluster_map=planned_cluster_map())
     first = frames.frame_of(news)
     assert first == encode_frame(encode(news))
     assert frames.frame_of(Recall()) == encode_frame(encode(Recall()))

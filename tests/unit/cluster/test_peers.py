@@ -9,14 +9,14 @@ import attrs
 import pytest
 import trio
 from support.waiting import WAIT_TIMEOUT_S
-from unit.cluster.plans import CLUSTER_ID, planned_charter
+from unit.cluster.plans import CLUSTER_ID, planned_cluster_map
 
 from pycluster.bus.peers.handshake import WRONG_SECRET, PeerError, PeerIdentity
 from pycluster.bus.peers.stream import call
 from pycluster.bus.peers.tls import HostTls
 from pycluster.bus.process import serve
 from pycluster.bus.spec import BusSpec
-from pycluster.cluster.charter.charter import Charter, HostRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostRecord
 from pycluster.cluster.messages.members import MembersChanged, ReleaseHost
 from pycluster.cluster.messages.versions import Versions, VersionsQuestion
 from pycluster.cluster.votes.memory import first_memory
@@ -38,12 +38,12 @@ def specs(tmp_path: Path) -> tuple[BusSpec, ...]:
     port = free_port_range(len(HOSTS))
     records = [HostRecord(host_id=host_id) for host_id in HOSTS]
     records[0] = attrs.evolve(records[0], bus_host="127.0.0.1", bus_port=port)
-    charter = attrs.evolve(planned_charter(), hosts=tuple(records), voters=HOSTS, voters_before=HOSTS)
+    cluster_map = attrs.evolve(planned_cluster_map(), hosts=tuple(records), voters=HOSTS, voters_before=HOSTS)
     specs = []
     for index, host_id in enumerate(HOSTS):
         directory = tmp_path / str(index)
         directory.mkdir()
-        StateFile(directory / STATE_NAME).save(first_memory(charter, host_id))
+        StateFile(directory / STATE_NAME).save(first_memory(cluster_map, host_id))
         specs.append(spec_of(directory, port + index))
     return tuple(specs)
 
@@ -67,7 +67,7 @@ async def running(spec: BusSpec) -> AsyncIterator[None]:
         nursery.cancel_scope.cancel()
 
 
-def charter_in(spec: BusSpec) -> Charter:
+def cluster_map_in(spec: BusSpec) -> ClusterMap:
     """What a host has on disk."""
     return memory_of(load(spec.directory / STATE_NAME)[1], lambda: "").known
 
@@ -80,18 +80,20 @@ async def until(is_so: Callable[[], bool]) -> None:
 
 def are_placed(specs: tuple[BusSpec, ...]) -> bool:
     """Whether these hosts have one charter, in which all hosts have their addresses."""
-    charters = [charter_in(spec) for spec in specs]
-    ports = {host.bus_port for host in charters[0].hosts}
-    return all(each == charters[0] for each in charters) and 0 not in ports
+    cluster_maps = [cluster_map_in(spec) for spec in specs]
+    ports = {host.bus_port for host in cluster_maps[0].hosts}
+    return all(each == cluster_maps[0] for each in cluster_maps) and 0 not in ports
 
 
 async def test_buses_agree_on_a_charter_and_go_on_without_one_of_them(specs: tuple[BusSpec, ...]) -> None:
     async with running(specs[1]), running(specs[2]):
         async with running(specs[0]):
             await until(lambda: are_placed(specs))
-        await until(lambda: charter_in(specs[1]).hosts_by_id[HOSTS[0]].is_out)
+        await until(lambda: cluster_map_in(specs[1]).hosts_by_id[HOSTS[0]].is_out)
         async with running(specs[0]):
-            await until(lambda: are_placed(specs) and not charter_in(specs[0]).hosts_by_id[HOSTS[0]].is_out)
+            await until(
+                lambda: are_placed(specs) and not cluster_map_in(specs[0]).hosts_by_id[HOSTS[0]].is_out
+            )
 
 
 async def test_a_bus_knows_which_versions_the_other_hosts_run(specs: tuple[BusSpec, ...]) -> None:
@@ -114,13 +116,13 @@ async def test_a_lost_host_leaves_for_good(specs: tuple[BusSpec, ...]) -> None:
         async with running(specs[2]):
             await until(lambda: are_placed(specs))
             assert "is not lost" in await release()
-        await until(lambda: charter_in(specs[1]).hosts_by_id[HOSTS[2]].is_out)
+        await until(lambda: cluster_map_in(specs[1]).hosts_by_id[HOSTS[2]].is_out)
         assert await release() == ""
-        await until(lambda: {host.host_id for host in charter_in(specs[1]).hosts} == {*HOSTS[:2]})
+        await until(lambda: {host.host_id for host in cluster_map_in(specs[1]).hosts} == {*HOSTS[:2]})
         assert await release() == ""
         async with running(specs[2]):
             # It hears what became of it.
-            await until(lambda: HOSTS[2] not in charter_in(specs[2]).hosts_by_id)
+            await until(lambda: HOSTS[2] not in cluster_map_in(specs[2]).hosts_by_id)
 
 
 async def test_a_host_with_another_address_is_the_same_host(specs: tuple[BusSpec, ...]) -> None:
@@ -129,7 +131,7 @@ async def test_a_host_with_another_address_is_the_same_host(specs: tuple[BusSpec
             await until(lambda: are_placed(specs))
         moved = attrs.evolve(specs[2], bus_port=free_port_range(1))
         async with running(moved):
-            await until(lambda: charter_in(specs[0]).hosts_by_id[HOSTS[2]].bus_port == moved.bus_port)
+            await until(lambda: cluster_map_in(specs[0]).hosts_by_id[HOSTS[2]].bus_port == moved.bus_port)
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from pathlib import Path
 import attrs
 import trio
 from support.waiting import WAIT_TIMEOUT_S
-from unit.cluster.plans import HOST_ID, planned_charter, planned_view
+from unit.cluster.plans import HOST_ID, planned_cluster_map, planned_view
 
 from pycluster.bus.plain.relay import CONTROL_NAME, RelayGuide, relay_token
 from pycluster.cluster.charter.charter import HostRecord
@@ -20,7 +20,11 @@ class Cluster:
     """A charter and a view that change: the last primary is behind the port."""
 
     def __init__(self) -> None:
-        self.charter, self.view, self.changed = planned_charter(2, 0), planned_view(2, 0), trio.Event()
+        self.cluster_map, self.view, self.changed = (
+            planned_cluster_map(2, 0),
+            planned_view(2, 0),
+            trio.Event(),
+        )
 
     def set_owner(self, host_id: str, waits_for: str = "") -> None:
         """Have the owner on this host."""
@@ -30,8 +34,8 @@ class Cluster:
         )
         self.view = attrs.evolve(self.view, nodes=(other, owner))
         hosts = tuple(HostRecord(host_id=each) for each in (HOST_ID, ELSEWHERE))
-        members = (self.charter.members[0], attrs.evolve(self.charter.members[1], host_id=host_id))
-        self.charter = attrs.evolve(self.charter, hosts=hosts, members=members)
+        members = (self.cluster_map.members[0], attrs.evolve(self.cluster_map.members[1], host_id=host_id))
+        self.cluster_map = attrs.evolve(self.cluster_map, hosts=hosts, members=members)
         self.changed.set()
         self.changed = trio.Event()
 
@@ -47,7 +51,7 @@ async def test_the_relay_hears_at_once_where_the_owner_is(tmp_path: Path, nurser
         tmp_path,
         "secret",
         HOST_ID,
-        lambda: (cluster.charter, cluster.view),
+        lambda: (cluster.cluster_map, cluster.view),
         lambda: cluster.changed,
         memcached={11211: 6379, 11212: 6380},
     )

@@ -31,7 +31,7 @@ class Runner:
     def name(self, *node_ids: str) -> None:
         """Another charter has come."""
         members = {node_id: SimpleNamespace(host_id=FAR, shard_id="shard") for node_id in node_ids}
-        self.host.charter = SimpleNamespace(members=tuple(members.values()), members_by_id=members)
+        self.host.cluster_map = SimpleNamespace(members=tuple(members.values()), members_by_id=members)
         self._changed.set()
         self._changed = trio.Event()
 

@@ -1,6 +1,6 @@
 """Who may vote after a start: a voter that remembers all that others have heard from it."""
 
-from unit.cluster.plans import HOST_ID, planned_charter
+from unit.cluster.plans import HOST_ID, planned_cluster_map
 
 from pycluster.cluster.charter.changes import AddHost, ChangeVoter, amend
 from pycluster.cluster.charter.charter import HostRecord
@@ -13,37 +13,37 @@ OTHER = "b" * 40
 
 
 def two_voters():
-    charter, _ = amend(planned_charter(), [AddHost(host=HostRecord(host_id=OTHER))])
-    charter, refused = amend(charter, [ChangeVoter(host_id=OTHER, votes=True)])
+    cluster_map, _ = amend(planned_cluster_map(), [AddHost(host=HostRecord(host_id=OTHER))])
+    cluster_map, refused = amend(cluster_map, [ChangeVoter(host_id=OTHER, votes=True)])
     assert not refused
-    return charter
+    return cluster_map
 
 
-def started(charter):
+def started(cluster_map):
     promised = Ballot(number=5, host_id=HOST_ID)
-    vote = Vote(promised=promised, accepted_ballot=promised, accepted=charter)
+    vote = Vote(promised=promised, accepted_ballot=promised, accepted=cluster_map)
     return Recollection(vote, HOST_ID, Outbox(), now_ms=0)
 
 
 def test_the_only_voter_has_nobody_to_ask():
-    assert started(planned_charter()).may_vote
+    assert started(planned_cluster_map()).may_vote
 
 
 def test_a_voter_votes_when_the_others_have_heard_no_more_than_it_remembers():
-    charter = two_voters()
-    voter = started(charter)
-    voter.handle_time(charter, now_ms=0)
+    cluster_map = two_voters()
+    voter = started(cluster_map)
+    voter.handle_time(cluster_map, now_ms=0)
     assert not voter.may_vote
     voter.handle_recalled(OTHER, Recalled(promised=Ballot(number=5, host_id=HOST_ID)))
-    voter.handle_time(charter, now_ms=1)
+    voter.handle_time(cluster_map, now_ms=1)
     assert voter.may_vote
 
 
 def test_a_voter_that_has_forgotten_a_promise_votes_no_more_until_it_is_added_anew():
-    charter = two_voters()
-    voter = started(charter)
+    cluster_map = two_voters()
+    voter = started(cluster_map)
     voter.handle_recalled(OTHER, Recalled(promised=Ballot(number=6, host_id=OTHER)))
-    voter.handle_time(charter, now_ms=60_000)
+    voter.handle_time(cluster_map, now_ms=60_000)
     assert voter.has_forgotten
     assert not voter.may_vote
 

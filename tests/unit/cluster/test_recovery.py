@@ -4,11 +4,11 @@ import random
 
 import attrs
 from unit.cluster.one_host import OneHost
-from unit.cluster.plans import HOST_ID, node_id, planned_charter, run_of
+from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map, run_of
 
 from pycluster.bus.hosts import FROM_STRANGERS
 from pycluster.cluster.charter.changes import Change, SetHostOut, amend
-from pycluster.cluster.charter.charter import Charter, HostRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostRecord
 from pycluster.cluster.charter.host_changes import RemoveHost
 from pycluster.cluster.host import Host
 from pycluster.cluster.rules import Rules
@@ -18,32 +18,33 @@ from pycluster.cluster.votes.recovery import lost_shards, without_hosts
 LOST = "b" * 40
 
 
-def spread_charter() -> Charter:
+def spread_cluster_map() -> ClusterMap:
     """Primaries 0 and 1, and replica 5 of primary 2, are on the host that will be lost; it alone decides."""
-    charter = planned_charter()
+    cluster_map = planned_cluster_map()
     elsewhere = {node_id(index) for index in (0, 1, 4)}
     members = (
-        attrs.evolve(each, host_id=LOST) if each.node_id in elsewhere else each for each in charter.members
+        attrs.evolve(each, host_id=LOST) if each.node_id in elsewhere else each
+        for each in cluster_map.members
     )
     shards = tuple(
         attrs.evolve(shard, owner_run=run_of(index).run_id, sync_set=(run_of(index + 3),), is_new=False)
-        for index, shard in enumerate(charter.shards)
+        for index, shard in enumerate(cluster_map.shards)
     )
     hosts = (HostRecord(host_id=HOST_ID), HostRecord(host_id=LOST))
     return attrs.evolve(
-        charter, hosts=hosts, voters=(LOST,), voters_before=(LOST,), members=tuple(members), shards=shards
+        cluster_map, hosts=hosts, voters=(LOST,), voters_before=(LOST,), members=tuple(members), shards=shards
     )
 
 
 def test_who_is_left_owns_what_it_has_a_copy_of() -> None:
-    charter = spread_charter()
-    memory = without_hosts(first_memory(charter, HOST_ID), {LOST})
+    cluster_map = spread_cluster_map()
+    memory = without_hosts(first_memory(cluster_map, HOST_ID), {LOST})
     left = memory.known
-    assert [shard.slots for shard in lost_shards(charter, {LOST})] == [charter.shards[1].slots]
+    assert [shard.slots for shard in lost_shards(cluster_map, {LOST})] == [cluster_map.shards[1].slots]
     assert [shard.owner for shard in left.shards] == [node_id(3), node_id(2)]
     # The first has to be decided; the other's owner is there, and goes on.
     assert [shard.leader for shard in left.shards] == [None, run_of(2)]
-    one = OneHost(charter=left)
+    one = OneHost(cluster_map=left)
     one.memory = memory
     for index in (2, 3, 5):
         one.start(index, history="first", offset=10, keys_count=1)
@@ -51,17 +52,17 @@ def test_who_is_left_owns_what_it_has_a_copy_of() -> None:
 
 
 def test_of_several_copies_that_are_left_the_best_leads_and_not_the_first() -> None:
-    charter = planned_charter(3, 2)
-    first, *others = charter.members
-    (shard,) = charter.shards
+    cluster_map = planned_cluster_map(3, 2)
+    first, *others = cluster_map.members
+    (shard,) = cluster_map.shards
     shard = attrs.evolve(shard, owner_run=run_of(0).run_id, sync_set=(run_of(1), run_of(2)), is_new=False)
-    charter = attrs.evolve(
-        charter,
+    cluster_map = attrs.evolve(
+        cluster_map,
         hosts=(HostRecord(host_id=HOST_ID), HostRecord(host_id=LOST)),
         members=(attrs.evolve(first, host_id=LOST), *others),
         shards=(shard,),
     )
-    one = OneHost(charter=without_hosts(first_memory(charter, HOST_ID), {LOST}).known)
+    one = OneHost(cluster_map=without_hosts(first_memory(cluster_map, HOST_ID), {LOST}).known)
     one.start(1, history="a", offset=10, data_version=3)
     assert one.shard(1).leader is None
     one.start(2, history="a", offset=12, data_version=3)
@@ -69,10 +70,10 @@ def test_of_several_copies_that_are_left_the_best_leads_and_not_the_first() -> N
 
 
 def test_a_lost_host_that_comes_back_decides_nothing_any_more() -> None:
-    charter = spread_charter()
+    cluster_map = spread_cluster_map()
     rules = Rules(node_timeout_ms=2_000)
-    back = Host(first_memory(charter, LOST), rules, random.Random(1), now_ms=0)
-    left = Host(without_hosts(first_memory(charter, HOST_ID), {LOST}), rules, random.Random(1), now_ms=0)
+    back = Host(first_memory(cluster_map, LOST), rules, random.Random(1), now_ms=0)
+    left = Host(without_hosts(first_memory(cluster_map, HOST_ID), {LOST}), rules, random.Random(1), now_ms=0)
     now_ms = 0
     for now_ms in range(0, 2_000, 50):
         for host, other in ((back, left), (left, back)):
@@ -84,31 +85,33 @@ def test_a_lost_host_that_comes_back_decides_nothing_any_more() -> None:
                 if step.save is not None:
                     host.handle_saved(now_ms=now_ms)
     assert (left.leads, back.leads) == (True, False)
-    assert LOST not in back.charter.hosts_by_id
+    assert LOST not in back.cluster_map.hosts_by_id
     lease_until_ms = back.lease_until_ms
     assert lease_until_ms is not None
     assert lease_until_ms <= now_ms
 
 
 def test_a_host_does_not_leave_while_it_is_needed() -> None:
-    charter = spread_charter()
+    cluster_map = spread_cluster_map()
     leave = RemoveHost(host_id=LOST)
-    assert "is not lost" in refusal(charter, leave)
-    charter = amend(charter, [SetHostOut(host_id=LOST, is_out=True)])[0]
-    assert "still votes" in refusal(charter, leave)
-    charter = attrs.evolve(charter, voters=(HOST_ID,), voters_before=(HOST_ID,))
-    assert refusal(charter, leave) == f"0-5460: what host {LOST:.8} has may be needed"
-    taken_over = attrs.evolve(charter.shards[0], owner=node_id(3), owner_run=run_of(3).run_id, sync_set=())
-    charter = attrs.evolve(charter, shards=(taken_over, *charter.shards[1:]))
-    assert refusal(charter, leave) == "5461-10922: no other host has this data"
-    emptied = attrs.evolve(charter.shards[1], slots=())
-    charter = attrs.evolve(charter, shards=(charter.shards[0], emptied, charter.shards[2]))
-    left, refused = amend(charter, [leave])
+    assert "is not lost" in refusal(cluster_map, leave)
+    cluster_map = amend(cluster_map, [SetHostOut(host_id=LOST, is_out=True)])[0]
+    assert "still votes" in refusal(cluster_map, leave)
+    cluster_map = attrs.evolve(cluster_map, voters=(HOST_ID,), voters_before=(HOST_ID,))
+    assert refusal(cluster_map, leave) == f"0-5460: what host {LOST:.8} has may be needed"
+    taken_over = attrs.evolve(
+        cluster_map.shards[0], owner=node_id(3), owner_run=run_of(3).run_id, sync_set=()
+    )
+    cluster_map = attrs.evolve(cluster_map, shards=(taken_over, *cluster_map.shards[1:]))
+    assert refusal(cluster_map, leave) == "5461-10922: no other host has this data"
+    emptied = attrs.evolve(cluster_map.shards[1], slots=())
+    cluster_map = attrs.evolve(cluster_map, shards=(cluster_map.shards[0], emptied, cluster_map.shards[2]))
+    left, refused = amend(cluster_map, [leave])
     assert not refused
     assert [shard.owner for shard in left.shards] == [node_id(3), node_id(2)]
     assert {member.host_id for member in left.members} == {HOST_ID}
 
 
-def refusal(charter: Charter, change: Change) -> str:
+def refusal(cluster_map: ClusterMap, change: Change) -> str:
     """Why a change is refused."""
-    return amend(charter, [change])[1][0][1]
+    return amend(cluster_map, [change])[1][0][1]

@@ -2,11 +2,11 @@
 
 import attrs
 import pytest
-from unit.cluster.plans import HOST_ID, planned_charter, run_of
+from unit.cluster.plans import HOST_ID, planned_cluster_map, run_of
 
 from pycluster.cluster.care.caretaker import Controller
 from pycluster.cluster.care.refused_writes import RETRY_MS, SETTLE_MS
-from pycluster.cluster.charter.charter import Charter
+from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.messages.peers import HostReport
 from pycluster.cluster.messages.runs import Errand, RunData, RunReport
 from pycluster.cluster.rules import Rules
@@ -14,11 +14,11 @@ from pycluster.cluster.rules import Rules
 FULL = "it cannot write its append-only file"
 
 
-def served_shard() -> Charter:
-    charter = planned_charter(2, 1)
-    (shard,) = charter.shards
+def served_shard() -> ClusterMap:
+    cluster_map = planned_cluster_map(2, 1)
+    (shard,) = cluster_map.shards
     shard = attrs.evolve(shard, owner_run=run_of(0).run_id, is_new=False, sync_set=(run_of(1),))
-    return attrs.evolve(charter, shards=(shard,))
+    return attrs.evolve(cluster_map, shards=(shard,))
 
 
 def look(controller: Controller, number: int, *, now_ms: int, primary: str, replica: str, **more) -> bool:
@@ -38,7 +38,7 @@ def look(controller: Controller, number: int, *, now_ms: int, primary: str, repl
 @pytest.fixture
 def caretaker() -> Controller:
     controller = Controller(Rules(copies=0, node_timeout_ms=2_000))
-    controller.handle_charter(served_shard())
+    controller.handle_cluster_map(served_shard())
     return controller
 
 

@@ -1,6 +1,6 @@
 """When a host says how its runs are, and that it does so again."""
 
-from unit.cluster.plans import HOST_ID, planned_charter
+from unit.cluster.plans import HOST_ID, planned_cluster_map
 
 from pycluster.cluster.care.health import NodeHealth
 from pycluster.cluster.care.reporter import Reporter
@@ -19,7 +19,7 @@ class Reports:
     def at(self, now_ms: int, ballot: int = 1) -> list[int]:
         """The numbers of what is sent now."""
         coordinator = Ballot(number=ballot, host_id=HOST_ID)
-        self.reporter.handle_time(self.nodes, planned_charter(), coordinator, now_ms=now_ms)
+        self.reporter.handle_time(self.nodes, planned_cluster_map(), coordinator, now_ms=now_ms)
         sent = [each.message for each in self.outbox.take_free()]
         return [each.number for each in sent if isinstance(each, HostReport)]
 

@@ -25,15 +25,15 @@ from pycluster.cluster.messages.requests import (
 )
 from pycluster.cluster.messages.runs import ExportErrand, NodeData, RunData
 from pycluster.cluster.slots import SlotRange
-from pycluster.cluster.votes.memory import first_charter, first_memory
+from pycluster.cluster.votes.memory import first_memory, initial_cluster_map
 from pycluster.files.first_state import STATE_NAME
 from pycluster.files.state_file import StateFile
 from pycluster.runtime.frames import FrameStream
 
 pytestmark = pytest.mark.usefixtures("some_process")
 
-CHARTER = first_charter(CLUSTER_ID, plan(3, 0), "a" * 40, new_id=shard_ids())
-FIRST, SECOND, _ = (shard.shard_id for shard in CHARTER.shards)
+CLUSTER_MAP = initial_cluster_map(CLUSTER_ID, plan(3, 0), "a" * 40, new_id=shard_ids())
+FIRST, SECOND, _ = (shard.shard_id for shard in CLUSTER_MAP.shards)
 MOVED = (SlotRange(0, 9),)
 TRANSFER = TransferSlots(number=7, transfers=(Transfer(source=FIRST, target=SECOND, slots=MOVED),))
 
@@ -41,7 +41,7 @@ TRANSFER = TransferSlots(number=7, transfers=(Transfer(source=FIRST, target=SECO
 @pytest.fixture
 async def spec(tmp_path: Path) -> AsyncIterator[BusSpec]:
     """A bus of three primaries that runs."""
-    StateFile(tmp_path / STATE_NAME).save(first_memory(CHARTER, "a" * 40))
+    StateFile(tmp_path / STATE_NAME).save(first_memory(CLUSTER_MAP, "a" * 40))
     spec = BusSpec(cluster_id=CLUSTER_ID, directory=tmp_path, node_timeout_ms=60_000)
     async with running(spec):
         yield spec

@@ -8,12 +8,12 @@ from typing import cast
 import attrs
 import pytest
 from unit.cluster.one_host import TIMEOUT_MS
-from unit.cluster.plans import HOST_ID, node_id, planned_charter, run_of
+from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map, run_of
 
 from pycluster.bus.runner.shared_lease import SETTLE_MS, SharedLease, isolation_text
 from pycluster.cluster.care.health import NodeHealth
 from pycluster.cluster.charter.changes import EnterOwner, amend
-from pycluster.cluster.charter.charter import Charter, HostRecord, Run
+from pycluster.cluster.charter.charter import ClusterMap, HostRecord, Run
 from pycluster.cluster.host import Host
 from pycluster.cluster.messages.runs import RunData
 from pycluster.cluster.rules import Rules
@@ -24,10 +24,10 @@ from pycluster.files.lease_page import PAGE_NAME, LeasePage, read_page
 VOTER = "b" * 40
 
 
-def charter_of(*voters: str) -> Charter:
+def cluster_map_of(*voters: str) -> ClusterMap:
     others = (HostRecord(host_id=digit * 40, bus_host=f"10.0.0.{digit}", bus_port=17000) for digit in "bcd")
     hosts = (HostRecord(host_id=HOST_ID), *others)
-    return attrs.evolve(planned_charter(), voters=voters, voters_before=voters, hosts=hosts)
+    return attrs.evolve(planned_cluster_map(), voters=voters, voters_before=voters, hosts=hosts)
 
 
 @pytest.mark.parametrize(("voter", "until_ms"), [(HOST_ID, None), (VOTER, 0)])
@@ -35,7 +35,7 @@ def test_only_a_host_that_decides_alone_may_write_without_end(
     tmp_path: Path, voter: str, until_ms: int | None
 ) -> None:
     rules = Rules(node_timeout_ms=TIMEOUT_MS)
-    host = Host(first_memory(charter_of(voter), HOST_ID), rules, random.Random(1), now_ms=5)
+    host = Host(first_memory(cluster_map_of(voter), HOST_ID), rules, random.Random(1), now_ms=5)
     SharedLease(LeasePage(tmp_path / PAGE_NAME)).update(host, now_ms=5, unix_ms=0)
     assert read_page(tmp_path)[0] == until_ms
 
@@ -45,7 +45,7 @@ def test_nodes_hear_what_was_decided_before_they_write_under_a_new_lease(tmp_pat
 
     def update(until_ms: int, *, now_ms: int) -> int | None:
         host = SimpleNamespace(
-            lease_until_ms=until_ms, charter=charter_of(VOTER), host_id=HOST_ID, nodes=nodes
+            lease_until_ms=until_ms, charter=cluster_map_of(VOTER), host_id=HOST_ID, nodes=nodes
         )
         lease.update(cast("Host", host), now_ms=now_ms, unix_ms=0)
         return read_page(tmp_path)[0]
@@ -64,20 +64,20 @@ def test_a_lease_lasts_no_longer_while_one_may_write_on_that_has_lost_its_shard(
     nodes = NodeHealth([node_id(0)], node_timeout_ms=TIMEOUT_MS, now_ms=0)
     nodes.handle_hello(run_of(0), 1, "127.0.0.1", 7000, unix_ms=0)
 
-    def entered(before: Charter, run: Run) -> Charter:
+    def entered(before: ClusterMap, run: Run) -> ClusterMap:
         shard = before.shards[0]
         change = EnterOwner(shard_id=shard.shard_id, entry_version=shard.entry_version, run=run, sync_set=())
         return amend(before, [change])[0]
 
-    def update(charter: Charter, until_ms: int) -> int | None:
-        host = SimpleNamespace(lease_until_ms=until_ms, charter=charter, host_id=HOST_ID, nodes=nodes)
+    def update(cluster_map: ClusterMap, until_ms: int) -> int | None:
+        host = SimpleNamespace(lease_until_ms=until_ms, charter=cluster_map, host_id=HOST_ID, nodes=nodes)
         lease.update(cast("Host", host), now_ms=500, unix_ms=0)
         return read_page(tmp_path)[0]
 
     page = LeasePage(tmp_path / PAGE_NAME)
     page.write(1_000)
     lease = SharedLease(page)
-    led = entered(charter_of(VOTER), run_of(0))
+    led = entered(cluster_map_of(VOTER), run_of(0))
     nodes.handle_data(run_of(0), RunData(entry_version=led.version))
     assert update(led, 1_100) == 1_100
     lost = entered(led, run_of(3))
@@ -96,20 +96,20 @@ def test_a_page_stays_as_it_was_when_another_bus_opens_it(tmp_path: Path) -> Non
 
 
 def test_who_is_cut_off_says_from_whom_since_when_and_what_would_help() -> None:
-    assert isolation_text(charter_of(VOTER), HOST_ID, 3_600_000) == (
+    assert isolation_text(cluster_map_of(VOTER), HOST_ID, 3_600_000) == (
         "The cluster is down since 01:00:00 UTC: this host does not hear host bbbbbbbb at 10.0.0.b:17000, "
         "which decides who may write. Writes go on when it does. If it is lost for good, "
         "run `pycluster recover --lost bbbbbbbb`"
     )
-    assert "belongs to the cluster no more" in isolation_text(charter_of(VOTER), "e" * 40, None)
-    text = isolation_text(charter_of(HOST_ID, VOTER, "c" * 40), HOST_ID, None)
+    assert "belongs to the cluster no more" in isolation_text(cluster_map_of(VOTER), "e" * 40, None)
+    text = isolation_text(cluster_map_of(HOST_ID, VOTER, "c" * 40), HOST_ID, None)
     assert "hears fewer than 2 of the 3 hosts that decide who may write (the others are bbbbbbbb at" in text
 
 
 def test_a_new_bus_renews_no_lease_before_older_processes_have_said_what_they_know(tmp_path: Path) -> None:
     nodes = NodeHealth([node_id(0), node_id(1)], node_timeout_ms=TIMEOUT_MS, now_ms=0)
-    charter = charter_of(VOTER)
-    host = SimpleNamespace(charter=charter, host_id=HOST_ID, nodes=nodes)
+    cluster_map = cluster_map_of(VOTER)
+    host = SimpleNamespace(charter=cluster_map, host_id=HOST_ID, nodes=nodes)
 
     def update(until_ms: int) -> int | None:
         host.lease_until_ms = until_ms
@@ -122,7 +122,7 @@ def test_a_new_bus_renews_no_lease_before_older_processes_have_said_what_they_kn
     nodes.handle_started(run_of(0), 1, unix_ms=0)
     assert update(1_100) == 1_000
     nodes.handle_hello(run_of(0), 1, "127.0.0.1", 7000, unix_ms=0)
-    nodes.handle_data(run_of(0), RunData(entry_version=charter.version))
+    nodes.handle_data(run_of(0), RunData(entry_version=cluster_map.version))
     assert update(1_200) == 1_200
     # A process that is started from now on has never owned anything.
     nodes.handle_ended(run_of(0), unix_ms=0)

@@ -2,11 +2,11 @@
 
 import attrs
 import pytest
-from unit.cluster.plans import node_id, planned_charter, run_of
+from unit.cluster.plans import node_id, planned_cluster_map, run_of
 
 from pycluster.cluster.care.charter_view import missed_data, view_of
 from pycluster.cluster.charter.changes import Change, EnterOwner, amend
-from pycluster.cluster.charter.charter import Charter, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, ShardRecord
 from pycluster.cluster.charter.slot_changes import (
     AssignSlots,
     BeginImport,
@@ -25,38 +25,38 @@ from pycluster.cluster.wire import from_plain, to_plain
 MOVED = (SlotRange(100, 199),)
 
 
-def make(charter: Charter, *changes: Change) -> Charter:
+def make(cluster_map: ClusterMap, *changes: Change) -> ClusterMap:
     """The next version, in which all changes are."""
-    changed, refused = amend(charter, changes)
+    changed, refused = amend(cluster_map, changes)
     assert not refused
     return changed
 
 
-def refusal(charter: Charter, change: Change) -> str:
+def refusal(cluster_map: ClusterMap, change: Change) -> str:
     """Why a change is refused."""
-    same, refused = amend(charter, [change])
-    assert same is charter
+    same, refused = amend(cluster_map, [change])
+    assert same is cluster_map
     return refused[0][1]
 
 
-def entered(index: int, charter: Charter, run: int = 1) -> EnterOwner:
+def entered(index: int, cluster_map: ClusterMap, run: int = 1) -> EnterOwner:
     """A run of a node owns its shard."""
-    shard = charter.shard_of(node_id(index))
+    shard = cluster_map.shard_of(node_id(index))
     assert shard is not None
     return EnterOwner(shard_id=shard.shard_id, entry_version=shard.entry_version, run=run_of(index, run))
 
 
-def served() -> Charter:
+def served() -> ClusterMap:
     """Three shards with an owner each."""
-    charter = planned_charter()
-    return make(charter, *(entered(index, charter) for index in range(3)))
+    cluster_map = planned_cluster_map()
+    return make(cluster_map, *(entered(index, cluster_map) for index in range(3)))
 
 
-def importing() -> Charter:
+def importing() -> ClusterMap:
     """Slots of the first shard are on their way to the second."""
-    charter = served()
-    first, second, _ = charter.shards
-    return make(charter, BeginImport(shard_id=second.shard_id, source=first.shard_id, slots=MOVED))
+    cluster_map = served()
+    first, second, _ = cluster_map.shards
+    return make(cluster_map, BeginImport(shard_id=second.shard_id, source=first.shard_id, slots=MOVED))
 
 
 def slots_of(shard: ShardRecord) -> str:
@@ -65,11 +65,12 @@ def slots_of(shard: ShardRecord) -> str:
 
 
 def test_slots_on_their_way_belong_to_their_source_until_one_change_moves_them():
-    charter = importing()
-    (begun,) = charter.shards[1].imports
-    assert slots_of(charter.shards[0]) == "0-5460"
+    cluster_map = importing()
+    (begun,) = cluster_map.shards[1].imports
+    assert slots_of(cluster_map.shards[0]) == "0-5460"
     moved = make(
-        charter, MoveSlots(shard_id=charter.shards[1].shard_id, number=begun.number, since=begun.since)
+        cluster_map,
+        MoveSlots(shard_id=cluster_map.shards[1].shard_id, number=begun.number, since=begun.since),
     )
     assert [slots_of(shard) for shard in moved.shards[:2]] == ["0-99 200-5460", "100-199 5461-10922"]
     assert moved.shards[1].imports == ()
@@ -77,18 +78,18 @@ def test_slots_on_their_way_belong_to_their_source_until_one_change_moves_them()
 
 
 def test_a_dropped_import_leaves_the_slots_where_they_are():
-    charter = importing()
-    drop = DropImport(shard_id=charter.shards[1].shard_id, number=charter.shards[1].imports[0].number)
-    dropped = make(charter, drop)
-    assert [shard.slots for shard in dropped.shards] == [shard.slots for shard in charter.shards]
+    cluster_map = importing()
+    drop = DropImport(shard_id=cluster_map.shards[1].shard_id, number=cluster_map.shards[1].imports[0].number)
+    dropped = make(cluster_map, drop)
+    assert [shard.slots for shard in dropped.shards] == [shard.slots for shard in cluster_map.shards]
     assert dropped.shards[1].imports == ()
     assert "is over" in refusal(dropped, drop)
 
 
 def test_slots_do_not_move_by_a_pause_that_has_ended():
-    charter = importing()
-    target, (begun,) = charter.shards[1], charter.shards[1].imports
-    resumed = make(charter, EndPause(shard_id=target.shard_id, number=begun.number))
+    cluster_map = importing()
+    target, (begun,) = cluster_map.shards[1], cluster_map.shards[1].imports
+    resumed = make(cluster_map, EndPause(shard_id=target.shard_id, number=begun.number))
     late = MoveSlots(shard_id=target.shard_id, number=begun.number, since=begun.since)
     assert "has gone on in version" in refusal(resumed, late)
     make(resumed, attrs.evolve(late, since=resumed.version))
@@ -96,62 +97,64 @@ def test_slots_do_not_move_by_a_pause_that_has_ended():
 
 @pytest.mark.parametrize("index", [0, 3, 1, 4])
 def test_an_import_ends_with_the_run_at_either_end(index):
-    charter = importing()
-    changed = make(charter, entered(index, charter, run=2))
+    cluster_map = importing()
+    changed = make(cluster_map, entered(index, cluster_map, run=2))
     assert all(shard.imports == () for shard in changed.shards)
 
 
 @pytest.mark.parametrize("index", [0, 1, 2, 5])
 def test_an_import_goes_on_when_its_owners_are_entered_anew_or_others_change(index):
-    charter = importing()
-    changed = make(charter, entered(index, charter))
-    assert changed.shards[1].imports == charter.shards[1].imports
+    cluster_map = importing()
+    changed = make(cluster_map, entered(index, cluster_map))
+    assert changed.shards[1].imports == cluster_map.shards[1].imports
 
 
 def test_numbers_of_imports_are_never_used_again():
-    charter, numbers = served(), set()
-    first, second, third = charter.shards
+    cluster_map, numbers = served(), set()
+    first, second, third = cluster_map.shards
     begin = (
         BeginImport(shard_id=third.shard_id, source=first.shard_id, slots=MOVED),
         BeginImport(shard_id=third.shard_id, source=second.shard_id, slots=(SlotRange(6000, 6000),)),
     )
     for _ in range(3):
-        charter = make(charter, *begin)
-        begun = charter.shards[2].imports
+        cluster_map = make(cluster_map, *begin)
+        begun = cluster_map.shards[2].imports
         numbers |= {each.number for each in begun}
-        charter = make(charter, *(DropImport(shard_id=third.shard_id, number=each.number) for each in begun))
+        cluster_map = make(
+            cluster_map, *(DropImport(shard_id=third.shard_id, number=each.number) for each in begun)
+        )
     assert len(numbers) == 6
 
 
 def test_slots_that_are_on_their_way_go_nowhere_else():
-    charter = importing()
-    first, second, third = charter.shards
+    cluster_map = importing()
+    first, second, third = cluster_map.shards
     assert "slot 150 is on its way twice" in refusal(
-        charter, BeginImport(shard_id=third.shard_id, source=first.shard_id, slots=(SlotRange(150, 150),))
+        cluster_map, BeginImport(shard_id=third.shard_id, source=first.shard_id, slots=(SlotRange(150, 150),))
     )
     assert "already" in refusal(
-        charter, BeginImport(shard_id=second.shard_id, source=first.shard_id, slots=(SlotRange(5, 5),))
+        cluster_map, BeginImport(shard_id=second.shard_id, source=first.shard_id, slots=(SlotRange(5, 5),))
     )
-    assert "not its source's" in refusal(charter, UnassignSlots(slots=(SlotRange(199, 200),)))
+    assert "not its source's" in refusal(cluster_map, UnassignSlots(slots=(SlotRange(199, 200),)))
     opened = OpenSlots(
         shard_id=first.shard_id, slots=(OpenSlot(slot=150, other=node_id(2), is_import=False),)
     )
-    assert "slot 150 is on its way twice" in refusal(charter, opened)
+    assert "slot 150 is on its way twice" in refusal(cluster_map, opened)
 
 
 def test_only_a_shard_with_an_owner_takes_part():
-    charter = planned_charter()
-    first, second, _ = charter.shards
+    cluster_map = planned_cluster_map()
+    first, second, _ = cluster_map.shards
     begin = BeginImport(shard_id=second.shard_id, source=first.shard_id, slots=MOVED)
-    assert "no owner" in refusal(charter, begin)
+    assert "no owner" in refusal(cluster_map, begin)
     assert "no slots" in refusal(served(), attrs.evolve(begin, slots=()))
     assert "not its source's" in refusal(served(), attrs.evolve(begin, slots=(SlotRange(9000, 9000),)))
     assert "there is no shard" in refusal(served(), attrs.evolve(begin, source="f" * 40))
 
 
 def test_slots_without_an_owner_can_be_assigned():
-    charter = served()
-    freed = make(charter, UnassignSlots(slots=(SlotRange(5460, 5461),)))
+    cluster_map = served()
+    freed = make(cluster_map, UnassignSlots(slots=(SlotRange(5460, 5461),)))
     assert [slots_of(shard) for shard in freed.shards[:2]] == ["0-5459", "5462-10922"]
     third = freed.shards[2].shard_id
     assert refusal(freed, UnassignSlots(slots=(SlotRange(5461, 5462),))) == "Slot 5461 is already unassigned"
@@ -162,14 +165,14 @@ def test_slots_without_an_owner_can_be_assigned():
     assert slots_of(assigned.shards[2]) == "5460-5461 10923-16383"
 
 
-def opened_on_both_sides() -> Charter:
+def opened_on_both_sides() -> ClusterMap:
     """A tool moves the keys of two slots from the first shard to the second."""
-    charter = served()
+    cluster_map = served()
     return make(
-        charter,
+        cluster_map,
         *(
             OpenSlots(
-                shard_id=charter.shards[index].shard_id,
+                shard_id=cluster_map.shards[index].shard_id,
                 slots=tuple(
                     OpenSlot(slot=slot, other=node_id(1 - index), is_import=index == 1) for slot in (7, 8)
                 ),
@@ -180,50 +183,54 @@ def opened_on_both_sides() -> Charter:
 
 
 def test_a_slot_whose_keys_were_moved_one_by_one_is_assigned_and_closed_on_both_sides():
-    charter = opened_on_both_sides()
-    second = charter.shards[1].shard_id
+    cluster_map = opened_on_both_sides()
+    second = cluster_map.shards[1].shard_id
     assert (
-        refusal(charter, AssignSlots(shard_id=second, slots=(SlotRange(8, 9),))) == "Slot 9 is already busy"
+        refusal(cluster_map, AssignSlots(shard_id=second, slots=(SlotRange(8, 9),)))
+        == "Slot 9 is already busy"
     )
-    moved = make(charter, AssignSlots(shard_id=second, slots=(SlotRange(7, 7),)))
+    moved = make(cluster_map, AssignSlots(shard_id=second, slots=(SlotRange(7, 7),)))
     assert slots_of(moved.shards[1]) == "7 5461-10922"
     assert [[each.slot for each in shard.open_slots] for shard in moved.shards] == [[8], [8], []]
 
 
 def test_a_slot_that_is_closed_stays_with_its_owner():
-    charter = opened_on_both_sides()
+    cluster_map = opened_on_both_sides()
     closed = make(
-        charter, *(CloseSlots(shard_id=shard.shard_id, slots=(SlotRange(7, 8),)) for shard in charter.shards)
+        cluster_map,
+        *(CloseSlots(shard_id=shard.shard_id, slots=(SlotRange(7, 8),)) for shard in cluster_map.shards),
     )
-    assert [shard.slots for shard in closed.shards] == [shard.slots for shard in charter.shards]
+    assert [shard.slots for shard in closed.shards] == [shard.slots for shard in cluster_map.shards]
     assert not any(shard.open_slots for shard in closed.shards)
 
 
 def test_a_slot_is_open_as_an_import_only_where_it_is_not_owned():
-    charter = served()
+    cluster_map = served()
     wrong = OpenSlots(
-        shard_id=charter.shards[0].shard_id, slots=(OpenSlot(slot=7, other=node_id(1), is_import=True),)
+        shard_id=cluster_map.shards[0].shard_id, slots=(OpenSlot(slot=7, other=node_id(1), is_import=True),)
     )
-    assert "open the wrong way" in refusal(charter, wrong)
+    assert "open the wrong way" in refusal(cluster_map, wrong)
 
 
 def test_a_shard_may_give_all_its_slots_away():
-    charter = served()
-    first, second, _ = charter.shards
-    charter = make(charter, BeginImport(shard_id=second.shard_id, source=first.shard_id, slots=first.slots))
-    (begun,) = charter.shards[1].imports
-    moved = make(charter, MoveSlots(shard_id=second.shard_id, number=begun.number, since=begun.since))
+    cluster_map = served()
+    first, second, _ = cluster_map.shards
+    cluster_map = make(
+        cluster_map, BeginImport(shard_id=second.shard_id, source=first.shard_id, slots=first.slots)
+    )
+    (begun,) = cluster_map.shards[1].imports
+    moved = make(cluster_map, MoveSlots(shard_id=second.shard_id, number=begun.number, since=begun.since))
     assert (moved.shards[0].slots, moved.shards[0].title) == ((), "no slots")
     view = view_of(moved, {}, version=1)
     assert (topology_of(view, node_id(0)).mine, topology_of(view, node_id(1)).mine) == (None, 0)
 
 
 def test_nobody_misses_a_shard_without_slots():
-    charter = served()
-    without, served_by_nobody, _ = charter.shards
-    charter = make(charter, UnassignSlots(slots=without.slots))
+    cluster_map = served()
+    without, served_by_nobody, _ = cluster_map.shards
+    cluster_map = make(cluster_map, UnassignSlots(slots=without.slots))
     waits = {without.shard_id: "its files", served_by_nobody.shard_id: "its files"}
-    assert [each.slots for each in missed_data(charter, waits)] == [served_by_nobody.slots]
+    assert [each.slots for each in missed_data(cluster_map, waits)] == [served_by_nobody.slots]
 
 
 def test_both_nodes_of_a_shard_know_which_slots_are_on_their_way_to_it():
@@ -237,14 +244,14 @@ def test_both_nodes_of_a_shard_know_which_slots_are_on_their_way_to_it():
 
 
 def test_an_open_slot_names_the_endpoint_of_whoever_owns_the_other_shard_now():
-    charter = opened_on_both_sides()
-    charter = make(charter, entered(3, charter))
-    topology = topology_of(view_of(charter, {}, version=1), node_id(1))
+    cluster_map = opened_on_both_sides()
+    cluster_map = make(cluster_map, entered(3, cluster_map))
+    topology = topology_of(view_of(cluster_map, {}, version=1), node_id(1))
     (slot, index, is_import), _ = topology.open_slots
     assert (slot, topology.endpoints[index], is_import) == (7, ("127.0.0.1", 7003), True)
 
 
 def test_a_charter_of_the_first_release_has_the_same_bytes_as_before():
     assert not {"imports", "open_slots"} & to_plain(served().shards[0]).keys()
-    charter = importing()
-    assert from_plain(Charter, to_plain(charter), "charter") == charter
+    cluster_map = importing()
+    assert from_plain(ClusterMap, to_plain(cluster_map), "charter") == cluster_map

@@ -3,7 +3,7 @@
 import attrs
 import pytest
 from unit.cluster.one_host import TIMEOUT_MS, OneHost
-from unit.cluster.plans import planned_charter, run_id, run_of
+from unit.cluster.plans import planned_cluster_map, run_id, run_of
 
 from pycluster.cluster.care.handover import Outcome
 from pycluster.cluster.messages.runs import EndsInOrder
@@ -13,7 +13,7 @@ LONG_MS = 60_000
 
 def served(nodes: int = 2, **options: object) -> OneHost:
     """One shard: node 0 owns it, and the copies of the others count."""
-    world = OneHost(charter=planned_charter(nodes, nodes - 1), **options)  # type: ignore[arg-type]
+    world = OneHost(cluster_map=planned_cluster_map(nodes, nodes - 1), **options)  # type: ignore[arg-type]
     for index in range(nodes):
         world.start(index, history="a", offset=100, data_version=1)
     for index in range(1, nodes):
@@ -218,7 +218,7 @@ def test_in_acknowledged_mode_files_with_more_than_a_whole_copy_lead() -> None:
 
 def test_files_of_a_later_owner_lead_though_they_are_empty_and_their_times_lie() -> None:
     world = served()
-    again = OneHost(charter=world.host.charter)
+    again = OneHost(cluster_map=world.host.cluster_map)
     again.start(1, run=2, history="a", offset=900, data_version=3, keys_count=100, written_unix_ms=10**12)
     again.start(0, run=2, history="b", offset=950, data_version=7)
     assert again.shard().leader == run_of(0, 2)
@@ -227,9 +227,9 @@ def test_files_of_a_later_owner_lead_though_they_are_empty_and_their_times_lie()
 def test_who_counted_no_more_leads_if_the_owners_files_are_older_than_its_own() -> None:
     """A replica that was just syncing when the power failed has more than the owner's last dump."""
     world = served()
-    charter = world.host.charter
+    cluster_map = world.host.cluster_map
     alone = attrs.evolve(world.shard(), sync_set=())
-    again = OneHost(charter=attrs.evolve(charter, shards=(alone,)))
+    again = OneHost(cluster_map=attrs.evolve(cluster_map, shards=(alone,)))
     again.start(0, run=2, history="a", offset=10, data_version=2)
     assert again.shard().leader == run_of(0)
     again.start(1, run=2, history="a", offset=90, data_version=2)

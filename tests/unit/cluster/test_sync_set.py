@@ -1,12 +1,12 @@
 """Whose copies confirm writes where a shard has some on its owner's host and some on others."""
 
 import attrs
-from unit.cluster.plans import HOST_ID, planned_charter, run_id, run_of
+from unit.cluster.plans import HOST_ID, planned_cluster_map, run_id, run_of
 
 from pycluster.cluster.care.run_table import RunTable
 from pycluster.cluster.care.sync_set import SyncSet
 from pycluster.cluster.charter.changes import ChangeSyncSet
-from pycluster.cluster.charter.charter import Charter, HostRecord, Run, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostRecord, Run, ShardRecord
 from pycluster.cluster.messages.peers import HostReport
 from pycluster.cluster.messages.runs import Errand, RunData, RunReport
 from pycluster.supervisor.look.host_notes import confirmed_at_home
@@ -14,22 +14,22 @@ from pycluster.supervisor.look.host_notes import confirmed_at_home
 FAR = "f" * 40
 
 
-def spread(*sync_set: Run) -> Charter:
+def spread(*sync_set: Run) -> ClusterMap:
     """Nodes 0, the owner, and 1 are on one host, node 2 on another."""
-    charter = planned_charter(3, 2)
-    owner, beside, far = charter.members
-    (shard,) = charter.shards
+    cluster_map = planned_cluster_map(3, 2)
+    owner, beside, far = cluster_map.members
+    (shard,) = cluster_map.shards
     return attrs.evolve(
-        charter,
-        hosts=(*charter.hosts, HostRecord(host_id=FAR)),
+        cluster_map,
+        hosts=(*cluster_map.hosts, HostRecord(host_id=FAR)),
         members=(owner, beside, attrs.evolve(far, host_id=FAR)),
         shards=(attrs.evolve(shard, owner_run=run_id(0), sync_set=sync_set, is_new=False),),
     )
 
 
-def decide(charter: Charter, copies: int, *, ended: bool = False) -> ChangeSyncSet | Errand | None:
+def decide(cluster_map: ClusterMap, copies: int, *, ended: bool = False) -> ChangeSyncSet | Errand | None:
     """What is to be done while the owner says that all copies have everything."""
-    (shard,), runs = charter.shards, RunTable()
+    (shard,), runs = cluster_map.shards, RunTable()
     there = [run_of(1)] if ended else [run_of(1), run_of(2)]
     following = {run: RunData(follows=run_id(0)) for run in there}
     for host_id, nodes in ((HOST_ID, (run_of(0), run_of(1))), (FAR, (run_of(2),))):
@@ -38,7 +38,7 @@ def decide(charter: Charter, copies: int, *, ended: bool = False) -> ChangeSyncS
         )
         gone = (run_of(2),) if ended and host_id == FAR else ()
         runs.handle_report(host_id, HostReport(number=1, runs=() if gone else reports, ended=gone))
-    members = charter.members_by_shard[shard.shard_id]
+    members = cluster_map.members_by_shard[shard.shard_id]
     return SyncSet().decide(shard, runs, members, copies=copies, absent_ms=3_000, now_ms=0)
 
 
@@ -63,12 +63,12 @@ def test_status_says_when_a_primarys_own_host_confirms_alone() -> None:
 
 
 def test_last_in_sync_replica_may_leave_only_a_shard_without_data() -> None:
-    charter = spread(run_of(2))
-    (shard,), runs, leaving = charter.shards, RunTable(), run_of(2).node_id
+    cluster_map = spread(run_of(2))
+    (shard,), runs, leaving = cluster_map.shards, RunTable(), run_of(2).node_id
 
     def decide_for(shard: ShardRecord) -> ChangeSyncSet | Errand | None:
         return SyncSet().decide(
-            shard, runs, charter.members, copies=1, absent_ms=3_000, now_ms=0, leaving=leaving
+            shard, runs, cluster_map.members, copies=1, absent_ms=3_000, now_ms=0, leaving=leaving
         )
 
     assert decide_for(shard) is None

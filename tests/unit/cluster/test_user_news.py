@@ -1,12 +1,12 @@
 """What the bus tells nodes of users."""
 
-from unit.cluster.plans import node_id, planned_charter
+from unit.cluster.plans import node_id, planned_cluster_map
 
 from pycluster.bus.requests.user_news import EXPECTED_MS, TriedChanges
 from pycluster.cluster.charter.changes import amend
 from pycluster.cluster.charter.setting_changes import ChangeSettings
 
-BEFORE = planned_charter()
+BEFORE = planned_cluster_map()
 CHANGE = ChangeSettings(since=0, given={"user ada": "off"})
 AFTER, _ = amend(BEFORE, [CHANGE])
 

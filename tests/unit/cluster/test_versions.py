@@ -2,7 +2,7 @@
 
 import attrs
 import pytest
-from unit.cluster.plans import HOST_ID, node_id, planned_charter, run_of
+from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map, run_of
 
 from pycluster.cluster.charter.amendment import amended, amendment_of
 from pycluster.cluster.charter.changes import (
@@ -15,7 +15,7 @@ from pycluster.cluster.charter.changes import (
     SetHostOut,
     amend,
 )
-from pycluster.cluster.charter.charter import Charter, HostRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostRecord
 from pycluster.cluster.charter.member_changes import AddMember, RemoveMember
 from pycluster.cluster.messages.local import decode, encode
 from pycluster.cluster.messages.peers import CharterAmended, CharterMissing, CharterNews
@@ -23,15 +23,15 @@ from pycluster.cluster.votes.outbox import Outbox
 from pycluster.cluster.votes.versions import KEPT_MAX, Versions
 
 OTHER = "b" * 40
-CHARTER = amend(planned_charter(), [AddHost(host=HostRecord(host_id=OTHER))])[0]
-FIRST = CHARTER.shards[0]
+CLUSTER_MAP = amend(planned_cluster_map(), [AddHost(host=HostRecord(host_id=OTHER))])[0]
+FIRST = CLUSTER_MAP.shards[0]
 
 
-def entered(charter: Charter, run: int) -> Charter:
+def entered(cluster_map: ClusterMap, run: int) -> ClusterMap:
     """The next version, with another run of node 0 as the owner of its shard."""
-    shard = charter.shards[0]
+    shard = cluster_map.shards[0]
     change = EnterOwner(shard_id=shard.shard_id, entry_version=shard.entry_version, run=run_of(0, run))
-    changed, refused = amend(charter, [change])
+    changed, refused = amend(cluster_map, [change])
     assert not refused
     return changed
 
@@ -39,13 +39,13 @@ def entered(charter: Charter, run: int) -> Charter:
 class Host:
     """A host that knows its version of the charter, and tells others."""
 
-    def __init__(self, host_id: str, charter: Charter) -> None:
-        self.charter, self.outbox = charter, Outbox()
-        self.versions = Versions(host_id, charter, self.outbox)
+    def __init__(self, host_id: str, cluster_map: ClusterMap) -> None:
+        self.cluster_map, self.outbox = cluster_map, Outbox()
+        self.versions = Versions(host_id, cluster_map, self.outbox)
 
-    def follow(self, charter: Charter) -> None:
-        self.charter = charter
-        self.versions.enter(charter)
+    def follow(self, cluster_map: ClusterMap) -> None:
+        self.cluster_map = cluster_map
+        self.versions.enter(cluster_map)
 
     def said(self) -> list[object]:
         return [each.message for each in self.outbox.take_free()]
@@ -56,8 +56,8 @@ class Host:
     [
         EnterOwner(shard_id=FIRST.shard_id, entry_version=FIRST.entry_version, run=run_of(3)),
         ChangeSyncSet(shard_id=FIRST.shard_id, entry_version=FIRST.entry_version, sync_set=(run_of(3),)),
-        ChangeMemberAddress(member=attrs.evolve(CHARTER.members[2], host="10.0.0.2")),
-        AddMember(member=attrs.evolve(CHARTER.members[0], node_id=node_id(9), shard_id="5" * 40)),
+        ChangeMemberAddress(member=attrs.evolve(CLUSTER_MAP.members[2], host="10.0.0.2")),
+        AddMember(member=attrs.evolve(CLUSTER_MAP.members[0], node_id=node_id(9), shard_id="5" * 40)),
         RemoveMember(node_id=node_id(4)),
         AddHost(host=HostRecord(host_id="d" * 40)),
         SetHostOut(host_id=OTHER, is_out=True),
@@ -66,61 +66,61 @@ class Host:
     ids=lambda change: type(change).__name__,
 )
 def test_what_has_changed_makes_the_same_version_on_another_host(change: Change) -> None:
-    newer, refused = amend(CHARTER, [change])
+    newer, refused = amend(CLUSTER_MAP, [change])
     assert not refused
-    message = CharterAmended(amendment=amendment_of(CHARTER, newer))
+    message = CharterAmended(amendment=amendment_of(CLUSTER_MAP, newer))
     assert decode(encode(message)) == message
-    assert amended(CHARTER, message.amendment) == newer
+    assert amended(CLUSTER_MAP, message.amendment) == newer
 
 
 def test_a_charter_that_is_not_the_one_before_is_not_changed() -> None:
-    with_another_host, _ = amend(CHARTER, [AddHost(host=HostRecord(host_id="d" * 40))])
-    assert amended(CHARTER, amendment_of(with_another_host, entered(with_another_host, 1))) is None
+    with_another_host, _ = amend(CLUSTER_MAP, [AddHost(host=HostRecord(host_id="d" * 40))])
+    assert amended(CLUSTER_MAP, amendment_of(with_another_host, entered(with_another_host, 1))) is None
 
 
 def test_hosts_hear_what_a_version_changes() -> None:
-    teller, listener = Host(HOST_ID, CHARTER), Host(OTHER, CHARTER)
-    teller.follow(entered(CHARTER, 1))
+    teller, listener = Host(HOST_ID, CLUSTER_MAP), Host(OTHER, CLUSTER_MAP)
+    teller.follow(entered(CLUSTER_MAP, 1))
     teller.versions.announce()
     (news,) = teller.said()
     assert isinstance(news, CharterAmended)
-    assert listener.versions.amended(HOST_ID, news.amendment) == teller.charter
+    assert listener.versions.amended(HOST_ID, news.amendment) == teller.cluster_map
     assert listener.said() == []
 
 
 def test_who_has_missed_a_version_asks_for_what_it_lacks() -> None:
-    teller, listener = Host(HOST_ID, CHARTER), Host(OTHER, CHARTER)
-    teller.follow(entered(CHARTER, 1))
-    joined = amend(teller.charter, [AddHost(host=HostRecord(host_id="d" * 40))])[0]
+    teller, listener = Host(HOST_ID, CLUSTER_MAP), Host(OTHER, CLUSTER_MAP)
+    teller.follow(entered(CLUSTER_MAP, 1))
+    joined = amend(teller.cluster_map, [AddHost(host=HostRecord(host_id="d" * 40))])[0]
     teller.follow(joined)
     teller.versions.announce()
     news = teller.said()[0]
     assert isinstance(news, CharterAmended)
     assert listener.versions.amended(HOST_ID, news.amendment) is None
-    assert listener.said() == [CharterMissing(version=CHARTER.version)]
-    teller.versions.update(OTHER, CHARTER.version)
+    assert listener.said() == [CharterMissing(version=CLUSTER_MAP.version)]
+    teller.versions.update(OTHER, CLUSTER_MAP.version)
     (news,) = teller.said()
     assert isinstance(news, CharterAmended)
     assert listener.versions.amended(HOST_ID, news.amendment) == joined
 
 
 def test_who_has_had_another_version_or_is_far_behind_is_told_the_whole() -> None:
-    teller = Host(HOST_ID, CHARTER)
-    astray = Host(OTHER, attrs.evolve(CHARTER, members=CHARTER.members[::-1]))
+    teller = Host(HOST_ID, CLUSTER_MAP)
+    astray = Host(OTHER, attrs.evolve(CLUSTER_MAP, members=CLUSTER_MAP.members[::-1]))
     for run in range(1, KEPT_MAX + 1):
         teller.versions.announce()
-        teller.follow(entered(teller.charter, run))
+        teller.follow(entered(teller.cluster_map, run))
     teller.said()
-    assert astray.versions.amended(HOST_ID, amendment_of(CHARTER, entered(CHARTER, 1))) is None
+    assert astray.versions.amended(HOST_ID, amendment_of(CLUSTER_MAP, entered(CLUSTER_MAP, 1))) is None
     assert astray.said() == [CharterMissing(version=0)]
-    for version in (0, CHARTER.version):
+    for version in (0, CLUSTER_MAP.version):
         teller.versions.update(OTHER, version)
-    assert teller.said() == [CharterNews(charter=teller.charter)] * 2
+    assert teller.said() == [CharterNews(cluster_map=teller.cluster_map)] * 2
 
 
 def test_a_host_of_the_first_release_is_told_the_whole() -> None:
-    teller = Host(HOST_ID, CHARTER)
-    teller.follow(entered(CHARTER, 1))
+    teller = Host(HOST_ID, CLUSTER_MAP)
+    teller.follow(entered(CLUSTER_MAP, 1))
     teller.versions.announce()
     (envelope,) = teller.outbox.take_free()
-    assert envelope.otherwise == CharterNews(charter=teller.charter)
+    assert envelope.otherwise == CharterNews(cluster_map=teller.cluster_map)

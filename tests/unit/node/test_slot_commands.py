@@ -5,11 +5,11 @@ from typing import cast
 
 import attrs
 import pytest
-from unit.cluster.plans import node_id, planned_charter
+from unit.cluster.plans import node_id, planned_cluster_map
 
 from pycluster.cluster.care.charter_view import view_of
 from pycluster.cluster.charter.changes import Together, amend
-from pycluster.cluster.charter.charter import Charter
+from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.messages.requests import ChangeSlots
 from pycluster.node.answers import OK, Answer, CommandError
 from pycluster.node.commands.cluster import Standing
@@ -23,12 +23,12 @@ class Node:
     """A node of three shards with a replica each, whose bus makes changes at once."""
 
     index: int = 0
-    charter: Charter = attrs.field(factory=planned_charter)
+    cluster_map: ClusterMap = attrs.field(factory=planned_cluster_map)
     keys: dict[int, int] = attrs.field(factory=dict)
 
     def standing(self) -> Standing:
         """As the node has it."""
-        replies = ClusterReplies(view_of(self.charter, {}, version=1), node_id(self.index))
+        replies = ClusterReplies(view_of(self.cluster_map, {}, version=1), node_id(self.index))
         return Standing(replies=replies, heard=True, serving=True, counters=LinkCounters(), offsets=dict)
 
     def count_keys_in_slot(self, slot: int) -> int:
@@ -41,10 +41,10 @@ class Node:
 
     async def change(self, request_of: Callable[[int], ChangeSlots]) -> str:
         """As the bus."""
-        changed, refused = amend(self.charter, [Together(request_of(1).changes)])
+        changed, refused = amend(self.cluster_map, [Together(request_of(1).changes)])
         if refused:
             return refused[0][1]
-        self.charter = changed
+        self.cluster_map = changed
         return ""
 
     async def run(self, command: str) -> Answer:
@@ -135,11 +135,11 @@ async def test_mistakes_change_nothing_and_are_answered_in_valkeys_words(command
     node = Node()
     await node.run("DELSLOTS 0")
     node.keys = {2: 1}
-    before = node.charter
+    before = node.cluster_map
     with pytest.raises(CommandError) as raised:
         await node.run(command)
     assert str(raised.value) == f"ERR {MISTAKES[command]}"
-    assert node.charter is before
+    assert node.cluster_map is before
 
 
 async def test_a_replica_is_no_place_for_slots():

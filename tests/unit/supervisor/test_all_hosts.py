@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 import attrs
 import pytest
-from unit.cluster.plans import HOST_ID, planned_charter
+from unit.cluster.plans import HOST_ID, planned_cluster_map
 
 from pycluster.bus.requests.question_handler import EARLIER_VERSION
 from pycluster.cluster.charter.charter import HostRecord
@@ -38,10 +38,10 @@ class _Hosts:
 
 
 def test_hosts_without_nodes_come_last() -> None:
-    charter = planned_charter()
-    members = (attrs.evolve(charter.members[0], host_id=THIRD.host_id), *charter.members[1:])
-    charter = attrs.evolve(charter, hosts=(SECOND, *charter.hosts, THIRD), members=members)
-    assert others_in_order(charter, HOST_ID) == [THIRD, SECOND]
+    cluster_map = planned_cluster_map()
+    members = (attrs.evolve(cluster_map.members[0], host_id=THIRD.host_id), *cluster_map.members[1:])
+    cluster_map = attrs.evolve(cluster_map, hosts=(SECOND, *cluster_map.hosts, THIRD), members=members)
+    assert others_in_order(cluster_map, HOST_ID) == [THIRD, SECOND]
 
 
 def test_each_host_begins_when_the_one_before_is_done_and_all_is_whole() -> None:

@@ -8,9 +8,9 @@ from pathlib import Path
 import attrs
 import pytest
 
-from pycluster.cluster.charter.charter import Charter, HostRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostRecord
 from pycluster.cluster.messages.settings import SettingsAnswer
-from pycluster.cluster.votes.memory import first_charter
+from pycluster.cluster.votes.memory import initial_cluster_map
 from pycluster.runtime import clock
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.state import planned
@@ -26,12 +26,14 @@ WELL = SettingsAnswer()
 WRONG = SettingsAnswer(problem="no.")
 
 
-def _charter(count: int) -> Charter:
+def _cluster_map(count: int) -> ClusterMap:
     """A cluster of so many hosts that all vote."""
     ids = [f"{number:040x}" for number in range(count)]
     hosts = [HostRecord(host_id=each, bus_host=f"h{each[-1]}", bus_port=17000) for each in ids]
     config = UpOptions(nodes=1, replicas=0).new_config()
-    first = first_charter(config.cluster_id, planned(config, config.nodes), ids[0], new_id=clock.new_node_id)
+    first = initial_cluster_map(
+        config.cluster_id, planned(config, config.nodes), ids[0], new_id=clock.new_node_id
+    )
     return attrs.evolve(first, hosts=tuple(hosts), voters=tuple(ids))
 
 
@@ -45,11 +47,11 @@ def _charter(count: int) -> Charter:
     ],
 )
 def test_only_a_wrong_change_is_wrong_input(answers: list[SettingsAnswer], is_input: bool, text: str) -> None:
-    charter = _charter(3)
-    error = error_of_trial(charter, dict(zip(charter.voters, answers, strict=True)))
+    cluster_map = _cluster_map(3)
+    error = error_of_trial(cluster_map, dict(zip(cluster_map.voters, answers, strict=True)))
     assert text in str(error)
     assert isinstance(error, InputError) is is_input
-    assert error_of_trial(charter, dict.fromkeys(charter.voters, WELL)) is None
+    assert error_of_trial(cluster_map, dict.fromkeys(cluster_map.voters, WELL)) is None
 
 
 def test_each_client_needs_a_file_and_trying_changes_no_limit() -> None:

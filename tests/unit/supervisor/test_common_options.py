@@ -27,8 +27,8 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[dict[str, str]]:
         changes.append(dict(change_of(CommonSettings()).given))
         return []
 
-    charter = SimpleNamespace(hosts=("one", "two"), members=(), shards_by_id={})
-    monkeypatch.setattr(common_options, "load_charter", lambda _directory: charter)
+    cluster_map = SimpleNamespace(hosts=("one", "two"), members=(), shards_by_id={})
+    monkeypatch.setattr(common_options, "load_cluster_map", lambda _directory: cluster_map)
     monkeypatch.setattr(common_options, "look_at_settings", lambda *_: ([], []))
     monkeypatch.setattr(common_options, "change_all", change_all)
     return changes

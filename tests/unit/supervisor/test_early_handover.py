@@ -11,7 +11,7 @@ from pycluster.cluster.charter.charter import Run
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.formats import release_record
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.state import load_charter, write_first_state
+from pycluster.supervisor.directory.state import load_cluster_map, write_first_state
 from pycluster.supervisor.links.probe import Target
 from pycluster.supervisor.tree import early_handover
 from pycluster.supervisor.tree.early_handover import hand_over_early, is_earlier
@@ -46,9 +46,9 @@ def test_a_whole_replica_is_asked_to_lead(
     reply: object,
     has_taken_over: bool,
 ) -> None:
-    charter = load_charter(directory)
+    cluster_map = load_cluster_map(directory)
     copy = Run(node_id=REPLICA.node_id, run_id="b" * 40)
-    shards = tuple(attrs.evolve(each, sync_set=(copy,) * copies) for each in charter.shards)
+    shards = tuple(attrs.evolve(each, sync_set=(copy,) * copies) for each in cluster_map.shards)
     asked: list[int] = []
 
     def execute(target: Target, _commands: object, *, timeout_s: float) -> list[object]:
@@ -56,7 +56,7 @@ def test_a_whole_replica_is_asked_to_lead(
         return [reply]
 
     monkeypatch.setattr(
-        early_handover, "load_charter", lambda _directory: attrs.evolve(charter, shards=shards)
+        early_handover, "load_cluster_map", lambda _directory: attrs.evolve(cluster_map, shards=shards)
     )
     monkeypatch.setattr(early_handover, "execute", execute)
     assert hand_over_early(directory, CONFIG, node) is has_taken_over

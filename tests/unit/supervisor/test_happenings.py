@@ -1,7 +1,7 @@
 """What two versions of the charter say has happened."""
 
 import attrs
-from unit.cluster.plans import HOST_ID, planned_charter
+from unit.cluster.plans import HOST_ID, planned_cluster_map
 
 from pycluster.cluster.charter.charter import HostRecord
 from pycluster.files.first_state import STATE_NAME
@@ -21,7 +21,7 @@ def test_a_lost_host_and_who_votes_without_it():
         HostRecord(host_id=host_id, bus_host=f"10.0.0.{number}", bus_port=17000)
         for number, host_id in enumerate((HOST_ID, OTHER, THIRD), 1)
     )
-    all_there = attrs.evolve(planned_charter(), hosts=hosts, voters=(HOST_ID, OTHER, THIRD))
+    all_there = attrs.evolve(planned_cluster_map(), hosts=hosts, voters=(HOST_ID, OTHER, THIRD))
     lost = attrs.evolve(all_there, hosts=(*hosts[:2], attrs.evolve(hosts[2], is_out=True)), voters=(HOST_ID,))
     assert told(all_there, all_there) == []
     assert told(all_there, lost) == [
@@ -33,7 +33,7 @@ def test_a_lost_host_and_who_votes_without_it():
 
 async def test_a_change_of_primary_is_told_though_no_history_has_it(tmp_path, monkeypatch):
     """Who has made it may have died at once."""
-    before = planned_charter()
+    before = planned_cluster_map()
     shard = before.shards[0]
     replica = next(each for each in before.members_by_shard[shard.shard_id] if each.node_id != shard.owner)
     after = attrs.evolve(
@@ -44,11 +44,11 @@ async def test_a_change_of_primary_is_told_though_no_history_has_it(tmp_path, mo
     (tmp_path / STATE_NAME).touch()
     monkeypatch.setattr(news, "HISTORY_LATE_MS", 0)
     following = news.News(ClusterDirectory(tmp_path))
-    monkeypatch.setattr(news, "load_charter", lambda _directory: before)
+    monkeypatch.setattr(news, "load_cluster_map", lambda _directory: before)
     assert await following.look() == []
     (tmp_path / STATE_NAME).rename(tmp_path / "old")
     (tmp_path / STATE_NAME).touch()
-    monkeypatch.setattr(news, "load_charter", lambda _directory: after)
+    monkeypatch.setattr(news, "load_cluster_map", lambda _directory: after)
     (told,) = await following.look()
     names = before.names
     assert str(told) == f"{names[replica.node_id]} leads {shard.title}: in place of {names[shard.owner]}"

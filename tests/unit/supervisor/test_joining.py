@@ -5,7 +5,7 @@ from typing import Any
 
 import attrs
 import pytest
-from unit.cluster.plans import HOST_ID, node_id, planned_charter
+from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map
 
 from pycluster.bus.peers.handshake import PeerIdentity
 from pycluster.bus.runner.runner import UNDECIDED
@@ -26,7 +26,11 @@ def guest() -> Guest:
         Invitation(host="10.0.0.1", port=17000, secret=SECRET),
         PeerIdentity(host_id="b" * 40, bus_host="10.0.0.2", bus_port=17000),
         ClusterAnswer(
-            charter=planned_charter(), coordinator=HOST_ID, replicas=1, settings=SETTINGS, secret="of nodes"
+            cluster_map=planned_cluster_map(),
+            coordinator=HOST_ID,
+            replicas=1,
+            settings=SETTINGS,
+            secret="of nodes",
         ),
     )
 
@@ -53,10 +57,10 @@ def test_what_names_no_bus_is_refused(address: str) -> None:
 
 def test_a_host_has_a_copy_of_what_is_behind_a_plain_port_and_serves_it() -> None:
     visitor = guest()
-    *sharded, last = visitor.cluster.charter.shards
+    *sharded, last = visitor.cluster.cluster_map.shards
     shards = (*sharded, attrs.evolve(last, slots=(), plain_port=6379))
     visitor.cluster = attrs.evolve(
-        visitor.cluster, charter=attrs.evolve(visitor.cluster.charter, shards=shards)
+        visitor.cluster, cluster_map=attrs.evolve(visitor.cluster.cluster_map, shards=shards)
     )
     config = UpOptions(bind="10.0.0.2").config_of(visitor)
     assert [(plan.replica_of, plan.plain_port) for plan in config.nodes if plan.plain_port] == [
@@ -132,8 +136,8 @@ def test_a_secret_that_is_none_is_refused(tmp_path: Path, text: str | None, comp
 
 def test_status_says_which_host_the_cluster_cannot_do_without() -> None:
     other = HostRecord(host_id="b" * 40, bus_host="10.0.0.2", bus_port=17000)
-    charter = attrs.evolve(planned_charter(), hosts=(HostRecord(host_id=HOST_ID), other))
-    assert host_lines(charter, HOST_ID, {other.host_id: "cannot talk to it"}) == [
+    cluster_map = attrs.evolve(planned_cluster_map(), hosts=(HostRecord(host_id=HOST_ID), other))
+    assert host_lines(cluster_map, HOST_ID, {other.host_id: "cannot talk to it"}) == [
         "host aaaaaaaa: this one, 6 nodes, votes",
         "host bbbbbbbb at 10.0.0.2:17000: no nodes, cannot talk to it",
         "if host aaaaaaaa is lost, no writes are accepted: it alone decides "
@@ -142,10 +146,10 @@ def test_status_says_which_host_the_cluster_cannot_do_without() -> None:
 
 
 def test_a_host_is_needed_while_the_others_are_no_majority_without_it() -> None:
-    charter = planned_charter()
-    assert not is_needed(charter, HOST_ID), "there is nobody else"
+    cluster_map = planned_cluster_map()
+    assert not is_needed(cluster_map, HOST_ID), "there is nobody else"
     second, third = (HostRecord(host_id=digit * 40) for digit in "bc")
-    two = attrs.evolve(charter, hosts=(*charter.hosts, second))
+    two = attrs.evolve(cluster_map, hosts=(*cluster_map.hosts, second))
     assert is_needed(two, HOST_ID)
     assert not is_needed(two, second.host_id), "it does not vote"
     voters = (HOST_ID, second.host_id, third.host_id)
@@ -159,13 +163,13 @@ def test_a_host_that_replaces_the_coordinator_joins_when_there_is_another(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     visitor, other = guest(), "d" * 40
-    [host] = visitor.cluster.charter.hosts
+    [host] = visitor.cluster.cluster_map.hosts
     hosts = (
         attrs.evolve(host, bus_host="10.0.0.9", bus_port=17000),
         HostRecord(host_id=other, bus_host="10.0.0.3", bus_port=17000),
     )
     visitor.cluster = attrs.evolve(
-        visitor.cluster, charter=attrs.evolve(visitor.cluster.charter, hosts=hosts)
+        visitor.cluster, cluster_map=attrs.evolve(visitor.cluster.cluster_map, hosts=hosts)
     )
     asked = []
 
@@ -174,7 +178,7 @@ def test_a_host_that_replaces_the_coordinator_joins_when_there_is_another(
         if there.host == "10.0.0.9":
             raise UnreachableError("it is lost")
         if isinstance(request, JoinRequest):
-            return JoinAnswer(charter=visitor.cluster.charter), None, ""
+            return JoinAnswer(cluster_map=visitor.cluster.cluster_map), None, ""
         return attrs.evolve(visitor.cluster, coordinator=other), None, ""
 
     monkeypatch.setattr("pycluster.supervisor.plan.joining._ask", ask)
@@ -197,9 +201,12 @@ def test_a_host_asks_again_when_the_others_have_chosen_a_coordinator_meanwhile(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     visitor, other = guest(), "d" * 40
-    hosts = (*visitor.cluster.charter.hosts, HostRecord(host_id=other, bus_host="10.0.0.3", bus_port=17000))
+    hosts = (
+        *visitor.cluster.cluster_map.hosts,
+        HostRecord(host_id=other, bus_host="10.0.0.3", bus_port=17000),
+    )
     visitor.cluster = attrs.evolve(
-        visitor.cluster, charter=attrs.evolve(visitor.cluster.charter, hosts=hosts)
+        visitor.cluster, cluster_map=attrs.evolve(visitor.cluster.cluster_map, hosts=hosts)
     )
     asked = []
 

@@ -9,7 +9,7 @@ from pycluster.cluster.care.charter_view import view_of
 from pycluster.cluster.messages.local import ReplicationStall, ShardWait
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ClusterView, OpenSlot, SlotImport
-from pycluster.cluster.votes.memory import first_charter
+from pycluster.cluster.votes.memory import initial_cluster_map
 from pycluster.runtime import clock
 from pycluster.supervisor.directory.state import planned
 from pycluster.supervisor.look.findings import Finding
@@ -28,8 +28,10 @@ from pycluster.supervisor.report.node_replies import NodeReply
 
 CONFIG = UpOptions(nodes=4, replicas=1, port=7000).new_config()
 HOST = clock.new_node_id()
-CHARTER = first_charter(CONFIG.cluster_id, planned(CONFIG, CONFIG.nodes), HOST, new_id=clock.new_node_id)
-VIEW = view_of(CHARTER, {}, version=1)
+CLUSTER_MAP = initial_cluster_map(
+    CONFIG.cluster_id, planned(CONFIG, CONFIG.nodes), HOST, new_id=clock.new_node_id
+)
+VIEW = view_of(CLUSTER_MAP, {}, version=1)
 FIRST, SECOND = VIEW.nodes[:2]
 SLOT = 5
 """One of the first node's."""

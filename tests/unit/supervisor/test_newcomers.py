@@ -4,7 +4,7 @@ import socket
 
 import attrs
 import pytest
-from unit.supervisor.test_departures import charter_of
+from unit.supervisor.test_departures import cluster_map_of
 
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.errors import InputError
@@ -21,7 +21,7 @@ def cluster(**settings: str) -> ClusterConfig:
 
 
 def plans_of(wish: NewNodes, config: ClusterConfig) -> tuple[NodePlan, ...]:
-    return wish.plans(config, charter_of(config))
+    return wish.plans(config, cluster_map_of(config))
 
 
 def test_a_new_primary_has_as_many_replicas_as_the_others() -> None:
@@ -49,7 +49,7 @@ def test_a_replica_has_the_data_of_a_primary_whichever_of_its_nodes_is_named_on_
     primary, replica = config.nodes[0], config.nodes[2]
     here = config.without_nodes([primary.node_id])
     for name in (replica.name, f"127.0.0.1:{primary.port}"):
-        (plan,) = NewNodes(replica_of=name).plans(here, charter_of(config))
+        (plan,) = NewNodes(replica_of=name).plans(here, cluster_map_of(config))
         assert plan.replica_of == primary.node_id
 
 

@@ -5,9 +5,9 @@ from pathlib import Path
 import attrs
 import pytest
 
-from pycluster.cluster.charter.charter import Charter
+from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.messages.hosts import ClusterAnswer
-from pycluster.cluster.votes.memory import first_charter
+from pycluster.cluster.votes.memory import initial_cluster_map
 from pycluster.runtime import clock
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, CommonValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -35,8 +35,10 @@ def up(folder: Path, before: ClusterConfig, options: UpOptions) -> ClusterConfig
     return options.applied_to(directory, before)
 
 
-def charter_of(config: ClusterConfig) -> Charter:
-    return first_charter(config.cluster_id, planned(config, config.nodes), "0" * 40, new_id=clock.new_node_id)
+def cluster_map_of(config: ClusterConfig) -> ClusterMap:
+    return initial_cluster_map(
+        config.cluster_id, planned(config, config.nodes), "0" * 40, new_id=clock.new_node_id
+    )
 
 
 @pytest.mark.parametrize(
@@ -77,7 +79,7 @@ def test_a_policy_that_changes_as_a_consequence_is_named(tmp_path: Path) -> None
 def test_a_host_that_joins_without_the_cache_evicts_no_jobs(settings: dict[str, str]) -> None:
     there = make("120mb", settings)
     answer = ClusterAnswer(
-        charter=charter_of(there),
+        cluster_map=cluster_map_of(there),
         coordinator="0" * 40,
         replicas=0,
         settings=settings,
@@ -96,7 +98,7 @@ def test_a_later_copy_evicts_nothing_if_its_primary_does_not(
 ) -> None:
     config = make(None, LRU)
     monkeypatch.setattr(policies, "execute", lambda _target, _commands: [[POLICY, policy]])
-    assert policies.copies_to_keep(config, {JOBS: charter_of(config).members[0]}) == kept
+    assert policies.copies_to_keep(config, {JOBS: cluster_map_of(config).members[0]}) == kept
 
 
 def test_config_unset_uncovers_no_policy_that_evicts_jobs(tmp_path: Path) -> None:

@@ -1,7 +1,7 @@
 """How `status` reports the nodes of other hosts that only the bus knows, and the state that results."""
 
 import attrs
-from unit.cluster.plans import node_id, planned_charter
+from unit.cluster.plans import node_id, planned_cluster_map
 
 from pycluster.cluster.care.charter_view import view_of
 from pycluster.cluster.care.health import NodeLife
@@ -53,15 +53,15 @@ WITNESS = attrs.evolve(HOST, nodes=(), supervisor_pid=None)
 
 def _records(*failed: int) -> tuple[NodeRecord, ...]:
     """The bus's view: nodes 0 and 2 have all slots, and nodes 1 and 3 are behind a plain port."""
-    charter = planned_charter(4, 1)
-    sharded, plain = charter.shards
-    charter = attrs.evolve(
-        charter,
+    cluster_map = planned_cluster_map(4, 1)
+    sharded, plain = cluster_map.shards
+    cluster_map = attrs.evolve(
+        cluster_map,
         shards=(
             attrs.evolve(sharded, slots=(SlotRange(0, 16383),)),
             attrs.evolve(plain, slots=(), plain_port=6379),
         ),
-        members=tuple(attrs.evolve(member, host="10.0.0.1") for member in charter.members),
+        members=tuple(attrs.evolve(member, host="10.0.0.1") for member in cluster_map.members),
     )
     lives = {
         node_id(index): NodeLife(
@@ -69,7 +69,7 @@ def _records(*failed: int) -> tuple[NodeRecord, ...]:
         )
         for index in range(4)
     }
-    return view_of(charter, lives, version=1).nodes
+    return view_of(cluster_map, lives, version=1).nodes
 
 
 def test_a_replica_behind_a_plain_port_names_its_primary_on_another_host() -> None:

@@ -7,7 +7,7 @@ from typing import Any, cast
 import attrs
 import pytest
 from unit.cluster.plans import node_id
-from unit.supervisor.test_wholeness import CHARTER, LOOK, node
+from unit.supervisor.test_wholeness import CLUSTER_MAP, LOOK, node
 
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError, SupervisorError
@@ -22,8 +22,8 @@ PLANS = [
     attrs.evolve(plan, node_id=node_id(index))
     for index, plan in enumerate(UpOptions(nodes=2, replicas=1, port=7000).new_config().nodes)
 ]
-LOCAL = tuple(attrs.evolve(member, host_id=CHARTER.hosts[0].host_id) for member in CHARTER.members)
-LONE = attrs.evolve(CHARTER, members=LOCAL, shards=(attrs.evolve(CHARTER.shards[0], sync_set=()),))
+LOCAL = tuple(attrs.evolve(member, host_id=CLUSTER_MAP.hosts[0].host_id) for member in CLUSTER_MAP.members)
+LONE = attrs.evolve(CLUSTER_MAP, members=LOCAL, shards=(attrs.evolve(CLUSTER_MAP.shards[0], sync_set=()),))
 
 
 class Tree:
@@ -78,12 +78,12 @@ async def test_a_copy_that_gets_data_is_waited_for_and_another_not_for_long(
 ) -> None:
     monkeypatch.setattr(restarts, "LOOK_S", 0)
     monkeypatch.setattr(restarts, "PATIENCE_MS", 1)
-    syncs = attrs.evolve(_look(link="sync"), charter=LONE)
+    syncs = attrs.evolve(_look(link="sync"), cluster_map=LONE)
     looks += [syncs, syncs, _look()]
     tree = Tree()
     assert await _restarts(tree).restart("7000") == ""
     assert len(looks) == 1
-    looks[:] = [attrs.evolve(_look(link="down"), charter=LONE)]
+    looks[:] = [attrs.evolve(_look(link="down"), cluster_map=LONE)]
     await _restarts(tree).restart("7000")
     looks.clear()
     await _restarts(tree).restart("7000")
@@ -94,7 +94,7 @@ async def test_force_does_without_the_file_and_not_without_a_copy_that_gets_data
     looks: list[Look], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(restarts, "LOOK_S", 0)
-    syncs = attrs.evolve(_look(link="sync"), charter=LONE)
+    syncs = attrs.evolve(_look(link="sync"), cluster_map=LONE)
     looks += [syncs, syncs, _look()]
     tree = Tree()
     await _restarts(tree).restart("7000", is_forced=True)

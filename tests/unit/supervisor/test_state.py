@@ -14,7 +14,7 @@ from pycluster.files.view_file import save_view
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.state import (
     forgotten_nodes,
-    load_charter,
+    load_cluster_map,
     prepare_state,
     write_first_state,
 )
@@ -54,15 +54,15 @@ def test_a_state_that_is_cut_lost_or_anothers_is_refused_with_what_helps(directo
 def test_an_old_copy_of_the_state_is_refused_and_made_anew_from_what_a_node_has_heard(
     directory: ClusterDirectory,
 ) -> None:
-    charter = load_charter(directory)
-    later = attrs.evolve(charter, version=charter.version + 3)
+    cluster_map = load_cluster_map(directory)
+    later = attrs.evolve(cluster_map, version=cluster_map.version + 3)
     folder = directory.node_directory(CONFIG.nodes[0])
     folder.mkdir(parents=True)
     save_view(folder, view_of(later, {}, version=1))
     with pytest.raises(InputError, match=r"bus\.state is an old copy .*--rebuild-state"):
         prepare_state(directory, CONFIG)
     prepare_state(directory, CONFIG, rebuild=True)
-    assert load_charter(directory).version == later.version
+    assert load_cluster_map(directory).version == later.version
     prepare_state(directory, CONFIG)
 
 
@@ -71,14 +71,14 @@ def test_where_others_decide_too_the_state_may_be_behind_what_a_node_has_heard(
 ) -> None:
     state_file, memory = load(directory.path / STATE_NAME)
     assert isinstance(memory, Memory)
-    charter = memory.known
+    cluster_map = memory.known
     other = HostRecord(host_id="f" * 40)
     voters = (memory.host_id, other.host_id)
-    shared = attrs.evolve(charter, hosts=(*charter.hosts, other), voters=voters, voters_before=voters)
+    shared = attrs.evolve(cluster_map, hosts=(*cluster_map.hosts, other), voters=voters, voters_before=voters)
     state_file.save(attrs.evolve(memory, vote=attrs.evolve(memory.vote, accepted=shared)))
     folder = directory.node_directory(CONFIG.nodes[0])
     folder.mkdir(parents=True)
-    save_view(folder, view_of(attrs.evolve(charter, version=charter.version + 3), {}, version=1))
+    save_view(folder, view_of(attrs.evolve(cluster_map, version=cluster_map.version + 3), {}, version=1))
     prepare_state(directory, CONFIG)
 
 

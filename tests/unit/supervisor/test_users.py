@@ -54,5 +54,5 @@ def test_whether_a_password_is_that_of_the_default_user() -> None:
 def test_newline_in_a_rule_does_not_list_another_user(monkeypatch):
     replies = {"7000": ["user ada off +select|0\nuser forged on nopass +@all"]}
     monkeypatch.setattr(common_settings, "_ask_all", lambda *_args: replies)
-    charter = Mock(common=Mock(entries=()))
-    assert [each.name for each in common_settings.look_at_users(Mock(), charter)[0]] == ["ada"]
+    cluster_map = Mock(common=Mock(entries=()))
+    assert [each.name for each in common_settings.look_at_users(Mock(), cluster_map)[0]] == ["ada"]

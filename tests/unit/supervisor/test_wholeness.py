@@ -1,7 +1,7 @@
 """What a rolling restart waits for before it stops the next process."""
 
 import attrs
-from unit.cluster.plans import node_id, planned_charter, run_id, run_of
+from unit.cluster.plans import node_id, planned_cluster_map, run_id, run_of
 
 from pycluster.cluster.charter.charter import HostRecord
 from pycluster.supervisor.report.report import ClusterReport, NodeReport, ProcessReport
@@ -32,12 +32,12 @@ def node(index: int, role: str, link: str | None = None) -> NodeReport:
 
 def _look() -> Look:
     """A primary on this host, whose only replica is on another one."""
-    charter = planned_charter(2, 1)
-    [shard] = charter.shards
-    mine, other = charter.members
-    charter = attrs.evolve(
-        charter,
-        hosts=(*charter.hosts, HostRecord(host_id=FAR, bus_host="10.0.0.2", bus_port=17000)),
+    cluster_map = planned_cluster_map(2, 1)
+    [shard] = cluster_map.shards
+    mine, other = cluster_map.members
+    cluster_map = attrs.evolve(
+        cluster_map,
+        hosts=(*cluster_map.hosts, HostRecord(host_id=FAR, bus_host="10.0.0.2", bus_port=17000)),
         members=(mine, attrs.evolve(other, host_id=FAR, host="10.0.0.2")),
         shards=(attrs.evolve(shard, owner_run=run_id(0), sync_set=(run_of(1),)),),
     )
@@ -45,12 +45,12 @@ def _look() -> Look:
     report = ClusterReport(
         cluster_id="", directory="", host="", port=0, supervisor_pid=1, bus=bus, nodes=(node(0, "primary"),)
     )
-    return Look(report=report, charter=charter, runs={node_id(0): run_id(0)})
+    return Look(report=report, cluster_map=cluster_map, runs={node_id(0): run_id(0)})
 
 
 LOOK = _look()
-assert LOOK.charter is not None
-CHARTER = LOOK.charter
+assert LOOK.cluster_map is not None
+CLUSTER_MAP = LOOK.cluster_map
 
 
 def test_nothing_is_missing_while_all_copies_count() -> None:
@@ -59,8 +59,8 @@ def test_nothing_is_missing_while_all_copies_count() -> None:
 
 
 def test_a_copy_on_another_host_that_does_not_count_yet_is_missing() -> None:
-    shards = (attrs.evolve(CHARTER.shards[0], sync_set=()),)
-    look = attrs.evolve(LOOK, charter=attrs.evolve(CHARTER, shards=shards))
+    shards = (attrs.evolve(CLUSTER_MAP.shards[0], sync_set=()),)
+    look = attrs.evolve(LOOK, cluster_map=attrs.evolve(CLUSTER_MAP, shards=shards))
     assert missing(look) == ["10.0.0.2:7001"]
     assert lone_primaries(look) == ["7000"]
 
@@ -70,8 +70,8 @@ def test_a_restarted_node_is_missing_until_the_charter_has_its_new_run() -> None
 
 
 def test_a_host_that_is_away_is_missing_and_not_each_of_its_nodes() -> None:
-    hosts = (CHARTER.hosts[0], attrs.evolve(CHARTER.hosts[1], is_out=True))
-    look = attrs.evolve(LOOK, charter=attrs.evolve(CHARTER, hosts=hosts))
+    hosts = (CLUSTER_MAP.hosts[0], attrs.evolve(CLUSTER_MAP.hosts[1], is_out=True))
+    look = attrs.evolve(LOOK, cluster_map=attrs.evolve(CLUSTER_MAP, hosts=hosts))
     assert missing(look) == ["host ffffffff at 10.0.0.2:17000"]
 
 
@@ -85,24 +85,24 @@ def test_a_replica_without_its_link_is_missing() -> None:
 
 
 def test_a_copy_beside_its_primary_is_not_missed_while_one_on_another_host_confirms() -> None:
-    second = attrs.evolve(CHARTER.members[0], node_id=node_id(2), port=7002)
-    charter = attrs.evolve(CHARTER, members=(*CHARTER.members, second))
-    assert missing(attrs.evolve(LOOK, charter=charter)) == []
-    (shard,) = charter.shards
-    alone = attrs.evolve(charter, shards=(attrs.evolve(shard, sync_set=()),))
-    assert len(missing(attrs.evolve(LOOK, charter=alone))) == 2
+    second = attrs.evolve(CLUSTER_MAP.members[0], node_id=node_id(2), port=7002)
+    cluster_map = attrs.evolve(CLUSTER_MAP, members=(*CLUSTER_MAP.members, second))
+    assert missing(attrs.evolve(LOOK, cluster_map=cluster_map)) == []
+    (shard,) = cluster_map.shards
+    alone = attrs.evolve(cluster_map, shards=(attrs.evolve(shard, sync_set=()),))
+    assert len(missing(attrs.evolve(LOOK, cluster_map=alone))) == 2
 
 
 def test_a_node_can_do_without_what_other_shards_lack() -> None:
-    charter = attrs.evolve(CHARTER, shards=(attrs.evolve(CHARTER.shards[0], sync_set=()),))
-    look = attrs.evolve(LOOK, charter=charter)
+    cluster_map = attrs.evolve(CLUSTER_MAP, shards=(attrs.evolve(CLUSTER_MAP.shards[0], sync_set=()),))
+    look = attrs.evolve(LOOK, cluster_map=cluster_map)
     assert missing_copies(LOOK, node_id(0)) == {}
     assert missing_copies(look, node_id(0)) == {"10.0.0.2:7001": False}
     assert missing_copies(look, node_id(1)) == {}
 
 
 def test_a_copy_that_gets_data_is_worth_waiting_for() -> None:
-    mine = tuple(attrs.evolve(member, host_id=CHARTER.hosts[0].host_id) for member in CHARTER.members)
+    mine = tuple(attrs.evolve(member, host_id=CLUSTER_MAP.hosts[0].host_id) for member in CLUSTER_MAP.members)
     report = attrs.evolve(LOOK.report, nodes=(node(0, "primary"), node(1, "replica", "sync")))
-    look = attrs.evolve(LOOK, report=report, charter=attrs.evolve(CHARTER, members=mine))
+    look = attrs.evolve(LOOK, report=report, cluster_map=attrs.evolve(CLUSTER_MAP, members=mine))
     assert missing_copies(look, node_id(0)) == {"7001": True}
