@@ -5,7 +5,7 @@ from pathlib import Path
 
 import attrs
 
-from pycluster.cluster.charter.common_settings import CommonSetting, CommonSettings
+from pycluster.cluster.charter.common_settings import ClusterSetting, ClusterSettings
 from pycluster.cluster.plan import PlanError, PlannedNode
 from pycluster.cluster.view import NodeId
 from pycluster.cluster.votes.memory import (
@@ -75,7 +75,10 @@ def add_members(directory: Path, nodes: Sequence[PlannedNode]) -> None:
 
 
 def rebuild_state(
-    directory: Path, cluster_id: str, nodes: Mapping[NodeId, Path], common: Sequence[CommonSetting] = ()
+    directory: Path,
+    cluster_id: str,
+    nodes: Mapping[NodeId, Path],
+    cluster_settings: Sequence[ClusterSetting] = (),
 ) -> int:
     """Rebuild the state file from the newest view that a node has saved, and return that view's epoch.
 
@@ -86,7 +89,7 @@ def rebuild_state(
         directory: The directory of the state file.
         cluster_id: The id of the cluster.
         nodes: The directories of this host's nodes, which must be all nodes of the cluster.
-        common: The cluster-wide settings, sorted by name.
+        cluster_settings: The cluster-wide settings, sorted by name.
 
     Raises:
         NothingKnownError: no node has saved a view.
@@ -106,8 +109,10 @@ def rebuild_state(
         raise OtherHostsError(f"the cluster has nodes on other hosts, such as {elsewhere[0]}")
     host_id = clock.new_node_id()
     cluster_map = cluster_map_from_view(newest, host_id)
-    if common:
-        settings = CommonSettings(version=max(each.version for each in common), entries=tuple(common))
+    if cluster_settings:
+        settings = ClusterSettings(
+            version=max(each.version for each in cluster_settings), entries=tuple(cluster_settings)
+        )
         # The map version must not be below the settings version, or later changes would not be recognized as
         # newer.
         version = max(cluster_map.version, settings.version)

@@ -14,7 +14,7 @@ from pycluster.bus.requests.user_news import TriedChanges
 from pycluster.bus.runner.runner import DECISION_S, HostRunner
 from pycluster.cluster.care.health import HelloRefusedError
 from pycluster.cluster.charter.charter import Run
-from pycluster.cluster.charter.common_settings import CommonSettings
+from pycluster.cluster.charter.common_settings import ClusterSettings
 from pycluster.cluster.messages.local import HelloRefused, MessageError, NodeHello, NodeStatus, encode
 from pycluster.cluster.messages.pubsub import FromNode
 from pycluster.cluster.messages.requests import RequestEnded
@@ -190,7 +190,7 @@ class NodeLinks:
     ) -> None:
         """Send in full the first published view of ``since_version`` or later, then send only deltas."""
         sent: ClusterView | None = None
-        told: CommonSettings | None = None
+        told: ClusterSettings | None = None
         while True:
             # Send users first: after a view, the node may receive data that revoked passwords must not
             # unlock.

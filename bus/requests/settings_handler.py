@@ -9,7 +9,7 @@ import trio
 
 from pycluster.bus.pubsub.hub import Frames
 from pycluster.bus.runner.runner import HostRunner
-from pycluster.cluster.charter.common_settings import CommonSettings
+from pycluster.cluster.charter.common_settings import ClusterSettings
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.settings import SettingsAnswer, SettingsNews, SettingsQuestion, TrySettings
 from pycluster.runtime.frames import FrameStream
@@ -35,7 +35,7 @@ async def _send_news(runner: HostRunner, frames: Frames) -> None:
             await runner.until(partial(_has_others, runner, told))
 
 
-def _has_others(runner: HostRunner, told: CommonSettings) -> bool:
+def _has_others(runner: HostRunner, told: ClusterSettings) -> bool:
     return runner.host.cluster_map.common != told
 
 

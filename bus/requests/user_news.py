@@ -2,7 +2,7 @@
 
 from pycluster.bus.runner.runner import DECISION_S
 from pycluster.cluster.charter.charter import ClusterMap
-from pycluster.cluster.charter.common_settings import CommonSetting, CommonSettings
+from pycluster.cluster.charter.common_settings import ClusterSetting, ClusterSettings
 from pycluster.cluster.charter.setting_changes import ChangeSettings
 from pycluster.cluster.messages.settings import UserNews
 from pycluster.cluster.view import NodeId
@@ -25,7 +25,7 @@ class TriedChanges:
         self._tried = [*self._tried, (now_ms, change)][-TRIED_MAX:]
 
     def news(
-        self, told: CommonSettings | None, cluster_map: ClusterMap, node_id: NodeId, *, now_ms: int
+        self, told: ClusterSettings | None, cluster_map: ClusterMap, node_id: NodeId, *, now_ms: int
     ) -> UserNews | None:
         """Return the update for a node that last received the settings ``told``, or None if no user has
         changed.
@@ -58,5 +58,5 @@ def _has_absent_copy(cluster_map: ClusterMap, node_id: NodeId) -> bool:
     )
 
 
-def _users_in(common: CommonSettings) -> tuple[CommonSetting, ...]:
+def _users_in(common: ClusterSettings) -> tuple[ClusterSetting, ...]:
     return tuple(each for each in common.entries if each.name.startswith(COMMON_USER))

@@ -10,7 +10,7 @@ from typing import TypeVar
 import attrs
 
 from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord, MemberRecord, ShardRecord
-from pycluster.cluster.charter.common_settings import CommonSettings
+from pycluster.cluster.charter.common_settings import ClusterSettings
 from pycluster.cluster.view import NodeId, ShardId, is_counter
 from pycluster.cluster.wire import LATER
 
@@ -37,7 +37,7 @@ class Amendment:
     members_gone: tuple[NodeId, ...] = attrs.field(default=(), metadata={LATER: True})
     shards: tuple[ShardRecord, ...] = attrs.field(default=(), metadata={LATER: True})
     shards_gone: tuple[ShardId, ...] = attrs.field(default=(), metadata={LATER: True})
-    common: CommonSettings | None = attrs.field(default=None, metadata={LATER: True})
+    common: ClusterSettings | None = attrs.field(default=None, metadata={LATER: True})
 
 
 def amendment_of(older: ClusterMap, newer: ClusterMap) -> Amendment:

@@ -15,7 +15,7 @@ import attrs
 import cbor2
 from attrs.validators import instance_of, optional
 
-from pycluster.cluster.charter.common_settings import NO_SETTINGS, CommonSettings
+from pycluster.cluster.charter.common_settings import NO_SETTINGS, ClusterSettings
 from pycluster.cluster.slots import SlotRange, are_normal, are_within, first_overlap
 from pycluster.cluster.view import (
     NODE_COUNT_MAX,
@@ -176,7 +176,7 @@ class ClusterMap:
     hosts: tuple[HostRecord, ...]
     members: tuple[MemberRecord, ...]
     shards: tuple[ShardRecord, ...]
-    common: CommonSettings = attrs.field(default=NO_SETTINGS, metadata={LATER: True})
+    common: ClusterSettings = attrs.field(default=NO_SETTINGS, metadata={LATER: True})
 
     def __attrs_post_init__(self) -> None:
         if len(self.members) > NODE_COUNT_MAX:

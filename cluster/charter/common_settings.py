@@ -14,7 +14,7 @@ CHARS_MAX = 256 * 1024
 
 
 @attrs.frozen(kw_only=True)
-class CommonSetting:
+class ClusterSetting:
     """One cluster-wide setting, under its Redis name.
 
     `version` is the map version in which it was last set, even if it was set to the same value.
@@ -26,7 +26,7 @@ class CommonSetting:
 
 
 @attrs.frozen(kw_only=True)
-class CommonSettings:
+class ClusterSettings:
     """All cluster-wide settings, sorted by name.
 
     `version` is the map version that last changed them. A change quotes it as its precondition.
@@ -36,7 +36,7 @@ class CommonSettings:
     """
 
     version: int = attrs.field(default=0, validator=is_counter)
-    entries: tuple[CommonSetting, ...] = ()
+    entries: tuple[ClusterSetting, ...] = ()
 
     def __attrs_post_init__(self) -> None:
         names = [each.name for each in self.entries]
@@ -51,5 +51,5 @@ class CommonSettings:
         return cbor2.dumps(to_plain(self))
 
 
-NO_SETTINGS = CommonSettings()
+NO_SETTINGS = ClusterSettings()
 """The settings of a cluster in which none has ever been set."""

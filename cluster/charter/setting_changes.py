@@ -6,7 +6,7 @@ import attrs
 
 from pycluster.cluster.charter.changes import ChangeRefusedError
 from pycluster.cluster.charter.charter import ClusterMap
-from pycluster.cluster.charter.common_settings import CommonSetting, CommonSettings
+from pycluster.cluster.charter.common_settings import ClusterSetting, ClusterSettings
 from pycluster.cluster.view import is_counter
 
 OVERTAKEN = "somebody else has changed settings just now: look at them, and try again"
@@ -33,11 +33,11 @@ class ChangeSettings:
         if missing := [name for name in self.taken_back if name not in entries]:
             raise ChangeRefusedError(f"{missing[0]} is not set as a cluster-wide setting")
         entries |= {
-            name: CommonSetting(name=name, value=value, version=draft.version)
+            name: ClusterSetting(name=name, value=value, version=draft.version)
             for name, value in self.given.items()
         }
         kept = tuple(entries[name] for name in sorted(entries) if name not in self.taken_back)
         try:
-            return attrs.evolve(draft, common=CommonSettings(version=draft.version, entries=kept))
+            return attrs.evolve(draft, common=ClusterSettings(version=draft.version, entries=kept))
         except ValueError as exc:
             raise ChangeRefusedError(str(exc)) from exc

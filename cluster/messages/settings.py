@@ -5,7 +5,7 @@ from attrs.validators import instance_of
 
 from pycluster.cluster.charter.changes import Change
 from pycluster.cluster.charter.charter import HostId
-from pycluster.cluster.charter.common_settings import CommonSetting, CommonSettings
+from pycluster.cluster.charter.common_settings import ClusterSetting, ClusterSettings
 from pycluster.cluster.charter.setting_changes import ChangeSettings
 from pycluster.cluster.messages.local import VERSION_WITH_SETTINGS, message_class
 from pycluster.cluster.view import is_counter, is_hex_id
@@ -100,7 +100,7 @@ class SettingsNews:
 
     wire_name = "SettingsNews"
 
-    common: CommonSettings
+    common: ClusterSettings
 
 
 @message_class
@@ -115,6 +115,6 @@ class UserNews:
 
     wire_name = "UserNews"
 
-    users: tuple[CommonSetting, ...]
+    users: tuple[ClusterSetting, ...]
     is_late: bool = attrs.field(validator=instance_of(bool))
     has_absent_copy: bool = attrs.field(default=False, validator=instance_of(bool))

@@ -32,7 +32,7 @@ class ClosingEngine(AclEngine, Protocol):
         """Disconnect all replicas."""
 
 
-class CommonUsers:
+class ClusterUsers:
     """Applies user updates from the bus.
 
     Args:

@@ -24,7 +24,7 @@ from pycluster.node.commands.server_import import OwnersLink
 from pycluster.node.commands.slots import SlotCommands
 from pycluster.node.kept_settings import KeptSettings
 from pycluster.node.member.bus_link import BusLink
-from pycluster.node.member.common_users import CommonUsers
+from pycluster.node.member.common_users import ClusterUsers
 from pycluster.node.member.member import Member
 from pycluster.node.member.parting import Parting
 from pycluster.node.member.peer_links import PeerLinks, link_path
@@ -138,7 +138,7 @@ async def serve_member(
         peers = PeerLinks(engine, link_path(spec.bus_socket.parent, spec.port), clock.new_rng())
         pubsub = PubSubLink(engine, peers)
         beside.append(peers.run)
-    users = CommonUsers(engine, spec.user_versions)
+    users = ClusterUsers(engine, spec.user_versions)
     link = BusLink(
         spec.bus_socket,
         member,

@@ -99,7 +99,7 @@ def confirm_data_loss(
         cluster_map = load_cluster_map(directory)
         if names_for_all(before, cluster_map, {"maxmemory": maxmemory}):
             all_hosts = cluster_map
-            after = after.with_common_change({"maxmemory": maxmemory})
+            after = after.with_cluster_wide_change({"maxmemory": maxmemory})
     confirm_impact(predict_impact(directory, before, after, all_hosts=all_hosts), assume_yes=assume_yes)
 
 

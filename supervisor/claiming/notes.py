@@ -13,7 +13,7 @@ from pycluster.runtime.user_lines import (
 )
 from pycluster.supervisor.advice import command_words, memcached_address, plain_url, program
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, CommonValue
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import describe_share, settings_of
 from pycluster.supervisor.directory.state import (
@@ -86,7 +86,7 @@ def advice_for_others(directory: ClusterDirectory, before: ClusterConfig, after:
 
 
 def describe_overruled(
-    config: ClusterConfig, up_options: UpOptions, common_before: Mapping[str, CommonValue]
+    config: ClusterConfig, up_options: UpOptions, common_before: Mapping[str, ClusterWideValue]
 ) -> list[str]:
     """Return a line for each option that is ignored because a cluster-wide setting overrides it.
 

@@ -27,7 +27,7 @@ from pycluster.supervisor.settings.users import check_no_acl_file
 from pycluster.supervisor.wording import few
 
 if TYPE_CHECKING:
-    from pycluster.cluster.charter.common_settings import CommonSettings
+    from pycluster.cluster.charter.common_settings import ClusterSettings
     from pycluster.cluster.charter.setting_changes import ChangeSettings
     from pycluster.supervisor.look.common_settings import SeenSetting
 
@@ -74,8 +74,8 @@ def _set(path: Path, name: str, rules: Sequence[str]) -> None:
     directory, config = open_running_cluster(path)
     check_no_acl_file(config.settings)
 
-    def change_of(common: "CommonSettings") -> "ChangeSettings":
-        line = changed_user(config.with_common(common).settings, name, rules)
+    def change_of(common: "ClusterSettings") -> "ChangeSettings":
+        line = changed_user(config.with_cluster_wide(common).settings, name, rules)
         return ChangeSettings(since=common.version, given={COMMON_USER + name: line.partition(" ")[2]})
 
     late = change_all(directory, change_of)
@@ -92,8 +92,10 @@ def _delete(path: Path, names: Sequence[str]) -> None:
     directory, config = open_running_cluster(path)
     check_no_acl_file(config.settings)
 
-    def change_of(common: "CommonSettings") -> "ChangeSettings":
-        known = {user_name(line) for line in each_line(config.with_common(common).settings.get(USERS, ""))}
+    def change_of(common: "ClusterSettings") -> "ChangeSettings":
+        known = {
+            user_name(line) for line in each_line(config.with_cluster_wide(common).settings.get(USERS, ""))
+        }
         if not known.issuperset(join_words([name]) for name in names):
             # The users may have been created on individual nodes with ACL SETUSER.
             known |= {each.name for each in look_at_users(config, load_cluster_map(directory))[0]}

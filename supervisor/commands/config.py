@@ -20,7 +20,7 @@ from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.wording import few, listed, suggest
 
 if TYPE_CHECKING:
-    from pycluster.cluster.charter.common_settings import CommonSettings
+    from pycluster.cluster.charter.common_settings import ClusterSettings
     from pycluster.cluster.charter.setting_changes import ChangeSettings
     from pycluster.supervisor.look.common_settings import SeenSetting
 
@@ -104,19 +104,19 @@ def _change(path: Path, given: dict[str, str], taken_back: Sequence[str], *, ass
     given, names = with_whole_sizes(given), [_current_name(name) for name in taken_back]
     before: dict[str, str] = {}
 
-    def change_of(common: "CommonSettings") -> "ChangeSettings":
+    def change_of(common: "ClusterSettings") -> "ChangeSettings":
         entries = (each for each in common.entries if not each.name.startswith(COMMON_USER))
         before.update({each.name: each.value for each in entries})
         if missing := [name for name in names if name not in before]:
             has = f"; the cluster-wide settings are {few([*before])}" if before else ""
             raise InputError(f"cannot unset {listed(missing)}: not set cluster-wide{has}")
-        given.update(with_other_parts(config.with_common(common).settings, given))
+        given.update(with_other_parts(config.with_cluster_wide(common).settings, given))
         return ChangeSettings(since=common.version, given=given, taken_back=tuple(names))
 
     if "maxmemory" in (*given, *names):
         cluster_map = load_cluster_map(directory)
         try_all(directory, cluster_map, change_of(cluster_map.common))
-        after = config.with_common_change(given, names)
+        after = config.with_cluster_wide_change(given, names)
         impact = predict_impact(
             directory, config, after, all_hosts=cluster_map if "maxmemory" in given else None
         )

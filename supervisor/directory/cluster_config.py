@@ -26,7 +26,7 @@ from pycluster.supervisor.settings.users import with_users
 from pycluster.supervisor.wording import few
 
 if TYPE_CHECKING:
-    from pycluster.cluster.charter.common_settings import CommonSettings
+    from pycluster.cluster.charter.common_settings import ClusterSettings
 
 TLS_AUTH_CLIENTS = "tls-auth-clients"
 
@@ -37,16 +37,17 @@ def settings_by_port(settings: Mapping[Any, Mapping[str, str]]) -> dict[int, dic
 
 
 @attrs.frozen(kw_only=True)
-class CommonValue:
+class ClusterWideValue:
     """The value of a cluster-wide setting, and the cluster map version that set it."""
 
     value: str = attrs.field(repr=False)
     version: int
 
 
-def _common_values(common: Mapping[str, Any]) -> dict[str, CommonValue]:
+def _cluster_wide_values(common: Mapping[str, Any]) -> dict[str, ClusterWideValue]:
     return {
-        name: each if isinstance(each, CommonValue) else CommonValue(**each) for name, each in common.items()
+        name: each if isinstance(each, ClusterWideValue) else ClusterWideValue(**each)
+        for name, each in common.items()
     }
 
 
@@ -128,7 +129,7 @@ class ClusterConfig:
     console_bind: str = ""
     cache: str = ""
     port_settings: dict[int, dict[str, str]] = attrs.field(factory=dict, converter=settings_by_port)
-    common: dict[str, CommonValue] = attrs.field(factory=dict, converter=_common_values)
+    common: dict[str, ClusterWideValue] = attrs.field(factory=dict, converter=_cluster_wide_values)
     makes_certificates: bool = False
     tls_names: tuple[str, ...] = attrs.field(default=(), converter=_names)
     supervisor_pid: int | None = attrs.field(default=None, eq=False)
@@ -352,22 +353,22 @@ class ClusterConfig:
         names = (self.public_host, *listens, self.console_bind, *announced, *self.tls_names)
         return tuple(dict.fromkeys(name for name in names if name))
 
-    def with_common(self, common: "CommonSettings") -> Self:
+    def with_cluster_wide(self, common: "ClusterSettings") -> Self:
         """Return a copy with the cluster-wide settings from the cluster map."""
         entries = common.entries
-        return self.with_common_values(
-            {each.name: CommonValue(value=each.value, version=each.version) for each in entries}
+        return self.with_cluster_wide_values(
+            {each.name: ClusterWideValue(value=each.value, version=each.version) for each in entries}
         )
 
-    def with_common_values(self, common: Mapping[str, CommonValue]) -> Self:
-        """Like `with_common`, but takes the settings in the form stored in `cluster.json`."""
+    def with_cluster_wide_values(self, common: Mapping[str, ClusterWideValue]) -> Self:
+        """Like `with_cluster_wide`, but takes the settings in the form stored in `cluster.json`."""
         return attrs.evolve(self, common=common)
 
-    def with_common_change(self, given: Mapping[str, str], taken_back: Collection[str] = ()) -> Self:
+    def with_cluster_wide_change(self, given: Mapping[str, str], taken_back: Collection[str] = ()) -> Self:
         """Preview a change of the cluster-wide settings that is not committed yet."""
         kept = {name: each for name, each in self.common.items() if name not in taken_back}
-        new = {name: CommonValue(value=value, version=0) for name, value in given.items()}
-        return self.with_common_values(kept | new)
+        new = {name: ClusterWideValue(value=value, version=0) for name, value in given.items()}
+        return self.with_cluster_wide_values(kept | new)
 
     def with_cache(self, cache: str, *, keeps_policy: bool = False) -> Self:
         """Return a copy whose nodes share the memory budget `cache`, replacing `maxmemory`. "0" removes the

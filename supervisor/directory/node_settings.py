@@ -79,7 +79,7 @@ def describe_exceptions(config: ClusterConfig, given: Mapping[str, str]) -> list
     """Describe the local options that new cluster-wide settings override, and the ports that keep another
     value.
     """
-    after = config.with_common_change(given)
+    after = config.with_cluster_wide_change(given)
     of_ports = {plan.plain_port: settings_of(after, plan) for plan in after.staying_nodes if plan.plain_port}
     lines = [
         f"port {port} keeps {name} {settings.get(name) or 'none'}"

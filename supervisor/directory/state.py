@@ -45,7 +45,7 @@ def prepare_state(directory: ClusterDirectory, config: ClusterConfig, *, rebuild
         InputError: the state file is missing, corrupt or stale, and `rebuild` is not set.
         SupervisorError: the state file cannot be written.
     """
-    from pycluster.cluster.charter.common_settings import CommonSetting
+    from pycluster.cluster.charter.common_settings import ClusterSetting
     from pycluster.files.first_state import STATE_NAME, NothingKnownError, OtherHostsError, rebuild_state
 
     path = directory.path / STATE_NAME
@@ -65,7 +65,7 @@ def prepare_state(directory: ClusterDirectory, config: ClusterConfig, *, rebuild
             )
         folders = {plan.node_id: directory.node_directory(plan) for plan in config.nodes}
         common = [
-            CommonSetting(name=name, value=each.value, version=each.version)
+            ClusterSetting(name=name, value=each.value, version=each.version)
             for name, each in sorted(config.common.items())
         ]
         version = rebuild_state(directory.path, config.cluster_id, folders, common)

@@ -58,12 +58,12 @@ def check_change(
     settings = {name: value for name, value in given.items() if not name.startswith(COMMON_USER)}
     check_names(settings.keys())
     for name in settings:
-        if problem := why_not_common(name):
+        if problem := cluster_wide_restriction(name):
             raise InputError(f"{name}: {problem}")
     check_settings(settings)
     if users_among([*given, *taken_back]):
         check_no_acl_file(config.settings)
-    after = config.with_common_change(given, taken_back)
+    after = config.with_cluster_wide_change(given, taken_back)
     check_together(after.settings)
     if POLICY not in given:
         check_none_begins_to_evict(config, after)
@@ -143,7 +143,7 @@ def _is_tighter(before: ClusterConfig, after: ClusterConfig, plan: NodePlan) -> 
     return new > 0 and not 0 < old <= new
 
 
-def why_not_common(name: str) -> str:
+def cluster_wide_restriction(name: str) -> str:
     """Return why a setting cannot be changed cluster-wide at runtime, or an empty string if it can."""
     from pycluster.node.setting_facts import facts_by_name
 

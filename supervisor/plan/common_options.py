@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from pycluster.bus.spec import rules_of
 from pycluster.cluster.charter.charter import ClusterMap
-from pycluster.cluster.charter.common_settings import CommonSettings
+from pycluster.cluster.charter.common_settings import ClusterSettings
 from pycluster.cluster.charter.setting_changes import ChangeSettings
 from pycluster.runtime.redis_conf import split_words
 from pycluster.runtime.user_lines import COMMON_USER, DEFAULT_USER, USERS, each_line
@@ -20,7 +20,7 @@ from pycluster.supervisor.directory.member_names import name_of_member
 from pycluster.supervisor.directory.state import load_cluster_map
 from pycluster.supervisor.errors import NOTHING_CHANGED, SupervisorError
 from pycluster.supervisor.look.common_settings import look_at_settings
-from pycluster.supervisor.plan.common_change import why_not_common
+from pycluster.supervisor.plan.common_change import cluster_wide_restriction
 from pycluster.supervisor.plan.common_request import HalfWayError, SilentHostsError, change_all
 from pycluster.supervisor.plan.joining import SAME_EVERYWHERE
 from pycluster.supervisor.settings.settings import with_other_parts
@@ -47,8 +47,8 @@ def give_all(directory: ClusterDirectory, config: ClusterConfig, given: Mapping[
     if not settings and not users:
         return []
 
-    def change_of(common: CommonSettings) -> ChangeSettings:
-        parts = with_other_parts(config.with_common(common).settings, settings)
+    def change_of(common: ClusterSettings) -> ChangeSettings:
+        parts = with_other_parts(config.with_cluster_wide(common).settings, settings)
         return ChangeSettings(since=common.version, given={**parts, **users})
 
     try:
@@ -118,14 +118,14 @@ def names_for_all(config: ClusterConfig, cluster_map: ClusterMap, given: Mapping
     common = changed & config.common.keys()
     if len(cluster_map.hosts) == 1:
         return common
-    others = {name for name in changed - common if not why_not_common(name)}
+    others = {name for name in changed - common if not cluster_wide_restriction(name)}
     if _reach_the_bus(config, {name: given[name] for name in others}):
         others -= FOR_THE_BUS
     return common | (others - _set_apart(config, cluster_map, others))
 
 
 def _reach_the_bus(config: ClusterConfig, settings: Mapping[str, str]) -> bool:
-    after = config.with_common_change(settings)
+    after = config.with_cluster_wide_change(settings)
     return rules_of(after.settings) != rules_of(config.settings)
 
 

@@ -9,7 +9,7 @@ import trio
 from pycluster.bus.runner.runner import COULD_NOT_DECIDE
 from pycluster.bus.runner.shared_lease import name_of
 from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord
-from pycluster.cluster.charter.common_settings import CommonSettings
+from pycluster.cluster.charter.common_settings import ClusterSettings
 from pycluster.cluster.charter.setting_changes import OVERTAKEN, ChangeSettings
 from pycluster.cluster.messages.requests import RequestEnded
 from pycluster.cluster.messages.settings import (
@@ -45,7 +45,7 @@ class _OvertakenError(SupervisorError):
 
 
 def change_all(
-    directory: ClusterDirectory, change_of: Callable[[CommonSettings], ChangeSettings]
+    directory: ClusterDirectory, change_of: Callable[[ClusterSettings], ChangeSettings]
 ) -> list[str]:
     """Change the cluster-wide settings, and block until the nodes have applied them.
 

@@ -58,8 +58,8 @@ def keeping_jobs_of_hosts(config: ClusterConfig, cluster: "ClusterAnswer") -> tu
     config and messages.
     """
     common = cluster.cluster_map.common
-    there = attrs.evolve(config, settings=cluster.settings, cache=cluster.cache).with_common(common)
-    kept = ports_to_keep(there, config.with_common(common))
+    there = attrs.evolve(config, settings=cluster.settings, cache=cluster.cache).with_cluster_wide(common)
+    kept = ports_to_keep(there, config.with_cluster_wide(common))
     config = config.with_port_settings(with_kept({}, kept))
-    differing = describe_policies(there, config.with_common(common))
+    differing = describe_policies(there, config.with_cluster_wide(common))
     return config, [*describe_kept(kept), *(f"on this host, {line}" for line in differing)]

@@ -6,7 +6,7 @@ from functools import partial
 
 import trio
 
-from pycluster.cluster.charter.common_settings import CommonSettings
+from pycluster.cluster.charter.common_settings import ClusterSettings
 from pycluster.cluster.messages.local import (
     BusStatusRequest,
     MessageError,
@@ -94,11 +94,11 @@ class CommonFollower:
             if isinstance(message, SettingsNews):
                 await self._follow(message.common)
 
-    async def _follow(self, common: CommonSettings) -> None:
+    async def _follow(self, common: ClusterSettings) -> None:
         while True:
             async with self._changing:
                 try:
-                    self._problems = await self._change(self._tree.config.with_common(common))
+                    self._problems = await self._change(self._tree.config.with_cluster_wide(common))
                     break
                 except (SupervisorError, OSError) as exc:
                     log.error("cannot apply the cluster-wide settings: %s", exc)

@@ -52,7 +52,7 @@ def before_and_after(path: Path, settings: Settings) -> tuple[ClusterConfig, Clu
         name: attrs.evolve(each, value=options.settings.get(name, each.value))
         for name, each in config.common.items()
     }
-    return config, options.applied_to(directory, config).with_common_values(common)
+    return config, options.applied_to(directory, config).with_cluster_wide_values(common)
 
 
 def has_user_file(path: Path) -> bool:

@@ -6,10 +6,10 @@ from contextlib import suppress
 
 import pytest
 
-from pycluster.cluster.charter.common_settings import CommonSetting
+from pycluster.cluster.charter.common_settings import ClusterSetting
 from pycluster.cluster.messages.settings import UserNews
 from pycluster.node._engine import Engine
-from pycluster.node.member.common_users import CommonUsers
+from pycluster.node.member.common_users import ClusterUsers
 
 
 @pytest.fixture
@@ -20,7 +20,7 @@ def engine() -> Iterator[Engine]:
 
 
 def _news(version: int, *, is_late: bool = True, has_absent_copy: bool = False, **rules: str) -> UserNews:
-    users = (CommonSetting(name=f"user {name}", value=each, version=version) for name, each in rules.items())
+    users = (ClusterSetting(name=f"user {name}", value=each, version=version) for name, each in rules.items())
     return UserNews(users=tuple(users), is_late=is_late, has_absent_copy=has_absent_copy)
 
 
@@ -29,7 +29,7 @@ def _users(engine: Engine) -> dict[str, str]:
 
 
 def test_only_changes_that_were_missed_are_made_by_the_node(engine: Engine) -> None:
-    users, before = CommonUsers(engine, {"user ada": 5}), _users(engine)
+    users, before = ClusterUsers(engine, {"user ada": 5}), _users(engine)
     users.handle(_news(5, ada="off"))
     users.handle(_news(6, is_late=False, ada="off"))
     # As from a bus that has started again.
@@ -56,7 +56,7 @@ def test_sessions_of_the_default_user_end_with_a_change_that_was_missed(engine: 
     with socket.create_connection(address) as nameless, socket.create_connection(address) as ada:
         assert _answer(engine, nameless, b"PING\r\n") == b"+PONG\r\n"
         assert _answer(engine, ada, b"AUTH ada any\r\n") == b"+OK\r\n"
-        CommonUsers(engine, {}).handle(_news(1, default="on >new +ping"))
+        ClusterUsers(engine, {}).handle(_news(1, default="on >new +ping"))
         assert _answer(engine, nameless) == b""
         assert _answer(engine, ada, b"AUTH default new\r\n") == b"+OK\r\n"
     assert _users(engine)["default"].endswith("+ping")
@@ -65,7 +65,7 @@ def test_sessions_of_the_default_user_end_with_a_change_that_was_missed(engine: 
 def test_replicas_connect_again_when_users_change_while_one_is_on_an_absent_host(engine: Engine) -> None:
     with socket.create_connection(("127.0.0.1", engine.listen("127.0.0.1", 0))) as replica:
         assert _answer(engine, replica, b"PSYNC ? -1\r\n")
-        CommonUsers(engine, {}).handle(_news(1, is_late=False, has_absent_copy=True, ada="off"))
+        ClusterUsers(engine, {}).handle(_news(1, is_late=False, has_absent_copy=True, ada="off"))
         while _answer(engine, replica):
             pass
     assert engine.replication()["replicas"] == []

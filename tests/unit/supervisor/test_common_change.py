@@ -17,7 +17,7 @@ from pycluster.supervisor.directory.state import planned
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.look.common_settings import SeenSetting
 from pycluster.supervisor.look.setting_findings import in_settings
-from pycluster.supervisor.plan.common_change import check_change, room_for_clients, why_not_common
+from pycluster.supervisor.plan.common_change import check_change, cluster_wide_restriction, room_for_clients
 from pycluster.supervisor.plan.common_request import error_of_trial
 from pycluster.supervisor.plan.up_options import UpOptions
 
@@ -91,5 +91,5 @@ def test_the_trial_finds_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyP
 
 
 def test_who_sets_a_password_is_told_how_far_up_takes_it() -> None:
-    assert why_not_common("requirepass").endswith("on all hosts, and so does `up --requirepass`")
-    assert why_not_common("primaryauth").endswith("`up --primaryauth VALUE` changes that of one")
+    assert cluster_wide_restriction("requirepass").endswith("on all hosts, and so does `up --requirepass`")
+    assert cluster_wide_restriction("primaryauth").endswith("`up --primaryauth VALUE` changes that of one")

@@ -8,9 +8,9 @@ from typing import Any
 import attrs
 import pytest
 
-from pycluster.cluster.charter.common_settings import CommonSettings
+from pycluster.cluster.charter.common_settings import ClusterSettings
 from pycluster.cluster.charter.setting_changes import ChangeSettings
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, CommonValue
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.plan import common_options
@@ -23,8 +23,8 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[dict[str, str]]:
     """What the hosts are asked for; there are two, without nodes that anybody could ask."""
     changes: list[dict[str, str]] = []
 
-    def change_all(_directory: object, change_of: Callable[[CommonSettings], ChangeSettings]) -> list[str]:
-        changes.append(dict(change_of(CommonSettings()).given))
+    def change_all(_directory: object, change_of: Callable[[ClusterSettings], ChangeSettings]) -> list[str]:
+        changes.append(dict(change_of(ClusterSettings()).given))
         return []
 
     cluster_map = SimpleNamespace(hosts=("one", "two"), members=(), shards_by_id={})
@@ -36,7 +36,7 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[dict[str, str]]:
 
 def config_with(common: dict[str, str] | None = None, /, **settings: str) -> ClusterConfig:
     config = UpOptions(nodes=1, replicas=0, settings=settings).new_config()
-    values = {name: CommonValue(value=value, version=1) for name, value in (common or {}).items()}
+    values = {name: ClusterWideValue(value=value, version=1) for name, value in (common or {}).items()}
     return attrs.evolve(config, common=values)
 
 

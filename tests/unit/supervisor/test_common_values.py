@@ -1,17 +1,17 @@
 """What a host's nodes run with where all hosts have settings in common."""
 
-from pycluster.cluster.charter.common_settings import CommonSetting, CommonSettings
+from pycluster.cluster.charter.common_settings import ClusterSetting, ClusterSettings
 from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, from_plain, to_plain
 from pycluster.supervisor.directory.node_settings import settings_of
 from pycluster.supervisor.plan.up_options import UpOptions
 
 
-def _common(**values: str) -> CommonSettings:
+def _common(**values: str) -> ClusterSettings:
     entries = [
-        CommonSetting(name=name.replace("_", "-"), value=value, version=7) for name, value in values.items()
+        ClusterSetting(name=name.replace("_", "-"), value=value, version=7) for name, value in values.items()
     ]
-    return CommonSettings(version=7, entries=tuple(sorted(entries, key=lambda each: each.name)))
+    return ClusterSettings(version=7, entries=tuple(sorted(entries, key=lambda each: each.name)))
 
 
 def _config(**settings: str) -> ClusterConfig:
@@ -19,31 +19,31 @@ def _config(**settings: str) -> ClusterConfig:
 
 
 def test_what_all_hosts_have_counts_more_than_what_up_was_given_and_leaves_that_as_it_is() -> None:
-    config = _config(maxmemory="100mb", hz="20").with_common(_common(maxmemory="200mb"))
+    config = _config(maxmemory="100mb", hz="20").with_cluster_wide(_common(maxmemory="200mb"))
     assert (config.settings["maxmemory"], config.settings["hz"]) == ("200mb", "20")
     later = config.with_settings({"maxmemory": "300mb"})
     assert later.settings["maxmemory"] == "200mb"
-    assert later.with_common(_common()).settings["maxmemory"] == "300mb"
+    assert later.with_cluster_wide(_common()).settings["maxmemory"] == "300mb"
 
 
 def test_it_also_counts_more_than_the_memory_that_nodes_share() -> None:
     config = _config().with_cache("1gb")
     [node] = config.nodes
     assert settings_of(config, node)["maxmemory"] == "1024mb"
-    assert settings_of(config.with_common(_common(maxmemory="200mb")), node)["maxmemory"] == "200mb"
+    assert settings_of(config.with_cluster_wide(_common(maxmemory="200mb")), node)["maxmemory"] == "200mb"
 
 
 def test_who_asks_for_saves_gets_the_rule_for_failed_ones() -> None:
     config = _config()
     assert config.settings["stop-writes-on-bgsave-error"] == "no"
-    assert config.with_common(_common(save="60 1")).settings["stop-writes-on-bgsave-error"] == "yes"
+    assert config.with_cluster_wide(_common(save="60 1")).settings["stop-writes-on-bgsave-error"] == "yes"
 
 
 def test_the_file_has_both_and_only_what_there_is() -> None:
     config = _config(hz="20")
     assert "common" not in to_plain(config)
-    common = CommonSettings(version=7, entries=(CommonSetting(name="user ada", value="on ~*", version=7),))
-    with_user = config.with_common(common)
+    common = ClusterSettings(version=7, entries=(ClusterSetting(name="user ada", value="on ~*", version=7),))
+    with_user = config.with_cluster_wide(common)
     plain = to_plain(with_user)
     assert (plain["settings"]["hz"], plain["common"]) == (
         "20",

@@ -6,7 +6,7 @@ import attrs
 import pytest
 
 from pycluster.supervisor.commands.node import node
-from pycluster.supervisor.directory.cluster_config import CommonValue
+from pycluster.supervisor.directory.cluster_config import ClusterWideValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.plan.exposure import notes_on_exposure, notes_on_memcached, notes_on_password
 from pycluster.supervisor.plan.up_options import UpOptions
@@ -41,8 +41,8 @@ def test_it_is_said_where_nobody_has_to_log_in(
 
 def test_a_default_user_of_all_hosts_gets_its_password_by_acl(tmp_path: Path) -> None:
     config = UpOptions(nodes=1, replicas=0, bind="*").new_config()
-    common = {"user default": CommonValue(value="on nopass ~* +@all", version=3)}
-    [note] = notes_on_exposure(ClusterDirectory(tmp_path), config.with_common_values(common))
+    common = {"user default": ClusterWideValue(value="on nopass ~* +@all", version=3)}
+    [note] = notes_on_exposure(ClusterDirectory(tmp_path), config.with_cluster_wide_values(common))
     assert "acl set default resetpass '>PASSWORD'" in note
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.cluster_config import CommonValue
+from pycluster.supervisor.directory.cluster_config import ClusterWideValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.plan import live_settings
 from pycluster.supervisor.plan.live_settings import change_running, changed_settings, user_commands
@@ -54,8 +54,11 @@ def test_of_single_users_the_others_stay_as_a_node_has_them(
     [node] = before.nodes
     monkeypatch.setattr(adoption, "living_nodes", lambda *_: {node.node_id: None})
     monkeypatch.setattr(live_settings, "execute", execute)
-    rules = {"user ada": CommonValue(value="off", version=5), "user bob": CommonValue(value="", version=5)}
-    after = before.with_common_values(rules)
+    rules = {
+        "user ada": ClusterWideValue(value="off", version=5),
+        "user bob": ClusterWideValue(value="", version=5),
+    }
+    after = before.with_cluster_wide_values(rules)
     assert after.settings[USERS] == "ada off"
     assert not change_running(ClusterDirectory(tmp_path), before, after, dropped=[*rules]).problems
     set_ada = ("ACL", "SETUSER", "ada", "reset", "off", "resetchannels", "-@all")

@@ -9,7 +9,7 @@ from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.messages.hosts import ClusterAnswer
 from pycluster.cluster.votes.memory import initial_cluster_map
 from pycluster.runtime import clock
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, CommonValue
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import POLICY, policy_of
 from pycluster.supervisor.directory.state import planned
@@ -102,7 +102,9 @@ def test_a_later_copy_evicts_nothing_if_its_primary_does_not(
 
 
 def test_config_unset_uncovers_no_policy_that_evicts_jobs(tmp_path: Path) -> None:
-    config = make(None, LRU).with_common_values({POLICY: CommonValue(value="noeviction", version=1)})
+    config = make(None, LRU).with_cluster_wide_values(
+        {POLICY: ClusterWideValue(value="noeviction", version=1)}
+    )
     with pytest.raises(InputError, match="port 6379 would begin to evict, by allkeys-lru"):
         check_change(ClusterDirectory(tmp_path), config, {}, [POLICY])
 

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from pycluster.supervisor.directory.cluster_config import CommonValue
+from pycluster.supervisor.directory.cluster_config import ClusterWideValue
 from pycluster.supervisor.plan.start_users import without_changes_of_users
 from pycluster.supervisor.plan.up_options import UpOptions
 
@@ -24,7 +24,7 @@ def test_no_user_is_changed_or_removed() -> None:
 
 
 def test_a_new_user_is_added_here_and_a_deleted_one_is_not() -> None:
-    config = CONFIG.with_common_values({"user bob": CommonValue(value="", version=3)})
+    config = CONFIG.with_cluster_wide_values({"user bob": ClusterWideValue(value="", version=3)})
     settings, [note] = without_changes_of_users(PATH, config, {"user": f"{LINES}\neve on nopass"})
     assert note.startswith("only this host gets eve")
     lines = config.with_settings(settings).settings["user"].split("\n")

@@ -1,6 +1,6 @@
 """Settings on their way from a cluster into a backup, and from there into another cluster."""
 
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, CommonValue
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
 from pycluster.supervisor.settings.settings import STOP_WRITES
 from pycluster.transfer.backup.kept_settings import (
     Settings,
@@ -16,8 +16,8 @@ def cluster(given: dict[str, str], common: dict[str, str] | None = None) -> Clus
     config = ClusterConfig.new(
         host="127.0.0.1", port=7000, nodes=1, replicas=0, settings=given, log_format="text"
     )
-    values = {name: CommonValue(value=value, version=1) for name, value in (common or {}).items()}
-    return config.with_common_values(values)
+    values = {name: ClusterWideValue(value=value, version=1) for name, value in (common or {}).items()}
+    return config.with_cluster_wide_values(values)
 
 
 def wanted(source: ClusterConfig, target: ClusterConfig, *data: DataSet) -> Settings:
