@@ -80,10 +80,10 @@ async def serve(
     if spec.bus_port:
         node_timeout_ms = max(node_timeout_ms, NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN)
     rules = Rules(
-        copies=spec.ack_replicas,
+        ack_replicas=spec.ack_replicas,
         files_first=spec.files_first,
         node_timeout_ms=node_timeout_ms,
-        copies_kept=spec.copies_kept,
+        min_replicas_kept=spec.copies_kept,
     )
     host = Host(memory, rules, clock.new_rng(), now_ms=clock.boottime_ms())
     bus = Bus(host, state_file, node_timeout_ms=node_timeout_ms, has_supervisor=spec.has_supervisor)

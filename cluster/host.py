@@ -92,7 +92,7 @@ class Host:
         self._leases = LeaseGiver(self._outbox, now_ms=now_ms)
         self._duties = CoordinatorDuties(self.host_id, rules, self._coordinator, self._outbox, now_ms=now_ms)
         self._reporter = Reporter(first_number, self._outbox, rules, now_ms=now_ms)
-        self._replication = ReplicationHealth(rules.copies)
+        self._replication = ReplicationHealth(rules.ack_replicas)
         self._wanted_wake_ms: int | None = None
         self._is_counted = False
         """Whether this start has been persisted. Until it has, the next start would reuse its sequence

@@ -8,17 +8,17 @@ class Rules:
     """A host's durability and failover settings.
 
     Attributes:
-        copies: The number of replicas that must acknowledge a write; 0 in eventual mode.
+        ack_replicas: The number of replicas that must acknowledge a write; 0 in eventual mode.
         files_first: Every write is fsynced before its reply, so a primary's files can be ahead of its
             replicas.
         node_timeout_ms: How long a process may be unresponsive before it is considered failed.
-        copies_kept: The number of replicas that a shard must keep when it donates one to an orphaned shard.
+        min_replicas_kept: The number of replicas that a shard must keep when it donates one to an orphaned shard.
         accepts_loss: An operator has forced a failover: promote an available node even if others have more
             data.
     """
 
-    copies: int = 0
+    ack_replicas: int = 0
     files_first: bool = False
     node_timeout_ms: int
-    copies_kept: int = 1
+    min_replicas_kept: int = 1
     accepts_loss: bool = False

@@ -44,7 +44,7 @@ class TriedChanges:
             for tried_ms, change in self._tried
         )
         return UserNews(
-            users=users, is_late=not is_expected, has_absent_copy=_has_absent_copy(cluster_map, node_id)
+            users=users, is_late=not is_expected, has_fenced_replica=_has_absent_copy(cluster_map, node_id)
         )
 
 

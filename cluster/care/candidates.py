@@ -63,7 +63,7 @@ class Candidates:
             for run, data in self.shown.items()
             if run != best
             and data.history == most.history
-            and (data.offset == most.offset or (not rules.copies and run in self.whole))
+            and (data.offset == most.offset or (not rules.ack_replicas and run in self.whole))
         )
 
 
@@ -84,7 +84,7 @@ def look_at(shard: ShardRecord, members: Iterable[MemberRecord], runs: RunTable,
             shown[report.run] = data
     if rules.accepts_loss:
         whole = frozenset(shown)
-    elif rules.copies:
+    elif rules.ack_replicas:
         whole = _confirmed(shard, shown, runs, rules)
     else:
         whole = frozenset(run for run, data in shown.items() if _counted(run, data, shard, runs, rules))
@@ -117,7 +117,7 @@ def has_more(data: RunData, than: RunData) -> bool:
 
 def copies_needed(shard: ShardRecord, rules: Rules) -> int:
     """Return how many in-sync replicas must report so that at least one has every acknowledged write."""
-    return len(shard.sync_set) - rules.copies + 1
+    return len(shard.sync_set) - rules.ack_replicas + 1
 
 
 def _counted(run: Run, data: RunData, shard: ShardRecord, runs: RunTable, rules: Rules) -> bool:
@@ -150,7 +150,7 @@ def _confirmed(
         whole |= {run for run in back if run.node_id == shard.owner}
     if copies and len(copies) >= copies_needed(shard, rules):
         # Quorum intersection: each acknowledged write is on at least this many of the replicas that reported.
-        holders = min(rules.copies - len(shard.sync_set) + len(copies), len(copies))
+        holders = min(rules.ack_replicas - len(shard.sync_set) + len(copies), len(copies))
         offsets = sorted((data.offset for data in copies.values()), reverse=True)
         whole |= {run for run, data in copies.items() if data.offset >= offsets[holders - 1]}
     # A node that is further along the same replication stream has all these writes too, and possibly

@@ -128,7 +128,7 @@ class Controller:
             errands += exports
         if has_news or _is_due(self._spare.next_deadline_ms(), now_ms):
             gift = self._spare.decide(
-                self._cluster_map, self.runs, kept=self._rules.copies_kept, now_ms=now_ms
+                self._cluster_map, self.runs, kept=self._rules.min_replicas_kept, now_ms=now_ms
             )
             if gift is not None:
                 self.begin_move(gift.node_id, gift.shard_id, now_ms=now_ms)

@@ -33,7 +33,7 @@ class Outcome(enum.Enum):
     """
 
     DONE = "done"
-    NO_COPY = "no replica of this shard has all data and is connected"
+    NO_REPLICA = "no replica of this shard has all data and is connected"
     BARRED = "cluster-replica-no-failover prevents the automatic promotion of this shard's replicas"
     LOADING = "the replica is still loading its files"
     REFUSES = "the replica would refuse writes"
@@ -79,7 +79,7 @@ class Handover:
         if self._candidates is None:
             counting = [
                 report.run
-                for report in runs.copies_of(shard, members)
+                for report in runs.up_to_date_replicas(shard, members)
                 if report.data is not None and self._may_lead(report)
             ]
             choose_ms = self.deadline_ms - HANDOVER_MS + CHOOSE_MS
@@ -89,28 +89,28 @@ class Handover:
             self._candidates = frozenset(counting)
         candidates = [report for run in sorted(self._candidates) if (report := runs.live(run)) is not None]
         # A replica reports again, with its offset, whether it could accept writes.
-        copies = [report for report in candidates if not _refuses(report)]
-        if not copies and _refuses(owner):
+        replicas = [report for report in candidates if not _refuses(report)]
+        if not replicas and _refuses(owner):
             # The current primary refuses writes too, so such a replica is no worse.
-            copies = candidates
-        if not copies or now_ms >= self.deadline_ms:
+            replicas = candidates
+        if not replicas or now_ms >= self.deadline_ms:
             missing = Outcome.REFUSES if candidates else self._why_no_copy(shard, members, runs)
-            self.outcome = Outcome.TOO_LATE if copies else missing
+            self.outcome = Outcome.TOO_LATE if replicas else missing
             # The new entry version also releases the fenced replicas.
             return Decision(change=_enter(shard, leader, shard.sync_set)) if is_paused else Decision()
         if not is_paused or owner.data is None:
             errand = Errand(run=leader, pause=shard.entry_version)
             return Decision(errands=(errand,), wake_ms=self.deadline_ms)
         offset = owner.data.offset
-        equal = [report for report in copies if _has_reached(report, shard.entry_version, offset)]
+        equal = [report for report in replicas if _has_reached(report, shard.entry_version, offset)]
         if equal:
             best = equal[0].run
             kept = (leader, *(report.run for report in equal[1:]))
-            offsets = {report.run.node_id: report.data.offset for report in copies if report.data}
+            offsets = {report.run.node_id: report.data.offset for report in replicas if report.data}
             return Decision(change=_enter(shard, best, kept), offsets=offsets)
         errands = tuple(
             Errand(run=report.run, seal=shard.entry_version, reach=offset)
-            for report in copies
+            for report in replicas
             if report.data is not None and report.data.seal != shard.entry_version
         )
         return Decision(errands=errands, wake_ms=self.deadline_ms, waits_for="a replica to catch up")
@@ -119,22 +119,22 @@ class Handover:
         """Whether the in-sync set has a live, promotable replica, even if it has not yet reconnected to the
         primary.
         """
-        copies = (runs.live(run) for run in shard.sync_set)
-        return any(copy is not None and self._may_lead(copy) for copy in copies)
+        replicas = (runs.live(run) for run in shard.sync_set)
+        return any(replica is not None and self._may_lead(replica) for replica in replicas)
 
     def _why_no_copy(self, shard: ShardRecord, members: Sequence[MemberRecord], runs: RunTable) -> Outcome:
-        if self.target is None and any(runs.copies_of(shard, members)):
+        if self.target is None and any(runs.up_to_date_replicas(shard, members)):
             return Outcome.BARRED
         reports = [runs.get(each.node_id) for each in members if self.target in (None, each.node_id)]
         # A node without a data report is a loading replica: the primary has finished loading by now.
         is_loading = any(each is not None and each.is_connected and each.data is None for each in reports)
-        return Outcome.LOADING if is_loading else Outcome.NO_COPY
+        return Outcome.LOADING if is_loading else Outcome.NO_REPLICA
 
-    def _may_lead(self, copy: RunReport) -> bool:
+    def _may_lead(self, replica: RunReport) -> bool:
         """Whether a replica is the requested target or, without a target, allows automatic promotion."""
         if self.target is not None:
-            return self.target == copy.run.node_id
-        return copy.data is None or not copy.data.no_failover
+            return self.target == replica.run.node_id
+        return replica.data is None or not replica.data.no_failover
 
 
 def _refuses(report: RunReport) -> bool:

@@ -19,7 +19,7 @@ OWNER_TIMEOUTS = 30
 """The maximum number of node timeouts for which a primary is spared: a cache must recover without an
 operator.
 """
-COPY_TIMEOUTS = OWNER_TIMEOUTS + 2
+REPLICA_SPARE_TIMEOUTS = OWNER_TIMEOUTS + 2
 """The same limit for a replica. It may hang one node timeout earlier than its primary, and must be killed
 last.
 """
@@ -48,7 +48,7 @@ def is_spared(
     if life.run == shard.leader:
         is_in_time = life.silent_ms < OWNER_TIMEOUTS * rules.node_timeout_ms
         return is_in_time and _is_owner_needed(life, shard, lives, rules)
-    is_in_time = life.silent_ms < COPY_TIMEOUTS * rules.node_timeout_ms
+    is_in_time = life.silent_ms < REPLICA_SPARE_TIMEOUTS * rules.node_timeout_ms
     return is_in_time and life.run in shard.sync_set and not _responds(shard.leader, lives)
 
 
@@ -71,7 +71,7 @@ def _is_owner_needed(owner: NodeLife, shard: ShardRecord, lives: Lives, rules: R
     """Whether no replica could be promoted now, and at least one in-sync replica is hung as well."""
     responding = [run for run in shard.sync_set if _responds(run, lives)]
     # In acknowledged mode, the in-sync set has the acknowledged writes however far it lags otherwise.
-    counting = None if rules.copies or owner.data is None else owner.data.counting
+    counting = None if rules.ack_replicas or owner.data is None else owner.data.counting
     if any(counting is None or run.run_id in counting for run in responding):
         return False
     # Once the primary is spared, it stays spared even if the hung replica exits.

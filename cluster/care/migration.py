@@ -48,7 +48,7 @@ REPEAT_MS = 250
 
 CANCELLED = "the migration was cancelled"
 TOO_BUSY = "the target cannot keep up with the writes to these slots"
-NO_COPY = "the target has no in-sync replica"
+NO_TARGET_REPLICA = "the target has no in-sync replica"
 
 
 @attrs.frozen(kw_only=True)
@@ -97,7 +97,7 @@ class Migration:
         self._is_cancelled = True
 
     def decide(
-        self, cluster_map: ClusterMap, runs: RunTable, *, is_calm: bool, has_copy: bool, now_ms: int
+        self, cluster_map: ClusterMap, runs: RunTable, *, is_calm: bool, has_replica: bool, now_ms: int
     ) -> Progress:
         """Advance the migration by one step.
 
@@ -105,7 +105,7 @@ class Migration:
             cluster_map: The latest committed cluster map.
             runs: The reported state of all incarnations.
             is_calm: Neither shard has a failover or switchover in progress.
-            has_copy: The target has an in-sync replica, or cannot get one. Otherwise the cutover waits: the
+            has_replica: The target has an in-sync replica, or cannot get one. Otherwise the cutover waits: the
                 source deletes its keys afterwards, which would leave the data in a single process.
             now_ms: The monotonic time.
         """
@@ -136,9 +136,9 @@ class Migration:
         if not is_calm:
             self._last_problem = "the source or target shard has no primary"
         if begun is not None:
-            is_ready = is_calm and has_copy
-            if is_calm and not has_copy:
-                self._last_problem = NO_COPY
+            is_ready = is_calm and has_replica
+            if is_calm and not has_replica:
+                self._last_problem = NO_TARGET_REPLICA
             return self._go_on(begun, cluster_map, runs, is_ready=is_ready, now_ms=now_ms)
         self.report = self._sent_ms = self._paused_ms = None
         if now_ms < self._not_before_ms:

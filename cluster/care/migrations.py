@@ -53,8 +53,10 @@ class Migrations:
                 migration.advanced_ms = now_ms
                 continue
             is_ready = is_calm(migration.source) and is_calm(migration.target)
-            has_copy = self._has_copy(cluster_map, migration.target, now_ms)
-            progress = migration.decide(cluster_map, runs, is_calm=is_ready, has_copy=has_copy, now_ms=now_ms)
+            has_replica = self._has_replica(cluster_map, migration.target, now_ms)
+            progress = migration.decide(
+                cluster_map, runs, is_calm=is_ready, has_replica=has_replica, now_ms=now_ms
+            )
             if migration.is_over:
                 deadlines.append(now_ms)
             else:
@@ -90,7 +92,7 @@ class Migrations:
         ]
         self._alone_since_ms = {each: self._alone_since_ms.get(each, now_ms) for each in alone}
 
-    def _has_copy(self, cluster_map: ClusterMap, shard_id: ShardId, now_ms: int) -> bool:
+    def _has_replica(self, cluster_map: ClusterMap, shard_id: ShardId, now_ms: int) -> bool:
         """Whether a shard has an in-sync replica or is not expected to get one. A replica that has just
         exited is expected to return within `ALONE_MS`.
         """

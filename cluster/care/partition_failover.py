@@ -70,7 +70,7 @@ class PartitionFailover:
     ) -> tuple[Errand, ...]:
         """Evaluate the probes and begin a failover if one is due. Returns the probes to send now."""
         nodes = _responsive(members, runs)
-        in_sync = {report.run for report in runs.copies_of(shard, members)}
+        in_sync = {report.run for report in runs.up_to_date_replicas(shard, members)}
         if not _lacks_replicas(shard, members, nodes, in_sync, rules):
             self._probe_ms = self._partitioned_since = None
             return ()
@@ -153,7 +153,7 @@ def _lacks_replicas(
 ) -> bool:
     """Whether a responsive primary cannot acknowledge writes while a replica on another host is out of
     sync."""
-    if len(in_sync) >= rules.copies or shard.leader not in nodes or not shard.holds_data:
+    if len(in_sync) >= rules.ack_replicas or shard.leader not in nodes or not shard.holds_data:
         return False
     hosts = {member.node_id: member.host_id for member in members}
     return any(hosts[run.node_id] != hosts[shard.owner] for run in nodes.keys() - in_sync)
@@ -182,7 +182,7 @@ def _targets(
         run
         for run in complete
         if not (replicas[run].refuses or replicas[run].no_failover)
-        and sum(run.node_id in probe.reachable for probe in probes.values()) >= rules.copies
+        and sum(run.node_id in probe.reachable for probe in probes.values()) >= rules.ack_replicas
     )
 
 
@@ -192,7 +192,7 @@ def _is_partitioned(
     """Whether a replica has failed to connect to the primary, and too few replicas can connect."""
     connected = in_sync | {run for run, probe in probes.items() if shard.owner in probe.reachable}
     has_failed = any(shard.owner in probes[run].unreachable for run in probes.keys() - connected)
-    return has_failed and len(connected) < rules.copies
+    return has_failed and len(connected) < rules.ack_replicas
 
 
 def _is_fenced(primary: Run, entry_version: int, runs: RunTable) -> bool:

@@ -32,7 +32,11 @@ class RefusedWrites:
     ) -> bool:
         """Whether a switchover should start now. If True, the caller must start it."""
         owner = None if shard.leader is None else runs.live(shard.leader)
-        able = owner is not None and _refuses(owner) and any(map(_may_lead, runs.copies_of(shard, members)))
+        able = (
+            owner is not None
+            and _refuses(owner)
+            and any(map(_may_lead, runs.up_to_date_replicas(shard, members)))
+        )
         if not able:
             self._refusing = self._due_ms = None
             return False
@@ -53,5 +57,5 @@ def _refuses(report: RunReport) -> bool:
     return report.data is not None and bool(report.data.refuses)
 
 
-def _may_lead(copy: RunReport) -> bool:
-    return copy.data is not None and not (copy.data.refuses or copy.data.no_failover)
+def _may_lead(replica: RunReport) -> bool:
+    return replica.data is not None and not (replica.data.refuses or replica.data.no_failover)

@@ -14,7 +14,7 @@ MOVE_MS = 5_000
 acknowledged.
 """
 STILL_NEEDED = "the shard needs this replica to acknowledge writes"
-NO_OTHER_COPY = "no other replica of the shard is up to date yet"
+NO_OTHER_REPLICA = "no other replica of the shard is up to date yet"
 
 
 @attrs.define(kw_only=True)
@@ -39,7 +39,7 @@ class ReplicaMove:
     def can_go(self, left: ShardRecord, cluster_map: ClusterMap, runs: RunTable) -> bool:
         """Whether the shard can give up this replica: it holds no data, or another replica is up to date."""
         members = cluster_map.members_by_shard[left.shard_id]
-        counting = {report.run.node_id for report in runs.copies_of(left, members)}
+        counting = {report.run.node_id for report in runs.up_to_date_replicas(left, members)}
         staying = {member.node_id for member in members} - {left.owner, self.node_id}
         # If this is the last replica, or the others are not running, the requester has accepted the lost
         # redundancy.
@@ -55,7 +55,7 @@ class ReplicaMove:
         if (None if member is None else member.shard_id) == self.shard_id:
             self.has_moved = True
         elif now_ms >= self.deadline_ms:
-            self.problem = STILL_NEEDED if self.can_go(left, cluster_map, runs) else NO_OTHER_COPY
+            self.problem = STILL_NEEDED if self.can_go(left, cluster_map, runs) else NO_OTHER_REPLICA
         elif all(run.node_id != self.node_id for run in left.sync_set):
             if self.shard_id is None:
                 return RemoveMember(node_id=self.node_id)

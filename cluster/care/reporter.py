@@ -58,7 +58,7 @@ class Reporter:
             number=self._number,
             runs=nodes.reports(),
             ended=ended,
-            copies=self._rules.copies,
+            ack_replicas=self._rules.ack_replicas,
             files_first=self._rules.files_first,
             ends=tuple(end for run in ended if (end := nodes.end_of(run)) is not None),
         )

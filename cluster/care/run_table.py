@@ -17,7 +17,7 @@ class _HostRuns:
     number: int
     runs: dict[NodeId, RunReport]
     ended: frozenset[Run]
-    copies: int | None = None
+    ack_replicas: int | None = None
     files_first: bool | None = None
 
 
@@ -48,7 +48,7 @@ class RunTable:
         for node_id in known.runs.keys() - runs.keys():
             self._by_node.pop(node_id, None)
         self._hosts[host_id] = _HostRuns(
-            report.number, runs, ended, copies=report.copies, files_first=report.files_first
+            report.number, runs, ended, ack_replicas=report.ack_replicas, files_first=report.files_first
         )
         self._ends.update({end.run.node_id: end for end in report.ends})
         self._owners.update(
@@ -75,16 +75,16 @@ class RunTable:
         them.
         """
         known = self._hosts.get(host_id)
-        if known is None or known.copies is None or known.files_first is None:
+        if known is None or known.ack_replicas is None or known.files_first is None:
             return rules
-        return attrs.evolve(rules, copies=known.copies, files_first=known.files_first)
+        return attrs.evolve(rules, ack_replicas=known.ack_replicas, files_first=known.files_first)
 
     def live(self, run: Run) -> RunReport | None:
         """Return the report on exactly this incarnation, if it is alive and connected to its bus."""
         report = self.get(run.node_id)
         return report if report is not None and report.run == run and report.is_connected else None
 
-    def copies_of(self, shard: ShardRecord, members: Iterable[MemberRecord]) -> list[RunReport]:
+    def up_to_date_replicas(self, shard: ShardRecord, members: Iterable[MemberRecord]) -> list[RunReport]:
         """Return the replicas among `members` that are currently up to date."""
         owner = self.get(shard.owner)
         reports = (self.get(member.node_id) for member in members if member.node_id != shard.owner)
@@ -97,13 +97,13 @@ class RunTable:
         end = self._ends.get(run.node_id)
         return end if end is not None and end.run == run else None
 
-    def counted_last(self, copy: Run, owner: Run) -> bool:
+    def counted_last(self, replica: Run, owner: Run) -> bool:
         """Whether a replica was up to date in the last report of a primary, whose host may since have been
         lost.
         """
         said = self._owners.get(owner.node_id)
         counting = said.data.counting if said is not None and said.run == owner and said.data else None
-        return counting is None or copy.run_id in counting
+        return counting is None or replica.run_id in counting
 
     def can_write(self, run: Run, host_id: HostId) -> bool:
         """Whether an incarnation may still accept writes: it is not known to have exited, and its host's

@@ -181,7 +181,9 @@ class ShardCare:
         if self.handover is None:
             return rules
         if self.handover.is_forced:
-            return attrs.evolve(rules, copies=0, files_first=False, node_timeout_ms=0, accepts_loss=True)
+            return attrs.evolve(
+                rules, ack_replicas=0, files_first=False, node_timeout_ms=0, accepts_loss=True
+            )
         self.handover.outcome = Outcome.OWNER_DOWN
         return rules
 
@@ -227,7 +229,13 @@ class ShardCare:
         # links.
         absent_ms = rules.node_timeout_ms * 3 // 2
         wanted = self.sync_set.decide(
-            shard, runs, members, copies=rules.copies, absent_ms=absent_ms, now_ms=now_ms, leaving=leaving
+            shard,
+            runs,
+            members,
+            ack_replicas=rules.ack_replicas,
+            absent_ms=absent_ms,
+            now_ms=now_ms,
+            leaving=leaving,
         )
         deadlines = (
             self.sync_set.next_deadline_ms(absent_ms),

@@ -44,12 +44,12 @@ class SpareReplicas:
         """
         shards = {shard.shard_id: shard for shard in cluster_map.shards if not shard.plain_port}
         members = cluster_map.members_by_shard
-        copies = {
-            shard_id: [report.run.node_id for report in runs.copies_of(shard, members[shard_id])]
+        replicas = {
+            shard_id: [report.run.node_id for report in runs.up_to_date_replicas(shard, members[shard_id])]
             for shard_id, shard in shards.items()
         }
-        best = max(copies, key=lambda shard_id: (len(copies[shard_id]), shard_id), default="")
-        can_give = bool(best) and len(copies[best]) >= max(kept + 1, GIVES_FROM)
+        best = max(replicas, key=lambda shard_id: (len(replicas[shard_id]), shard_id), default="")
+        can_give = bool(best) and len(replicas[best]) >= max(kept + 1, GIVES_FROM)
         alone = [
             shard_id
             for shard_id, shard in shards.items()
@@ -69,7 +69,7 @@ class SpareReplicas:
         self._wake_ms = now_ms + ALONE_MS
         owner_host = cluster_map.members_by_id[shards[taker].owner].host_id
         hosts = {member.node_id: member.host_id for member in members[best]}
-        return Gift(min(copies[best], key=lambda node_id: (hosts[node_id] == owner_host, node_id)), taker)
+        return Gift(min(replicas[best], key=lambda node_id: (hosts[node_id] == owner_host, node_id)), taker)
 
     def next_deadline_ms(self) -> int | None:
         """Return when :meth:`decide` must next be called even if no event occurs."""

@@ -13,7 +13,7 @@ def owners_to_copy(cluster_map: ClusterMap, host_id: HostId, count: int) -> list
     replicate different shards while there are enough shards. The list is empty if no shard has slots or a
     plain port.
     """
-    shards = _shards_to_copy(cluster_map)
+    shards = _replicable_shards(cluster_map)
     hosts = {
         shard.shard_id: Counter(member.host_id for member in cluster_map.members_by_shard[shard.shard_id])
         for shard in shards
@@ -33,10 +33,10 @@ def owners_to_copy(cluster_map: ClusterMap, host_id: HostId, count: int) -> list
     return chosen
 
 
-def shards_to_copy_count(cluster_map: ClusterMap) -> int:
+def replicable_shard_count(cluster_map: ClusterMap) -> int:
     """Return the number of nodes needed for one replica of every shard that has slots or a plain port."""
-    return len(_shards_to_copy(cluster_map))
+    return len(_replicable_shards(cluster_map))
 
 
-def _shards_to_copy(cluster_map: ClusterMap) -> list[ShardRecord]:
+def _replicable_shards(cluster_map: ClusterMap) -> list[ShardRecord]:
     return [shard for shard in cluster_map.shards if shard.slots or shard.plain_port]

@@ -10,7 +10,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 import attrs
 
 from pycluster.cluster.care.candidates import Candidates, has_more, look_at
-from pycluster.cluster.care.last_copies import COPY_TIMEOUTS
+from pycluster.cluster.care.last_copies import REPLICA_SPARE_TIMEOUTS
 from pycluster.cluster.care.run_table import RunTable
 from pycluster.cluster.charter.changes import EnterOwner
 from pycluster.cluster.charter.charter import MemberRecord, Run, ShardRecord, names_of
@@ -121,7 +121,7 @@ class Succession:
             if now_ms < gather_ms and any(report.run in shard.sync_set for report in candidates.unasked):
                 return Decision(errands=errands, wake_ms=gather_ms)
             return _enter(shard, candidates, rules)
-        hung_before, self._hung = self._hung, _hung_copies(shard, candidates, runs, self._hung)
+        hung_before, self._hung = self._hung, _hung_replicas(shard, candidates, runs, self._hung)
         if hung_before - self._hung - candidates.shown.keys():
             # A hung replica was killed. Give its next incarnation as much time to start as the primary had.
             self._looked_ms = now_ms
@@ -158,12 +158,12 @@ class Succession:
         end = None if shard.leader is None else runs.end_of(shard.leader)
         # The acknowledged writes are on the disks of the nodes that had them. (The other reason to wait for
         # files is that the primary saved all its data on shutdown.)
-        is_synced = end is not None and rules.copies > 0 and rules.files_first
+        is_synced = end is not None and rules.ack_replicas > 0 and rules.files_first
         for member in members:
             node_id, report = member.node_id, runs.get(member.node_id)
             if report is not None and report.run in candidates.shown:
                 continue
-            if rules.copies and _may_live_with_more(member, named, candidates, runs):
+            if rules.ack_replicas and _may_live_with_more(member, named, candidates, runs):
                 yield _Awaited(node_id)
             elif report is not None:
                 began_ms = self._begun_ms.setdefault(report.run, now_ms)
@@ -171,7 +171,7 @@ class Succession:
                 if report.run in self._hung:
                     # Its host kills it before this deadline, unless it is running and has only lost its bus
                     # connection.
-                    yield _Awaited(node_id, began_ms + (COPY_TIMEOUTS + 2) * rules.node_timeout_ms)
+                    yield _Awaited(node_id, began_ms + (REPLICA_SPARE_TIMEOUTS + 2) * rules.node_timeout_ms)
                 elif began_ms <= end_ms:
                     yield _Awaited(node_id, None if is_loading else began_ms + rules.node_timeout_ms)
             elif node_id in named and (
@@ -190,7 +190,7 @@ def _are_others_there(shard: ShardRecord, members: Sequence[MemberRecord], runs:
     return any(report is not None and report.is_connected for report in reports)
 
 
-def _hung_copies(
+def _hung_replicas(
     shard: ShardRecord, candidates: Candidates, runs: RunTable, known: Container[Run]
 ) -> frozenset[Run]:
     """Return the unresponsive members of the in-sync set.
@@ -229,7 +229,7 @@ def _barred_with_more(shard: ShardRecord, candidates: Candidates, rules: Rules) 
         return candidates.barred
     best = candidates.shown[candidates.best(shard)]
     return frozenset(
-        run for run in candidates.barred if rules.copies and has_more(candidates.shown[run], best)
+        run for run in candidates.barred if rules.ack_replicas and has_more(candidates.shown[run], best)
     )
 
 

@@ -33,7 +33,7 @@ class SyncSet:
         runs: RunTable,
         members: Sequence[MemberRecord],
         *,
-        copies: int,
+        ack_replicas: int,
         absent_ms: int,
         now_ms: int,
         leaving: NodeId | None = None,
@@ -44,12 +44,14 @@ class SyncSet:
             shard: The shard's entry in the latest cluster map. Its primary must be alive.
             runs: The reported state of all incarnations.
             members: The nodes of the shard.
-            copies: The number of replicas that must acknowledge a write; 0 in eventual mode.
+            ack_replicas: The number of replicas that must acknowledge a write; 0 in eventual mode.
             absent_ms: How long a replica may lag or be disconnected before it is removed.
             now_ms: The monotonic time.
             leaving: A node to remove from the set as soon as that is safe.
         """
-        present = {report.run for report in runs.copies_of(shard, members) if report.run.node_id != leaving}
+        present = {
+            report.run for report in runs.up_to_date_replicas(shard, members) if report.run.node_id != leaving
+        }
         absent = [run for run in shard.sync_set if run not in present]
         hosts = {member.node_id: member.host_id for member in members}
         owner = None if shard.leader is None else runs.live(shard.leader)
@@ -62,23 +64,23 @@ class SyncSet:
             for run in absent
             if run.node_id not in (*replaced, leaving) and now_ms - self._absent_since_ms[run] < absent_ms
         }
-        if copies and len(present) >= copies:
+        if ack_replicas and len(present) >= ack_replicas:
             # An exited incarnation cannot acknowledge writes, and enough other replicas remain.
             kept = {run for run in kept if runs.may_live(run, hosts[run.node_id])}
-        wanted = tuple(sorted(_abroad(present | kept, hosts, shard, copies)))
+        wanted = tuple(sorted(_abroad(present | kept, hosts, shard, ack_replicas)))
         if wanted == shard.sync_set:
             return None
         change = ChangeSyncSet(shard_id=shard.shard_id, entry_version=shard.entry_version, sync_set=wanted)
         if leaving is not None and not shard.holds_data:
-            # The shard has no acknowledged write to protect, so the set may shrink below `copies`.
+            # The shard has no acknowledged write to protect, so the set may shrink below `ack_replicas`.
             staying = tuple(run for run in shard.sync_set if run.node_id != leaving)
             return None if staying == shard.sync_set else attrs.evolve(change, sync_set=staying)
         # A set too small to acknowledge writes may belong to a new primary that holds the only copy of
         # earlier acknowledged writes. A replica must receive those writes before it joins.
-        is_enough = len(shard.sync_set) >= copies
-        if not copies or (is_enough and set(wanted) >= set(shard.sync_set)):
+        is_enough = len(shard.sync_set) >= ack_replicas
+        if not ack_replicas or (is_enough and set(wanted) >= set(shard.sync_set)):
             return change
-        if len(wanted) < copies or shard.leader is None:
+        if len(wanted) < ack_replicas or shard.leader is None:
             return None
         asked = tuple(run.run_id for run in wanted)
         said = None if owner is None else owner.data
@@ -103,9 +105,11 @@ def stands_back(cluster_map: ClusterMap, member: MemberRecord) -> bool:
     return bool(hosts) and member.host_id == owner_host not in hosts
 
 
-def _abroad(runs: set[Run], hosts: Mapping[NodeId, HostId], shard: ShardRecord, copies: int) -> set[Run]:
+def _abroad(
+    runs: set[Run], hosts: Mapping[NodeId, HostId], shard: ShardRecord, ack_replicas: int
+) -> set[Run]:
     """Return the incarnations that should acknowledge writes: those not on the primary's host, if there are
     enough.
     """
     others = {run for run in runs if hosts[run.node_id] != hosts[shard.owner]}
-    return others if copies and len(others) >= copies else runs
+    return others if ack_replicas and len(others) >= ack_replicas else runs

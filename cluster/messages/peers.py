@@ -239,6 +239,7 @@ class LeaseAnswer:
 
 
 @message_class
+@wire_names(ack_replicas="copies")
 @attrs.frozen(kw_only=True)
 class HostReport:
     """A host's report to the coordinator on all its incarnations. It is resent until it is acknowledged.
@@ -255,7 +256,7 @@ class HostReport:
     number: int = attrs.field(validator=is_counter)
     runs: tuple[RunReport, ...]
     ended: tuple[Run, ...]
-    copies: int | None = attrs.field(default=None, metadata={LATER: True})
+    ack_replicas: int | None = attrs.field(default=None, metadata={LATER: True})
     files_first: bool | None = attrs.field(default=None, metadata={LATER: True})
     ends: tuple[RunEnd, ...] = attrs.field(default=(), metadata={LATER: True})
 

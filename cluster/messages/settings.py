@@ -9,7 +9,7 @@ from pycluster.cluster.charter.common_settings import ClusterSetting, ClusterSet
 from pycluster.cluster.charter.setting_changes import ChangeSettings
 from pycluster.cluster.messages.local import VERSION_WITH_SETTINGS, message_class
 from pycluster.cluster.view import is_counter, is_hex_id
-from pycluster.cluster.wire import LATER
+from pycluster.cluster.wire import LATER, wire_names
 
 
 @message_class
@@ -104,17 +104,18 @@ class SettingsNews:
 
 
 @message_class
+@wire_names(has_fenced_replica="has_absent_copy")
 @attrs.frozen(kw_only=True)
 class UserNews:
     """The cluster-wide ACL users. A node receives them before any view of a cluster map that contains them.
 
     Attributes:
         is_late: The host or the node was down or unreachable when the users changed.
-        has_absent_copy: Another node of the shard is on a fenced host, and so does not receive the change.
+        has_fenced_replica: Another node of the shard is on a fenced host, and so does not receive the change.
     """
 
     wire_name = "UserNews"
 
     users: tuple[ClusterSetting, ...]
     is_late: bool = attrs.field(validator=instance_of(bool))
-    has_absent_copy: bool = attrs.field(default=False, validator=instance_of(bool))
+    has_fenced_replica: bool = attrs.field(default=False, validator=instance_of(bool))

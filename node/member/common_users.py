@@ -51,7 +51,7 @@ class ClusterUsers:
         later = [each for each in news.users if each.version > self._versions.get(each.name, -1)]
         self._versions |= {each.name: each.version for each in later}
         rules = {each.name.removeprefix(COMMON_USER): each.value for each in later}
-        if rules and news.has_absent_copy:
+        if rules and news.has_fenced_replica:
             # A replication link can survive a brief partition, and would then deliver data before the bus
             # delivers the users.
             self._engine.close_replica_links()

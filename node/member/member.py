@@ -329,8 +329,8 @@ class Member:
         if not self._heard or topology.down_reason != self._topology.down_reason or leads != self._leads:
             log.info("%s", _standing(topology.down_reason, me.role))
         self._heard, self._leads = True, leads
-        copies = [node for node in members if node.role is Role.REPLICA] if me.role is Role.PRIMARY else []
-        sync_set = [replica.run_id for replica in copies if replica.counts and replica.run_id is not None]
+        replicas = [node for node in members if node.role is Role.REPLICA] if me.role is Role.PRIMARY else []
+        sync_set = [replica.run_id for replica in replicas if replica.counts and replica.run_id is not None]
         self._copy.handle_entry(me.entry_version, owner, sync_set)
         # Order matters: a demoted node rejects writes before it starts replicating, and a promoted node stops
         # replicating before it accepts writes.

@@ -23,7 +23,7 @@ HAND_OVER_S = 8.0
 """Timeout for a switchover request. The coordinator gives up sooner on its own if it has a quorum."""
 SETTLE_S = 5.0
 """Timeout for a change of primary that is already in progress."""
-COPY_S = 60.0
+REPLICA_SYNC_TIMEOUT_S = 60.0
 """How long a stopping node keeps serving while a replica syncs. The supervisor's timeout is longer."""
 CONNECT_S = 2.0
 """How long a replica may take to catch up after it has loaded its files."""
@@ -33,7 +33,7 @@ LOOKS_MAX = 15
 """How many times to poll for a full stop before concluding that there is none."""
 
 
-_MAY_PASS = (Outcome.LOADING.value, Outcome.NO_COPY.value)
+_MAY_PASS = (Outcome.LOADING.value, Outcome.NO_REPLICA.value)
 
 
 class Link(Protocol):
@@ -116,15 +116,19 @@ class Parting:
                 problem = await self._hand_over_now()
                 now_s = trio.current_time()
                 if problem == Outcome.LOADING.value or (
-                    problem == Outcome.NO_COPY.value and self._sends_data
+                    problem == Outcome.NO_REPLICA.value and self._sends_data
                 ):
                     got_on_s = now_s
-                is_worth_it = problem in _MAY_PASS and now_s < min(got_on_s + CONNECT_S, began_s + COPY_S)
+                is_worth_it = problem in _MAY_PASS and now_s < min(
+                    got_on_s + CONNECT_S, began_s + REPLICA_SYNC_TIMEOUT_S
+                )
                 if not (is_patient and is_worth_it) or self.all_end:
                     return problem
                 if not is_waiting:
                     is_waiting = True
-                    log.info("still serving while a replica syncs, for at most %.0f s", COPY_S)
+                    log.info(
+                        "still serving while a replica syncs, for at most %.0f s", REPLICA_SYNC_TIMEOUT_S
+                    )
                     # Show in INFO what the shutdown is waiting for.
                     self._engine.set_failover_state("waiting-for-sync")
                 await trio.sleep(RETRY_S)

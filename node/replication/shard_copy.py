@@ -54,7 +54,7 @@ class CopyingEngine(Protocol):
     def info(self, *sections: str) -> dict[str, str]:
         """Return the fields of INFO."""
 
-    def set_copies(self, sync_set: Sequence[str], next: Sequence[str] | None = None) -> None:
+    def set_in_sync_replicas(self, sync_set: Sequence[str], next: Sequence[str] | None = None) -> None:
         """Set the replicas whose acknowledgements confirm a write."""
 
     def is_confirmed_by(self, runs: Sequence[str]) -> bool:
@@ -222,7 +222,7 @@ class ShardCopy:
             return
         if entry_version > self._entry_version:
             self._copies = ()
-            self._engine.set_copies(sync_set)
+            self._engine.set_in_sync_replicas(sync_set)
         self._owner, self._entry_version, self._sync_set = owner, entry_version, tuple(sync_set)
         if entry_version > self._sealed:
             self._sealed = 0
@@ -288,21 +288,21 @@ class ShardCopy:
                 self.handle_change()
             await trio.sleep(REFUSALS_S)
 
-    async def _widen(self, copies: tuple[RunId, ...]) -> None:
+    async def _widen(self, replicas: tuple[RunId, ...]) -> None:
         """Also require acknowledgements from these replicas, and wait until they have every previously
         confirmed write.
         """
         entry_version = self._entry_version
-        self._engine.set_copies(self._sync_set, copies)
+        self._engine.set_in_sync_replicas(self._sync_set, replicas)
         await self._turns.until(
             lambda: (
-                self._engine.is_confirmed_by(copies)
+                self._engine.is_confirmed_by(replicas)
                 or self._errand is not None
                 or self._entry_version != entry_version
             )
         )
-        if self._entry_version == entry_version and self._engine.is_confirmed_by(copies):
-            self._copies = copies
+        if self._entry_version == entry_version and self._engine.is_confirmed_by(replicas):
+            self._copies = replicas
 
     async def _run_stream(self, reach: int) -> None:
         """Apply the primary's stream up to the offset `reach`, or until it is idle if `reach` is 0."""

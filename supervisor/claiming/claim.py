@@ -50,7 +50,7 @@ from pycluster.supervisor.look.versions import check_living
 from pycluster.supervisor.plan.joining import Guest, move_in
 from pycluster.supervisor.plan.live_settings import (
     Outcome,
-    added_copies,
+    ack_replicas_delta,
     change_running,
     drop_kept,
 )
@@ -295,7 +295,7 @@ def _resume(
     first_files: Mapping[NodePlan, FirstFile] = {}
     if config != before or dropped:
         directory.write(config)
-        if added_copies(before, config) < 0 and (bus := adoption.living_bus(directory)) is not None:
+        if ack_replicas_delta(before, config) < 0 and (bus := adoption.living_bus(directory)) is not None:
             # Stop the bus so that its replacement loads the new settings. Nodes keep serving meanwhile.
             stop_all([bus])
         outcome = change_running(directory, before, config, dropped=dropped)

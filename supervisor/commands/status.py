@@ -94,7 +94,7 @@ def status(*, path: Path, as_json: bool) -> None:
         notes = [
             *notes_on_writes(config, replicas_of_all(directory, config)),
             *notes_on_slots(report, path),
-            *notes_on_copies(report, config, path),
+            *missing_replica_warnings(report, config, path),
             *notes_on_certificate(config.settings, has_hosts=bool(config.bus_port)),
             *notes_on_exposure(directory, config),
             *notes_on_hosts(directory, config, is_up=report.bus.pid is not None),
@@ -113,7 +113,7 @@ def notes_on_slots(report: ClusterReport, path: Path) -> list[str]:
     return [f"{slot_text(free)}: not assigned to any shard; run `{command_words('doctor', path)}` for a fix"]
 
 
-def notes_on_copies(report: ClusterReport, config: ClusterConfig, path: Path) -> list[str]:
+def missing_replica_warnings(report: ClusterReport, config: ClusterConfig, path: Path) -> list[str]:
     """Warn about primaries without a replica, in a cluster that was created with replicas."""
     replicated = {node.primary for node in (*report.nodes, *report.elsewhere) if node.role == "replica"}
     alone = [

@@ -48,7 +48,7 @@ def plan_departure(
     members = cluster_map.members_by_shard[shard.shard_id]
     if shard.owner != plan.node_id:
         owner = name_of_member(cluster_map.members_by_id[shard.owner], config)
-        _check_copies(config, shard, owner, plan, len(members) - 2, is_forced)
+        _check_replica_count(config, shard, owner, plan, len(members) - 2, is_forced)
         return Departure((plan,))
     if shard.plain_port:
         raise InputError(
@@ -79,7 +79,7 @@ def plan_departure(
     return Departure(tuple(leaving), tuple(moves))
 
 
-def _check_copies(
+def _check_replica_count(
     config: ClusterConfig, shard: ShardRecord, owner: str, plan: NodePlan, left: int, is_forced: bool
 ) -> None:
     """Raise `InputError` if removing this replica would leave too few."""

@@ -160,10 +160,10 @@ class Guest:
 
         If `nodes` is None, there is one replica for each shard that can be replicated.
         """
-        from pycluster.cluster.care.spreading_copies import owners_to_copy, shards_to_copy_count
+        from pycluster.cluster.care.spreading_copies import owners_to_copy, replicable_shard_count
 
         cluster_map = self.cluster.cluster_map
-        count = primaries + shards_to_copy_count(cluster_map) if nodes is None else nodes
+        count = primaries + replicable_shard_count(cluster_map) if nodes is None else nodes
         owners = owners_to_copy(cluster_map, self.identity.host_id, count - primaries)
         plain_ports = {shard.owner: shard.plain_port for shard in cluster_map.shards}
         roles = [*(None for _ in range(count - len(owners))), *owners]

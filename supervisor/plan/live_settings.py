@@ -40,7 +40,7 @@ class Outcome:
     is_refused: bool = False
 
 
-def added_copies(before: ClusterConfig, after: ClusterConfig) -> int:
+def ack_replicas_delta(before: ClusterConfig, after: ClusterConfig) -> int:
     """Return the change in the number of replicas that must acknowledge each write.
 
     The coordinator must never assume more acknowledgements than writes really get. So an increase is applied

@@ -78,11 +78,11 @@ class NewNodes:
             )
         ports = self._ports(config, self.count * (1 + replicas))
         primaries = [NodePlan(node_id=clock.new_node_id(), port=port) for port in ports[: self.count]]
-        copies = (
+        replica_plans = (
             NodePlan(node_id=clock.new_node_id(), port=port, replica_of=primaries[index % self.count].node_id)
             for index, port in enumerate(ports[self.count :])
         )
-        return (*primaries, *copies)
+        return (*primaries, *replica_plans)
 
     def _ports(self, config: ClusterConfig, count: int) -> list[int]:
         if len(config.nodes) + count > NODE_COUNT_MAX:

@@ -23,7 +23,9 @@ def ports_to_keep(before: ClusterConfig, after: ClusterConfig) -> list[int]:
     return [port for port in ports if after.bus_port or policy_of(after, port) != NOEVICTION]
 
 
-def copies_to_keep(after: ClusterConfig, primaries: Mapping[int, MemberRecord]) -> list[int]:
+def replica_ports_needing_noeviction(
+    after: ClusterConfig, primaries: Mapping[int, MemberRecord]
+) -> list[int]:
     """Return the new plain ports that would evict on this host although their remote `primaries` do not.
     Blocks.
 

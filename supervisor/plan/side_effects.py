@@ -10,10 +10,10 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import POLICY
 from pycluster.supervisor.directory.state import has_other_hosts, load_cluster_map
 from pycluster.supervisor.plan.policies import (
-    copies_to_keep,
     describe_kept,
     describe_policies,
     ports_to_keep,
+    replica_ports_needing_noeviction,
     with_kept,
 )
 from pycluster.supervisor.plan.up_options import UpOptions
@@ -47,7 +47,7 @@ def keeping_jobs(
     """
     needing = [
         *ports_to_keep(before, after),
-        *copies_to_keep(after, primaries_elsewhere(directory, before, up_options)),
+        *replica_ports_needing_noeviction(after, primaries_elsewhere(directory, before, up_options)),
     ]
     kept = [port for port in needing if POLICY not in up_options.port_settings.get(port, {})]
     return attrs.evolve(up_options, port_settings=with_kept(up_options.port_settings, kept)), kept

@@ -57,7 +57,7 @@ class Restarts:
         """
         async with self._one_by_one:
             node = self._child_of(self._tree.config.node(name))
-            is_alone = await self._wait_for_copies(node, is_forced=is_forced) and not is_forced
+            is_alone = await self._wait_for_replicas(node, is_forced=is_forced) and not is_forced
             # The node may have to save its data and then load it again.
             timeout_s = SERVE_TIMEOUT_S + 2 * SAVING_TIMEOUT_MS // 1_000
             with trio.move_on_after(timeout_s) as scope:
@@ -92,7 +92,7 @@ class Restarts:
                 return node
         raise InputError(f"node {plan.name} is being removed from the cluster")
 
-    async def _wait_for_copies(self, node: Child, *, is_forced: bool) -> bool:
+    async def _wait_for_replicas(self, node: Child, *, is_forced: bool) -> bool:
         """Wait until the other replicas of the node's shard are up to date or have stopped making progress.
 
         Returns True if no replica can take over from the node.

@@ -27,7 +27,7 @@ from pycluster.supervisor.plan.common_change import check_change
 from pycluster.supervisor.plan.exposure import notes_on_exposure
 from pycluster.supervisor.plan.first_files import FirstFile
 from pycluster.supervisor.plan.joining import move_in
-from pycluster.supervisor.plan.live_settings import Outcome, added_copies, change_running
+from pycluster.supervisor.plan.live_settings import Outcome, ack_replicas_delta, change_running
 from pycluster.supervisor.plan.shared_ports import ports_of_shards
 from pycluster.supervisor.plan.up_options import UpOptions
 from pycluster.supervisor.processes.forker import Forker, NurseryProcess
@@ -382,7 +382,7 @@ class SupervisorRun:
             self._tree.follow(after)
             change = partial(change_running, self._directory, dropped=request.get("dropped", ()))
             outcome: Outcome | None = None
-            if added_copies(before, after) > 0:
+            if ack_replicas_delta(before, after) > 0:
                 outcome = await trio.to_thread.run_sync(change, before, after)
             failures = await self._restart_bus() if bus_facts(before) != bus_facts(after) else []
             present = {plan.node_id for plan in after.nodes}

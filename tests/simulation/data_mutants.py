@@ -138,7 +138,7 @@ DATA_MUTANTS = (
     ),
     Mutant(
         name="slots move though the only replica is about to come back",
-        patches=((Migrations, "_has_copy", lambda *_args: True),),
+        patches=((Migrations, "_has_replica", lambda *_args: True),),
         shown_by=target_dies_after_migration,
         seed=2,
     ),

@@ -73,7 +73,7 @@ class World:
         self.network = Network(self.timeline, self.rng)
         self.copies = copies
         self.pace = pace
-        self.rules = Rules(copies=copies, node_timeout_ms=node_timeout_ms, files_first=files_first)
+        self.rules = Rules(ack_replicas=copies, node_timeout_ms=node_timeout_ms, files_first=files_first)
         self.invariants = Invariants(self)
         self.lost: set[tuple[HostId, type]] = set()
         """Hosts that messages of a kind don't reach."""

@@ -19,7 +19,7 @@ class OneHost:
     def __init__(
         self, *, copies: int = 0, files_first: bool = False, cluster_map: ClusterMap | None = None
     ) -> None:
-        rules = Rules(copies=copies, files_first=files_first, node_timeout_ms=TIMEOUT_MS)
+        rules = Rules(ack_replicas=copies, files_first=files_first, node_timeout_ms=TIMEOUT_MS)
         self.memory: Memory = first_memory(cluster_map or planned_cluster_map(), HOST_ID)
         self.host = Host(self.memory, rules, random.Random(1), now_ms=0)
         self.now_ms = 0

@@ -10,7 +10,7 @@ from pycluster.cluster.messages.peers import HostReport
 from pycluster.cluster.messages.runs import RunData, RunReport
 from pycluster.cluster.rules import Rules
 
-EVENTUAL = Rules(copies=0, node_timeout_ms=2_000)
+EVENTUAL = Rules(ack_replicas=0, node_timeout_ms=2_000)
 LATER_MS = 60_000
 
 
@@ -29,7 +29,7 @@ def test_copies_are_waited_for_as_the_owners_host_wants_it(copies, leader):
     data = {1: RunData(seal=shard.entry_version, offset=5), 2: None}
     runs = tuple(RunReport(run=run_of(index), is_connected=True, data=shown) for index, shown in data.items())
     files_first = None if copies is None else False
-    report = HostReport(number=1, runs=runs, ended=(run_of(0),), copies=copies, files_first=files_first)
+    report = HostReport(number=1, runs=runs, ended=(run_of(0),), ack_replicas=copies, files_first=files_first)
     controller.handle_report(HOST_ID, report)
     controller.look(now_ms=0)
     changes, _errands = controller.look(now_ms=LATER_MS)

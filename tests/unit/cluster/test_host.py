@@ -8,7 +8,7 @@ from unit.cluster.plans import node_id, planned_cluster_map, run_id, run_of
 from pycluster.cluster.care.caretaker import Controller
 from pycluster.cluster.care.handover import HANDOVER_MS, Outcome
 from pycluster.cluster.care.health import HelloRefusedError
-from pycluster.cluster.care.replica_move import MOVE_MS, NO_OTHER_COPY, STILL_NEEDED
+from pycluster.cluster.care.replica_move import MOVE_MS, NO_OTHER_REPLICA, STILL_NEEDED
 from pycluster.cluster.care.spare_replicas import ALONE_MS
 from pycluster.cluster.charter.charter import HostRecord
 from pycluster.cluster.charter.member_changes import AddMember, RemoveShard
@@ -279,7 +279,7 @@ def test_a_copy_that_has_nothing_is_not_handed_anything(world):
     world.host.nodes.handle_link_lost(run_of(3), unix_ms=0)
     world.settle()
     handover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
-    assert handover.outcome is Outcome.NO_COPY
+    assert handover.outcome is Outcome.NO_REPLICA
     assert (world.shard().leader, world.shard().entry_version) == (run_of(0), version)
     assert world.errands == []
 
@@ -288,7 +288,7 @@ def test_writes_do_not_pause_for_a_copy_that_does_not_get_on(world):
     world.say(0, counting=())
     handover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
     world.pass_time(1_000)
-    assert (handover.outcome, world.errands) == (Outcome.NO_COPY, [])
+    assert (handover.outcome, world.errands) == (Outcome.NO_REPLICA, [])
     handover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
     world.say(0, counting=(run_id(3),))
     assert world.errands == [Errand(run=run_of(0), pause=world.shard().entry_version)]
@@ -461,7 +461,7 @@ def test_a_whole_replica_stays_while_the_only_other_one_still_gets_its_data():
     move = world.host.begin_move(node_id(1), None, now_ms=world.now_ms)
     world.pass_time(MOVE_MS)
     assert move is not None
-    assert (move.problem, world.shard().sync_set) == (NO_OTHER_COPY, (run_of(1),))
+    assert (move.problem, world.shard().sync_set) == (NO_OTHER_REPLICA, (run_of(1),))
     world.say(2, follows=run_id(0))
     move = world.host.begin_move(node_id(1), None, now_ms=world.now_ms)
     world.settle()

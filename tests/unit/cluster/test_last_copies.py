@@ -4,7 +4,7 @@ import pytest
 from unit.cluster.one_host import TIMEOUT_MS, OneHost
 from unit.cluster.plans import node_id, run_of
 
-from pycluster.cluster.care.last_copies import COPY_TIMEOUTS, OWNER_TIMEOUTS
+from pycluster.cluster.care.last_copies import OWNER_TIMEOUTS, REPLICA_SPARE_TIMEOUTS
 
 LOOK_MS = 200
 OWNER, COPY = 0, 3
@@ -95,7 +95,7 @@ def test_the_next_run_of_a_dead_owner_waits_for_the_copy_that_hangs(world: OneHo
 def test_the_files_of_a_copy_that_was_given_up_are_compared_too(world: OneHost) -> None:
     world.end(OWNER)
     world.start(OWNER, 2, history="first", offset=1)
-    hang(world, COPY, for_ms=COPY_TIMEOUTS * TIMEOUT_MS)
+    hang(world, COPY, for_ms=REPLICA_SPARE_TIMEOUTS * TIMEOUT_MS)
     assert world.ended == [run_of(COPY)]
     world.end(COPY)
     world.start(COPY, 2, history="first", offset=5)

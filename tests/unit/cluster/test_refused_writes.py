@@ -29,7 +29,7 @@ def look(controller: Controller, number: int, *, now_ms: int, primary: str, repl
         RunReport(run=copy, is_connected=True, data=RunData(follows=owner.run_id, refuses=replica, **more)),
     )
     controller.handle_report(
-        HOST_ID, HostReport(number=number, runs=runs, ended=(), copies=0, files_first=False)
+        HOST_ID, HostReport(number=number, runs=runs, ended=(), ack_replicas=0, files_first=False)
     )
     _changes, errands = controller.look(now_ms=now_ms)
     return any(isinstance(errand, Errand) and errand.pause for errand in errands)
@@ -37,7 +37,7 @@ def look(controller: Controller, number: int, *, now_ms: int, primary: str, repl
 
 @pytest.fixture
 def caretaker() -> Controller:
-    controller = Controller(Rules(copies=0, node_timeout_ms=2_000))
+    controller = Controller(Rules(ack_replicas=0, node_timeout_ms=2_000))
     controller.handle_cluster_map(served_shard())
     return controller
 

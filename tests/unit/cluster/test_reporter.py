@@ -14,7 +14,7 @@ class Reports:
 
     def __init__(self) -> None:
         self.outbox, self.nodes = Outbox(), NodeHealth([], node_timeout_ms=1_000, now_ms=0)
-        self.reporter = Reporter(0, self.outbox, Rules(copies=1, node_timeout_ms=1_000), now_ms=0)
+        self.reporter = Reporter(0, self.outbox, Rules(ack_replicas=1, node_timeout_ms=1_000), now_ms=0)
 
     def at(self, now_ms: int, ballot: int = 1) -> list[int]:
         """The numbers of what is sent now."""

@@ -3,7 +3,7 @@
 import attrs
 from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map
 
-from pycluster.cluster.care.spreading_copies import owners_to_copy, shards_to_copy_count
+from pycluster.cluster.care.spreading_copies import owners_to_copy, replicable_shard_count
 from pycluster.cluster.charter.charter import HostRecord
 
 NEW, OTHER = "b" * 40, "c" * 40
@@ -11,7 +11,7 @@ NEW, OTHER = "b" * 40, "c" * 40
 
 def test_each_shard_is_copied_before_one_is_copied_twice() -> None:
     cluster_map = planned_cluster_map()
-    assert shards_to_copy_count(cluster_map) == 3
+    assert replicable_shard_count(cluster_map) == 3
     assert sorted(owners_to_copy(cluster_map, NEW, 3)) == [node_id(index) for index in range(3)]
     assert sorted(owners_to_copy(cluster_map, NEW, 4))[:2] == [node_id(0), node_id(0)]
 
@@ -31,7 +31,7 @@ def test_what_is_behind_a_plain_port_is_copied_like_slots() -> None:
     cluster_map = planned_cluster_map()
     *sharded, last = cluster_map.shards
     plain = attrs.evolve(cluster_map, shards=(*sharded, attrs.evolve(last, slots=(), plain_port=6379)))
-    assert shards_to_copy_count(plain) == 3
+    assert replicable_shard_count(plain) == 3
     assert sorted(owners_to_copy(plain, NEW, 3)) == [node_id(index) for index in range(3)]
 
 

@@ -39,7 +39,7 @@ def decide(cluster_map: ClusterMap, copies: int, *, ended: bool = False) -> Chan
         gone = (run_of(2),) if ended and host_id == FAR else ()
         runs.handle_report(host_id, HostReport(number=1, runs=() if gone else reports, ended=gone))
     members = cluster_map.members_by_shard[shard.shard_id]
-    return SyncSet().decide(shard, runs, members, copies=copies, absent_ms=3_000, now_ms=0)
+    return SyncSet().decide(shard, runs, members, ack_replicas=copies, absent_ms=3_000, now_ms=0)
 
 
 def test_those_on_other_hosts_confirm_alone_while_there_are_enough() -> None:
@@ -68,7 +68,7 @@ def test_last_in_sync_replica_may_leave_only_a_shard_without_data() -> None:
 
     def decide_for(shard: ShardRecord) -> ChangeSyncSet | Errand | None:
         return SyncSet().decide(
-            shard, runs, cluster_map.members, copies=1, absent_ms=3_000, now_ms=0, leaving=leaving
+            shard, runs, cluster_map.members, ack_replicas=1, absent_ms=3_000, now_ms=0, leaving=leaving
         )
 
     assert decide_for(shard) is None

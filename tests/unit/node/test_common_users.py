@@ -21,7 +21,7 @@ def engine() -> Iterator[Engine]:
 
 def _news(version: int, *, is_late: bool = True, has_absent_copy: bool = False, **rules: str) -> UserNews:
     users = (ClusterSetting(name=f"user {name}", value=each, version=version) for name, each in rules.items())
-    return UserNews(users=tuple(users), is_late=is_late, has_absent_copy=has_absent_copy)
+    return UserNews(users=tuple(users), is_late=is_late, has_fenced_replica=has_absent_copy)
 
 
 def _users(engine: Engine) -> dict[str, str]:

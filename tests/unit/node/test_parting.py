@@ -10,10 +10,10 @@ import trio
 from pycluster.cluster.care.handover import Outcome
 from pycluster.cluster.messages.runs import EndsInOrder
 from pycluster.node.member.bus_link import BUS_AWAY
-from pycluster.node.member.parting import CONNECT_S, COPY_S, Parting
+from pycluster.node.member.parting import CONNECT_S, REPLICA_SYNC_TIMEOUT_S, Parting
 from pycluster.runtime.full_stop import show_full_stop
 
-LOADING, NO_COPY = Outcome.LOADING.value, Outcome.NO_COPY.value
+LOADING, NO_COPY = Outcome.LOADING.value, Outcome.NO_REPLICA.value
 
 
 @attrs.define
@@ -64,8 +64,8 @@ async def test_a_replica_that_loads_and_is_sent_data_is_waited_for(
 @pytest.mark.parametrize(
     ("shard", "lasts_s"),
     [
-        ({"loads_s": 1_000}, COPY_S),
-        ({"is_sent_s": 1_000}, COPY_S),
+        ({"loads_s": 1_000}, REPLICA_SYNC_TIMEOUT_S),
+        ({"is_sent_s": 1_000}, REPLICA_SYNC_TIMEOUT_S),
         # It has loaded its files, and does not come.
         ({"loads_s": 5, "is_whole": False}, 5 + CONNECT_S),
         ({"is_whole": False}, 0),

@@ -98,7 +98,9 @@ def test_a_later_copy_evicts_nothing_if_its_primary_does_not(
 ) -> None:
     config = make(None, LRU)
     monkeypatch.setattr(policies, "execute", lambda _target, _commands: [[POLICY, policy]])
-    assert policies.copies_to_keep(config, {JOBS: cluster_map_of(config).members[0]}) == kept
+    assert (
+        policies.replica_ports_needing_noeviction(config, {JOBS: cluster_map_of(config).members[0]}) == kept
+    )
 
 
 def test_config_unset_uncovers_no_policy_that_evicts_jobs(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 import attrs
 import pytest
 
-from pycluster.supervisor.commands.status import notes_on_copies, notes_on_slots, status_text
+from pycluster.supervisor.commands.status import missing_replica_warnings, notes_on_slots, status_text
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.report.databases import LoadMeter
 from pycluster.supervisor.report.node_replies import NodeReply, NodeRole, ReplicationState
@@ -191,14 +191,14 @@ def test_a_primary_whose_data_is_nowhere_else_is_named(tmp_path: Path) -> None:
     alone = {PRIMARY: ROLES[PRIMARY], REPLICA: attrs.evolve(ROLES[REPLICA], role="primary", primary_id=None)}
     for roles, notes in ((ROLES, 0), (alone, 1)):
         report = _report(dict.fromkeys(roles, SERVING), {PRIMARY: _node_reply(PRIMARY, roles)})
-        assert len(notes_on_copies(report, CONFIG, tmp_path)) == notes
+        assert len(missing_replica_warnings(report, CONFIG, tmp_path)) == notes
     # The other one has no slots, and so nothing to lose.
-    (note,) = notes_on_copies(report, CONFIG, tmp_path)
+    (note,) = missing_replica_warnings(report, CONFIG, tmp_path)
     assert note.startswith("7000: no replica; `")
-    assert notes_on_copies(report, attrs.evolve(CONFIG, replicas=0), tmp_path) == []
+    assert missing_replica_warnings(report, attrs.evolve(CONFIG, replicas=0), tmp_path) == []
     # A node of unknown role may be its replica.
     nodes = (report.nodes[0], attrs.evolve(report.nodes[1], role=None))
-    assert notes_on_copies(attrs.evolve(report, nodes=nodes), CONFIG, tmp_path) == []
+    assert missing_replica_warnings(attrs.evolve(report, nodes=nodes), CONFIG, tmp_path) == []
 
 
 def test_a_node_that_is_being_removed_is_left_out() -> None:
