@@ -68,7 +68,7 @@ class Bus:
             host,
             state_file,
             node_timeout_ms=node_timeout_ms,
-            give_errand=lambda errand: self._nodes.give_errand(errand),
+            send_directive=lambda directive: self._nodes.send_directive(directive),
             history=HistoryFile(state_file.path.with_name(HISTORY_NAME)),
         )
         self.peers: Peers | None = None

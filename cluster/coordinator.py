@@ -79,11 +79,11 @@ class CoordinatorDuties:
             self._beat_all({*cluster_map.voters, *cluster_map.voters_before, *unheard}, cluster_map)
         if report is not None:
             self._judge_hosts(self.controller, cluster_map, report, now_ms)
-        changes, errands = self.controller.look(now_ms=now_ms)
+        changes, directives = self.controller.look(now_ms=now_ms)
         for change in changes:
             self._coordinator.propose(change)
-        for errand in errands:
-            self._outbox.send(cluster_map.members_by_id[errand.run.node_id].host_id, errand)
+        for directive in directives:
+            self._outbox.send(cluster_map.members_by_id[directive.run.node_id].host_id, directive)
         if changes:
             self._coordinator.handle_time(cluster_map, now_ms=now_ms)
 

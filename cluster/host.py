@@ -41,7 +41,7 @@ from pycluster.cluster.messages.peers import (
     Outvoted,
     VoterReport,
 )
-from pycluster.cluster.messages.runs import Errand, ExportErrand
+from pycluster.cluster.messages.runs import ExportDirective, NodeDirective
 from pycluster.cluster.rules import Rules
 from pycluster.cluster.step import Agenda, Step
 from pycluster.cluster.view import NodeId, ShardId
@@ -317,8 +317,8 @@ class Host:
                     self._outbox.send(sender, HostReportHeard(number=number))
             case HostReportHeard():
                 self._reporter.handle_heard(message.number)
-            case Errand() | ExportErrand():
-                self._agenda.add_errand(message)
+            case NodeDirective() | ExportDirective():
+                self._agenda.add_directive(message)
             case CharterNews():
                 self._follow(message.cluster_map)
             case CharterAmended():

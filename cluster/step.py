@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 import attrs
 
 from pycluster.cluster.charter.charter import HostId, Run
-from pycluster.cluster.messages.runs import Errand, ExportErrand
+from pycluster.cluster.messages.runs import ExportDirective, NodeDirective
 from pycluster.cluster.votes.memory import Memory
 from pycluster.cluster.votes.outbox import Envelope, Outbox
 
@@ -20,14 +20,14 @@ class Step:
         send: Messages that can be sent immediately.
         save: The state to persist, or None if nothing has to be saved.
         then_send: Messages that may be sent only after `save` is durable.
-        errands: Directives for this host's nodes.
+        directives: Directives for this host's nodes.
         end: Hung local incarnations whose processes must be killed.
     """
 
     send: tuple[Envelope, ...] = ()
     save: Memory | None = None
     then_send: tuple[Envelope, ...] = ()
-    errands: tuple[Errand | ExportErrand, ...] = ()
+    directives: tuple[NodeDirective | ExportDirective, ...] = ()
     end: tuple[Run, ...] = ()
 
 
@@ -43,12 +43,12 @@ class Agenda:
         self._host_id = host_id
         self._outbox = outbox
         self._saving: list[Envelope] | None = None
-        self._errands: list[Errand | ExportErrand] = []
+        self._directives: list[NodeDirective | ExportDirective] = []
         self._hanging: list[Run] = []
 
-    def add_errand(self, errand: Errand | ExportErrand) -> None:
+    def add_directive(self, directive: NodeDirective | ExportDirective) -> None:
         """Queue a directive for a local incarnation."""
-        self._errands.append(errand)
+        self._directives.append(directive)
 
     def end(self, runs: Iterable[Run]) -> None:
         """Queue these incarnations to be killed."""
@@ -59,7 +59,7 @@ class Agenda:
         needed.
         """
         send = tuple(self._outbox.take_free())
-        errands, self._errands = tuple(self._errands), []
+        directives, self._directives = tuple(self._directives), []
         end, self._hanging = tuple(self._hanging), []
         save: Memory | None = None
         then_send: tuple[Envelope, ...] = ()
@@ -68,9 +68,9 @@ class Agenda:
             self._saving = [each for each in bound if each.to == self._host_id]
             then_send = tuple(each for each in bound if each.to != self._host_id)
             save = memory()
-        if save is None and not (send or errands or end):
+        if save is None and not (send or directives or end):
             return None
-        return Step(send=send, save=save, then_send=then_send, errands=errands, end=end)
+        return Step(send=send, save=save, then_send=then_send, directives=directives, end=end)
 
     def take_saved(self) -> list[Envelope]:
         """Mark the save as complete, and return this host's messages to itself that were waiting for it."""

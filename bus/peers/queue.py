@@ -7,7 +7,7 @@ the newest message per subject and expires old ones, so an unreachable host does
 import attrs
 
 from pycluster.cluster.messages.peers import CharterAmended, News, NewsVersions
-from pycluster.cluster.messages.runs import Errand, ExportErrand
+from pycluster.cluster.messages.runs import ExportDirective, NodeDirective
 
 STALE_MS = 1_000
 MESSAGES_MAX = 1_024
@@ -50,7 +50,7 @@ class PeerQueue:
 def _subject(message: object) -> object:
     """Return the coalescing key: a message supersedes an earlier one with the same key."""
     match message:
-        case Errand() | ExportErrand():
+        case NodeDirective() | ExportDirective():
             return type(message), message.run
         case News():
             # Gossip updates are incremental, so none supersedes another.

@@ -20,11 +20,11 @@ from pycluster.cluster.messages.pubsub import FromNode
 from pycluster.cluster.messages.requests import RequestEnded
 from pycluster.cluster.messages.runs import (
     EndsInOrder,
-    Errand,
-    ExportErrand,
+    ExportDirective,
     HandoverRequest,
     MoveRequest,
     NodeData,
+    NodeDirective,
 )
 from pycluster.cluster.view import ClusterView, NodeId
 from pycluster.files.lease_page import PAGE_NAME
@@ -42,7 +42,7 @@ class NodeLink:
     def __init__(self, run: Run, scope: trio.CancelScope) -> None:
         self.run = run
         self.scope = scope
-        self.errands: dict[type, Errand | ExportErrand] = {}
+        self.directives: dict[type, NodeDirective | ExportDirective] = {}
         """The latest directive of each type. A new directive replaces the previous one."""
         self.answers: deque[RequestEnded] = deque()
         """Pending replies. Each is sent after the view that reflects the result of its request."""
@@ -112,11 +112,11 @@ class NodeLinks:
                 run, hello.pid, hello.host, hello.port, hello.announced, unix_ms=clock.unix_ms()
             )
 
-    def give_errand(self, errand: Errand | ExportErrand) -> None:
+    def send_directive(self, directive: NodeDirective | ExportDirective) -> None:
         """Queue a directive for its target incarnation, if that is connected."""
-        link = self._links.get(errand.run.node_id)
-        if link is not None and link.run == errand.run:
-            link.errands[type(errand)] = errand
+        link = self._links.get(directive.run.node_id)
+        if link is not None and link.run == directive.run:
+            link.directives[type(directive)] = directive
             self._runner.wake_links()
 
     async def _talk_with_node(self, frames: FrameStream, link: NodeLink, *, since_version: int) -> None:
@@ -205,7 +205,7 @@ class NodeLinks:
                 is_due = published.view.version >= since_version
             else:
                 # Directives and replies depend on the view, so send the view first.
-                has_more = bool(link.errands or link.answers)
+                has_more = bool(link.directives or link.answers)
                 is_due = published.view is not sent and (has_more or self._runner.may_hear(link.run.node_id))
             if is_due:
                 await frames.send_encoded(published.welcome if sent is None else published.since(sent))
@@ -214,8 +214,8 @@ class NodeLinks:
                 if sent.get(link.run.node_id) is None:
                     # The node now knows that it has left the cluster, so there is nothing more to send.
                     return
-            elif link.errands:
-                await frames.send(encode(link.errands.popitem()[1]))
+            elif link.directives:
+                await frames.send(encode(link.directives.popitem()[1]))
             elif link.answers:
                 await frames.send(encode(link.answers.popleft()))
             else:

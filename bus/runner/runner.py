@@ -19,7 +19,7 @@ from pycluster.cluster.care.shard_care import OwnerChange
 from pycluster.cluster.charter.charter import ClusterMap, Run
 from pycluster.cluster.host import NUMBERS_PER_INCARNATION, Host
 from pycluster.cluster.messages.published import Published, changes, handed_over_in, moved_between
-from pycluster.cluster.messages.runs import Errand, ExportErrand
+from pycluster.cluster.messages.runs import ExportDirective, NodeDirective
 from pycluster.cluster.view import ClusterView, Health, NodeId, NodeRecord, ShardId
 from pycluster.cluster.votes.memory import Memory
 from pycluster.cluster.votes.outbox import Envelope
@@ -54,7 +54,7 @@ class HostRunner:
         host: The state machine.
         state_file: Stores the persistent state.
         node_timeout_ms: How long a node may go without a heartbeat.
-        give_errand: Delivers a directive to a node incarnation.
+        send_directive: Delivers a directive to a node incarnation.
         history: Receives one record for each change of primary.
     """
 
@@ -64,7 +64,7 @@ class HostRunner:
         state_file: StateFile,
         *,
         node_timeout_ms: int,
-        give_errand: Callable[[Errand | ExportErrand], None],
+        send_directive: Callable[[NodeDirective | ExportDirective], None],
         history: HistoryFile,
     ) -> None:
         self.host = host
@@ -74,7 +74,7 @@ class HostRunner:
         """Publishes the write lease to the nodes. None if no other host can change the cluster map."""
         self._state_file = state_file
         self._node_timeout_ms = node_timeout_ms
-        self._give_errand = give_errand
+        self._send_directive = send_directive
         self._history = history
         self._hangs = HangLog(history.path.parent)
         self._processes: dict[Run, WatchedProcess] = {}
@@ -252,8 +252,8 @@ class HostRunner:
         while (step := self.host.poll_step()) is not None:
             for envelope in step.send:
                 self.send(envelope)
-            for errand in step.errands:
-                self._give_errand(errand)
+            for directive in step.directives:
+                self._send_directive(directive)
             for run in step.end:
                 self._end(run)
             if step.save is not None:

@@ -14,7 +14,7 @@ from pycluster.cluster.care.spare_replicas import SpareReplicas
 from pycluster.cluster.charter.changes import Change, ChangeMemberAddress
 from pycluster.cluster.charter.charter import ClusterMap, HostId, ShardRecord
 from pycluster.cluster.messages.peers import HostReport
-from pycluster.cluster.messages.runs import Errand, ExportErrand
+from pycluster.cluster.messages.runs import ExportDirective, NodeDirective
 from pycluster.cluster.rules import Rules
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import NodeId, ShardId
@@ -101,7 +101,7 @@ class Controller:
         """Return the shards that cannot accept writes, each with a description of what it is waiting for."""
         return {shard_id: care.waits_for for shard_id, care in self._cares.items() if care.waits_for}
 
-    def look(self, *, now_ms: int) -> tuple[list[Change], list[Errand | ExportErrand]]:
+    def look(self, *, now_ms: int) -> tuple[list[Change], list[NodeDirective | ExportDirective]]:
         """Reconcile all dirty or due shards. Return the map changes to propose and the directives to send."""
         if self._cluster_map is None:
             return [], []
@@ -111,7 +111,7 @@ class Controller:
             if care.wake_ms is not None and care.wake_ms <= now_ms
         }
         changes: list[Change] = list(self._update_addresses(self._cluster_map))
-        errands: list[Errand | ExportErrand] = []
+        directives: list[NodeDirective | ExportDirective] = []
         for shard_id in sorted(self._restless | due):
             shard = self._cluster_map.shards_by_id.get(shard_id)
             if shard is None:
@@ -119,20 +119,20 @@ class Controller:
             care = self._cares[shard_id]
             wanted, asked = care.look(shard, self._cluster_map, self.runs, self._rules, now_ms=now_ms)
             changes += wanted
-            errands += asked
+            directives += asked
         has_news = bool(self._restless or due)
         self._restless.clear()
         if has_news or _is_due(self._migrations.next_deadline_ms(), now_ms):
             moves, exports = self._migrations.look(self._cluster_map, self.runs, self._is_calm, now_ms=now_ms)
             changes += moves
-            errands += exports
+            directives += exports
         if has_news or _is_due(self._spare.next_deadline_ms(), now_ms):
             gift = self._spare.decide(
                 self._cluster_map, self.runs, kept=self._rules.min_replicas_kept, now_ms=now_ms
             )
             if gift is not None:
                 self.begin_move(gift.node_id, gift.shard_id, now_ms=now_ms)
-        return changes, errands
+        return changes, directives
 
     def next_deadline_ms(self) -> int | None:
         """Return when :meth:`look` must next be called, or None if no timer is pending."""

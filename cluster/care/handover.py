@@ -13,7 +13,7 @@ from pycluster.cluster.care.run_table import RunTable
 from pycluster.cluster.care.succession import Decision
 from pycluster.cluster.charter.changes import EnterOwner
 from pycluster.cluster.charter.charter import MemberRecord, Run, ShardRecord
-from pycluster.cluster.messages.runs import Errand, RunReport
+from pycluster.cluster.messages.runs import NodeDirective, RunReport
 from pycluster.cluster.view import NodeId
 from pycluster.cluster.votes.ballots import NOT_DECIDED
 
@@ -99,8 +99,8 @@ class Handover:
             # The new entry version also releases the fenced replicas.
             return Decision(change=_enter(shard, leader, shard.sync_set)) if is_paused else Decision()
         if not is_paused or owner.data is None:
-            errand = Errand(run=leader, pause=shard.entry_version)
-            return Decision(errands=(errand,), wake_ms=self.deadline_ms)
+            directive = NodeDirective(run=leader, pause=shard.entry_version)
+            return Decision(directives=(directive,), wake_ms=self.deadline_ms)
         offset = owner.data.offset
         equal = [report for report in replicas if _has_reached(report, shard.entry_version, offset)]
         if equal:
@@ -108,12 +108,12 @@ class Handover:
             kept = (leader, *(report.run for report in equal[1:]))
             offsets = {report.run.node_id: report.data.offset for report in replicas if report.data}
             return Decision(change=_enter(shard, best, kept), offsets=offsets)
-        errands = tuple(
-            Errand(run=report.run, seal=shard.entry_version, reach=offset)
+        directives = tuple(
+            NodeDirective(run=report.run, seal=shard.entry_version, reach=offset)
             for report in replicas
             if report.data is not None and report.data.seal != shard.entry_version
         )
-        return Decision(errands=errands, wake_ms=self.deadline_ms, waits_for="a replica to catch up")
+        return Decision(directives=directives, wake_ms=self.deadline_ms, waits_for="a replica to catch up")
 
     def _is_one_coming(self, shard: ShardRecord, runs: RunTable) -> bool:
         """Whether the in-sync set has a live, promotable replica, even if it has not yet reconnected to the

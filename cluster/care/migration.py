@@ -12,7 +12,7 @@ from pycluster.cluster.care.run_table import RunTable
 from pycluster.cluster.charter.changes import Change, amend
 from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.charter.slot_changes import BeginImport, DropImport, EndPause, MoveSlots
-from pycluster.cluster.messages.runs import ExportErrand, ExportReport
+from pycluster.cluster.messages.runs import ExportDirective, ExportReport
 from pycluster.cluster.slots import SlotRange, are_within, normal
 from pycluster.cluster.view import ShardId, SlotImport
 
@@ -56,7 +56,7 @@ class Progress:
     """The change to propose and the directive to send now, and the latest time for the next check."""
 
     change: Change | None = None
-    errand: ExportErrand | None = None
+    directive: ExportDirective | None = None
     wake_ms: int | None = None
 
 
@@ -175,11 +175,13 @@ class Migration:
         """Advance an import that is in the cluster map, which implies that neither primary has changed."""
         source, target = cluster_map.shards_by_id[self.source], cluster_map.shards_by_id[self.target]
         assert source.leader is not None, "an import is removed when its source loses its primary"
-        wanted = ExportErrand(run=source.leader, number=begun.number, slots=begun.slots, target=target.owner)
+        wanted = ExportDirective(
+            run=source.leader, number=begun.number, slots=begun.slots, target=target.owner
+        )
         run = runs.live(source.leader)
         report = None if run is None or run.data is None else run.data.export
         if report is None or report.number != begun.number:
-            return Progress(errand=wanted, wake_ms=now_ms + REPEAT_MS)
+            return Progress(directive=wanted, wake_ms=now_ms + REPEAT_MS)
         if self.report is None or _progress_of(report) != _progress_of(self.report):
             self.advanced_ms = now_ms
         self.report = report
@@ -201,8 +203,8 @@ class Migration:
             self._last_problem = TOO_BUSY
             end = EndPause(shard_id=self.target, number=begun.number)
             return Progress(change=end, wake_ms=now_ms + REPEAT_MS)
-        errand = None if is_paused else attrs.evolve(wanted, pause=begun.since)
-        return Progress(errand=errand, wake_ms=min(self._paused_ms + PAUSE_MS, now_ms + REPEAT_MS))
+        directive = None if is_paused else attrs.evolve(wanted, pause=begun.since)
+        return Progress(directive=directive, wake_ms=min(self._paused_ms + PAUSE_MS, now_ms + REPEAT_MS))
 
     def _is_close(self, report: ExportReport, now_ms: int) -> bool:
         """Whether the backlog is small enough to pause writes for the cutover."""

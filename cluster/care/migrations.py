@@ -8,7 +8,7 @@ from pycluster.cluster.care.spare_replicas import ALONE_MS, has_replicas
 from pycluster.cluster.charter.changes import Change
 from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.charter.slot_changes import DropImport
-from pycluster.cluster.messages.runs import ExportErrand
+from pycluster.cluster.messages.runs import ExportDirective
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ShardId
 
@@ -18,7 +18,7 @@ class Migrations:
 
     def __init__(self) -> None:
         self._migrations: list[Migration] = []
-        self._asked: dict[Change | ExportErrand, int] = {}
+        self._asked: dict[Change | ExportDirective, int] = {}
         self._alone_since_ms: dict[ShardId, int] = {}
         """For each target shard without a running replica, when that condition began."""
         self._wake_ms: int | None = None
@@ -34,7 +34,7 @@ class Migrations:
 
     def look(
         self, cluster_map: ClusterMap, runs: RunTable, is_calm: Callable[[ShardId], bool], *, now_ms: int
-    ) -> tuple[list[Change], list[ExportErrand]]:
+    ) -> tuple[list[Change], list[ExportDirective]]:
         """Advance all migrations. Return the map changes to propose and the directives to send.
 
         Args:
@@ -43,7 +43,7 @@ class Migrations:
             is_calm: Returns whether a shard has a primary and no failover or switchover in progress.
             now_ms: The monotonic time.
         """
-        wanted: list[Change | ExportErrand] = []
+        wanted: list[Change | ExportDirective] = []
         deadlines: list[int] = []
         sources: set[ShardId] = set()
         self._note_alone(cluster_map, runs, now_ms)
@@ -61,7 +61,7 @@ class Migrations:
                 deadlines.append(now_ms)
             else:
                 sources.add(migration.source)
-            wanted += [each for each in (progress.change, progress.errand) if each is not None]
+            wanted += [each for each in (progress.change, progress.directive) if each is not None]
             deadlines += [] if progress.wake_ms is None else [progress.wake_ms]
         self._migrations = [migration for migration in self._migrations if not migration.is_over]
         known = {(migration.source, migration.target) for migration in self._migrations}
@@ -73,7 +73,7 @@ class Migrations:
             if (each.source, shard.shard_id) not in known
         ]
         asked_before, self._asked = self._asked, {}
-        fresh: list[Change | ExportErrand] = []
+        fresh: list[Change | ExportDirective] = []
         for each in wanted:
             asked_ms = asked_before.get(each)
             if asked_ms is None or now_ms >= asked_ms + REPEAT_MS:
@@ -82,8 +82,8 @@ class Migrations:
             self._asked[each] = asked_ms
             deadlines.append(asked_ms + REPEAT_MS)
         self._wake_ms = min(deadlines, default=None)
-        errands = [each for each in fresh if isinstance(each, ExportErrand)]
-        return [each for each in fresh if not isinstance(each, ExportErrand)], errands
+        directives = [each for each in fresh if isinstance(each, ExportDirective)]
+        return [each for each in fresh if not isinstance(each, ExportDirective)], directives
 
     def _note_alone(self, cluster_map: ClusterMap, runs: RunTable, now_ms: int) -> None:
         targets = {migration.target for migration in self._migrations} & cluster_map.shards_by_id.keys()

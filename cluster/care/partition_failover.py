@@ -20,7 +20,7 @@ from pycluster.cluster.care.run_table import RunTable
 from pycluster.cluster.care.succession import Decision
 from pycluster.cluster.charter.changes import EnterOwner
 from pycluster.cluster.charter.charter import MemberRecord, Run, ShardRecord
-from pycluster.cluster.messages.runs import Errand, ProbeReport, RunData
+from pycluster.cluster.messages.runs import NodeDirective, ProbeReport, RunData
 from pycluster.cluster.rules import Rules
 
 PROBE_INTERVAL_MS = 500
@@ -67,7 +67,7 @@ class PartitionFailover:
         rules: Rules,
         *,
         now_ms: int,
-    ) -> tuple[Errand, ...]:
+    ) -> tuple[NodeDirective, ...]:
         """Evaluate the probes and begin a failover if one is due. Returns the probes to send now."""
         nodes = _responsive(members, runs)
         in_sync = {report.run for report in runs.up_to_date_replicas(shard, members)}
@@ -87,7 +87,7 @@ class PartitionFailover:
         if now_ms < self._probe_ms:
             return ()
         self._probe_ms = now_ms + PROBE_INTERVAL_MS
-        return tuple(Errand(run=run, probe=now_ms) for run in nodes)
+        return tuple(NodeDirective(run=run, probe=now_ms) for run in nodes)
 
     def next_deadline_ms(self) -> int | None:
         """Return when :meth:`watch` must next be called."""
@@ -113,11 +113,13 @@ class PartitionFailover:
         if now_ms >= deadline_ms or not (candidates.whole or candidates.unasked):
             # A later version of the entry releases the fenced replicas and resumes the primary.
             return Decision(change=_enter(shard, leader, shard.sync_set))
-        errands = tuple(Errand(run=report.run, seal=version) for report in candidates.unasked)
+        directives = tuple(NodeDirective(run=report.run, seal=version) for report in candidates.unasked)
         if not candidates.whole:
-            return Decision(errands=errands, wake_ms=deadline_ms)
+            return Decision(directives=directives, wake_ms=deadline_ms)
         if not _is_fenced(leader, version, runs):
-            return Decision(errands=(*errands, Errand(run=leader, pause=version)), wake_ms=deadline_ms)
+            return Decision(
+                directives=(*directives, NodeDirective(run=leader, pause=version)), wake_ms=deadline_ms
+            )
         best = candidates.best(shard)
         # The old primary is left out of the in-sync set: its history may have diverged.
         change = _enter(shard, best, candidates.beside(best, rules))

@@ -14,7 +14,7 @@ from pycluster.cluster.care.succession import Decision, Succession
 from pycluster.cluster.care.sync_set import SyncSet
 from pycluster.cluster.charter.changes import Change, EnterOwner
 from pycluster.cluster.charter.charter import ClusterMap, Run, ShardRecord
-from pycluster.cluster.messages.runs import Errand
+from pycluster.cluster.messages.runs import NodeDirective
 from pycluster.cluster.rules import Rules
 from pycluster.cluster.view import NodeId, ShardId
 from pycluster.cluster.votes.ballots import NOT_DECIDED
@@ -112,10 +112,10 @@ class ShardCare:
 
     def look(
         self, shard: ShardRecord, cluster_map: ClusterMap, runs: RunTable, rules: Rules, *, now_ms: int
-    ) -> tuple[list[Change], tuple[Errand, ...]]:
+    ) -> tuple[list[Change], tuple[NodeDirective, ...]]:
         """Reconcile the shard. Return the map changes to propose and the directives to send."""
         changes: list[Change] = []
-        probes: tuple[Errand, ...] = ()
+        probes: tuple[NodeDirective, ...] = ()
         leader = shard.leader
         owner_host = cluster_map.members_by_id[shard.owner].host_id
         rules = runs.rules_of(owner_host, rules)
@@ -134,14 +134,14 @@ class ShardCare:
             changes.append(decision.change)
             self.entering = self._owner_change(shard, decision.change, decision, runs, now_ms)
         self.wake_ms = decision.wake_ms
-        if decision.errands:
+        if decision.directives:
             self.wake_ms = min(now_ms + REPEAT_MS, decision.wake_ms or now_ms + REPEAT_MS)
         if self.handover is not None and self.handover.outcome is not None:
             # The in-sync set and the probes were not maintained during the switchover.
             self.handover, self.wake_ms = None, now_ms + REPEAT_MS
         # Only the latest directive for an incarnation is delivered, and a probe has the lowest priority.
-        busy = {errand.run for errand in decision.errands}
-        return changes, (*decision.errands, *(probe for probe in probes if probe.run not in busy))
+        busy = {directive.run for directive in decision.directives}
+        return changes, (*decision.directives, *(probe for probe in probes if probe.run not in busy))
 
     def _owner_change(
         self, shard: ShardRecord, change: EnterOwner, decision: Decision, runs: RunTable, now_ms: int
@@ -247,8 +247,8 @@ class ShardCare:
             wake_ms = now_ms + REPEAT_MS
         if wake_ms is not None and wake_ms <= now_ms:
             wake_ms = now_ms + REPEAT_MS
-        if isinstance(wanted, Errand):
-            return Decision(errands=(wanted,), wake_ms=wake_ms)
+        if isinstance(wanted, NodeDirective):
+            return Decision(directives=(wanted,), wake_ms=wake_ms)
         if wanted is not None:
             changes.append(wanted)
         return Decision(wake_ms=wake_ms)

@@ -14,7 +14,7 @@ from pycluster.cluster.care.last_copies import REPLICA_SPARE_TIMEOUTS
 from pycluster.cluster.care.run_table import RunTable
 from pycluster.cluster.charter.changes import EnterOwner
 from pycluster.cluster.charter.charter import MemberRecord, Run, ShardRecord, names_of
-from pycluster.cluster.messages.runs import Errand
+from pycluster.cluster.messages.runs import NodeDirective
 from pycluster.cluster.rules import Rules
 from pycluster.cluster.view import NodeId
 
@@ -39,7 +39,7 @@ class Decision:
     """
 
     change: EnterOwner | None = None
-    errands: tuple[Errand, ...] = ()
+    directives: tuple[NodeDirective, ...] = ()
     wake_ms: int | None = None
     waits_for: str = ""
     offsets: Mapping[NodeId, int] = attrs.field(factory=dict)
@@ -113,13 +113,15 @@ class Succession:
             # A new shard has no data, so only its designated primary needs to be considered.
             members = [member for member in members if member.node_id == shard.owner]
         candidates = look_at(shard, members, runs, rules)
-        errands = tuple(Errand(run=report.run, seal=shard.entry_version) for report in candidates.unasked)
-        if errands and self._asked_ms is None:
+        directives = tuple(
+            NodeDirective(run=report.run, seal=shard.entry_version) for report in candidates.unasked
+        )
+        if directives and self._asked_ms is None:
             self._asked_ms = now_ms
         if candidates.whole - candidates.barred:
             gather_ms = now_ms if self._asked_ms is None else self._asked_ms + GATHER_MS
             if now_ms < gather_ms and any(report.run in shard.sync_set for report in candidates.unasked):
-                return Decision(errands=errands, wake_ms=gather_ms)
+                return Decision(directives=directives, wake_ms=gather_ms)
             return _enter(shard, candidates, rules)
         hung_before, self._hung = self._hung, _hung_replicas(shard, candidates, runs, self._hung)
         if hung_before - self._hung - candidates.shown.keys():
@@ -135,9 +137,9 @@ class Succession:
         if not awaited and _is_somebody_named(shard, candidates):
             if not (barred := _barred_with_more(shard, candidates, rules)):
                 return _enter(shard, candidates, rules)
-            return Decision(errands=errands, waits_for=_what_else_for(shard, members, barred))
+            return Decision(directives=directives, waits_for=_what_else_for(shard, members, barred))
         return Decision(
-            errands=errands,
+            directives=directives,
             wake_ms=min((each.until_ms for each in awaited if each.until_ms is not None), default=None),
             waits_for=_what_for(shard, members, candidates, {each.node_id for each in awaited}),
         )

@@ -17,7 +17,7 @@ import attrs
 from pycluster.cluster.care.run_table import RunTable
 from pycluster.cluster.charter.changes import ChangeSyncSet
 from pycluster.cluster.charter.charter import ClusterMap, HostId, MemberRecord, Run, ShardRecord
-from pycluster.cluster.messages.runs import Errand
+from pycluster.cluster.messages.runs import NodeDirective
 from pycluster.cluster.view import NodeId
 
 
@@ -37,7 +37,7 @@ class SyncSet:
         absent_ms: int,
         now_ms: int,
         leaving: NodeId | None = None,
-    ) -> ChangeSyncSet | Errand | None:
+    ) -> ChangeSyncSet | NodeDirective | None:
         """Return the next change or directive needed to bring the in-sync set up to date, if any.
 
         Args:
@@ -87,7 +87,7 @@ class SyncSet:
         # Earlier releases do not report which entry version their reply refers to (it is 0).
         if said is not None and said.copies == asked and said.entry_version in (0, shard.entry_version):
             return change
-        return Errand(run=shard.leader, copies=asked)
+        return NodeDirective(run=shard.leader, copies=asked)
 
     def next_deadline_ms(self, absent_ms: int) -> int | None:
         """Return when the first lagging replica becomes due for removal."""

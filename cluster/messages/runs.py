@@ -195,7 +195,7 @@ class HandoverEnded:
 
 @message_class
 @attrs.frozen(kw_only=True)
-class Errand:
+class NodeDirective:
     """A directive from the coordinator to an incarnation. The node replies every time, even to a duplicate.
 
     Attributes:
@@ -221,7 +221,7 @@ class Errand:
 
 @message_class
 @attrs.frozen(kw_only=True)
-class ExportErrand:
+class ExportDirective:
     """A directive from the coordinator to a primary to send slots to another shard.
 
     It applies for as long as the import is in the cluster map. A newer directive replaces an older one.

@@ -40,12 +40,12 @@ from pycluster.cluster.messages.requests import (
 )
 from pycluster.cluster.messages.runs import (
     EndsInOrder,
-    Errand,
-    ExportErrand,
+    ExportDirective,
     HandoverEnded,
     HandoverRequest,
     MoveRequest,
     NodeData,
+    NodeDirective,
     RunData,
 )
 from pycluster.cluster.messages.settings import UserNews
@@ -103,7 +103,7 @@ class LinkedCopy(Protocol):
     def data(self) -> RunData | None:
         """Return the replication state to report to the bus."""
 
-    def handle_errand(self, errand: Errand | ExportErrand) -> None:
+    def handle_directive(self, directive: NodeDirective | ExportDirective) -> None:
         """Handle a directive from the coordinator."""
 
 
@@ -357,9 +357,9 @@ class BusLink:
                         if (question := self._questions.get(number)) is not None:
                             question.problem = problem
                             question.answered.set()
-                    case Errand() | ExportErrand() as errand:
+                    case NodeDirective() | ExportDirective() as directive:
                         if not self._has_left:
-                            self._copy.handle_errand(errand)
+                            self._copy.handle_directive(directive)
                     case message if isinstance(message, FromBus):
                         self._pubsub.handle(message)
                     case message:

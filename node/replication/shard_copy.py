@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 import trio
 
 from pycluster.cluster.charter.charter import RunId
-from pycluster.cluster.messages.runs import Errand, ExportErrand, ExportReport, RunData
+from pycluster.cluster.messages.runs import ExportDirective, ExportReport, NodeDirective, RunData
 from pycluster.cluster.view import ShardId
 from pycluster.node.process.turns import Turns
 from pycluster.node.replication.data_origin import Origin
@@ -70,7 +70,7 @@ class CopyingEngine(Protocol):
 class Exporting(Protocol):
     """Exports slots to another shard. See ``SlotExport``."""
 
-    def handle_errand(self, errand: ExportErrand) -> None:
+    def handle_directive(self, directive: ExportDirective) -> None:
         """Handle a directive from the coordinator."""
 
     def report(self) -> ExportReport | None:
@@ -127,7 +127,7 @@ class ShardCopy:
         self._sealed = 0
         self._paused = 0
         self._copies: tuple[RunId, ...] = ()
-        self._errand: Errand | None = None
+        self._directive: NodeDirective | None = None
         self._wanted = trio.Event()
         self.reachability = Reachability()
         self.changed = trio.Event()
@@ -204,16 +204,16 @@ class ShardCopy:
         self.changed.set()
         self.changed = trio.Event()
 
-    def handle_errand(self, errand: Errand | ExportErrand) -> None:
+    def handle_directive(self, directive: NodeDirective | ExportDirective) -> None:
         """Handle a directive from the coordinator. It replaces any pending directive of the same kind."""
-        if isinstance(errand, ExportErrand):
+        if isinstance(directive, ExportDirective):
             if self._export is not None:
-                self._export.handle_errand(errand)
+                self._export.handle_directive(directive)
             return
-        if errand.probe:
-            self.reachability.request(errand.probe)
+        if directive.probe:
+            self.reachability.request(directive.probe)
             return
-        self._errand = errand
+        self._directive = directive
         self._wanted.set()
 
     def handle_entry(self, entry_version: int, owner: RunId | None, sync_set: Sequence[RunId]) -> None:
@@ -256,25 +256,25 @@ class ShardCopy:
         while True:
             await self._wanted.wait()
             self._wanted = trio.Event()
-            errand, self._errand = self._errand, None
-            if errand is None:
+            directive, self._directive = self._directive, None
+            if directive is None:
                 continue
-            if errand.copies and errand.copies != self._copies:
-                await self._widen(errand.copies)
-            if errand.pause and errand.pause != self._paused and errand.pause >= self._entry_version:
+            if directive.copies and directive.copies != self._copies:
+                await self._widen(directive.copies)
+            if directive.pause and directive.pause != self._paused and directive.pause >= self._entry_version:
                 await self._part()
                 # The cluster map may have changed in the meantime.
-                if errand.pause >= self._entry_version:
-                    self._paused = errand.pause
+                if directive.pause >= self._entry_version:
+                    self._paused = directive.pause
                     self._engine.pause_writes("handover")
-            if errand.seal and errand.seal != self._sealed:
-                await self._run_stream(errand.reach)
-                if errand.reach and int(self._engine.replication()["offset"]) < errand.reach:
+            if directive.seal and directive.seal != self._sealed:
+                await self._run_stream(directive.reach)
+                if directive.reach and int(self._engine.replication()["offset"]) < directive.reach:
                     # The link broke. The next link delivers the rest, and the directive is resent.
                     continue
                 # The cluster map may have changed in the meantime.
-                if errand.seal >= self._entry_version:
-                    self._sealed = errand.seal
+                if directive.seal >= self._entry_version:
+                    self._sealed = directive.seal
                     self._link.stand_by()
             self.handle_change()
 
@@ -297,7 +297,7 @@ class ShardCopy:
         await self._turns.until(
             lambda: (
                 self._engine.is_confirmed_by(replicas)
-                or self._errand is not None
+                or self._directive is not None
                 or self._entry_version != entry_version
             )
         )

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Protocol
 import trio
 
 from pycluster.cluster.messages.local import TopologyUpdate
-from pycluster.cluster.messages.runs import ExportErrand, ExportReport
+from pycluster.cluster.messages.runs import ExportDirective, ExportReport
 from pycluster.cluster.slots import are_within, bitmap
 from pycluster.cluster.view import NodeRecord
 from pycluster.node._engine import EngineError
@@ -75,10 +75,10 @@ class SlotExport:
         self._turns = turns
         self.on_change: Callable[[], None] = lambda: None
         """Called when there is new progress to report."""
-        self._errand: ExportErrand | None = None
+        self._directive: ExportDirective | None = None
         self._destinations: Mapping[int, Destination] = {}
         self._number: int | None = None
-        self._sent: ExportErrand | None = None
+        self._sent: ExportDirective | None = None
         self._is_begun = False
         self._paused = 0
         self._problem = ""
@@ -102,9 +102,9 @@ class SlotExport:
             problem=state["problem"] or "",
         )
 
-    def handle_errand(self, errand: ExportErrand) -> None:
+    def handle_directive(self, directive: ExportDirective) -> None:
         """Handle a directive from the coordinator. It replaces the previous one."""
-        self._errand = errand
+        self._directive = directive
         self._handle_change()
 
     def handle_imports(self, destinations: Mapping[int, Destination]) -> None:
@@ -124,22 +124,22 @@ class SlotExport:
         If the delta assigns the paused slots to the target, the target must apply it first, or it would
         redirect clients back here. The target closes the connection once it serves the slots.
         """
-        errand = self._sent
-        if self._paused and errand is not None and any(_has(node, errand) for node in update.nodes):
+        directive = self._sent
+        if self._paused and directive is not None and any(_has(node, directive) for node in update.nodes):
             with trio.move_on_after(TAKEN_S):
                 await self._turns.until(self._is_closed)
 
     async def run(self) -> None:
         """Export the requested slots until cancelled."""
         while True:
-            errand = self._errand
-            if errand is None or errand.number not in self._destinations:
+            directive = self._directive
+            if directive is None or directive.number not in self._destinations:
                 await self._changed.wait()
                 continue
-            self._number, self._sent = errand.number, errand
+            self._number, self._sent = directive.number, directive
             async with trio.open_nursery() as tasks:
-                tasks.start_soon(self._send, errand, self._destinations[errand.number].node)
-                while errand.number in self._destinations:
+                tasks.start_soon(self._send, directive, self._destinations[directive.number].node)
+                while directive.number in self._destinations:
                     await self._changed.wait()
                 tasks.cancel_scope.cancel()
             # Deliberately skipped on shutdown: paused writes would execute here although the slots may have
@@ -147,8 +147,8 @@ class SlotExport:
             self._end()
             self._number = self._sent = None
             self._paused, self._problem = 0, ""
-            log.info("migration of slots %s has ended", _text(errand))
-            self._errand = None if self._errand is errand else self._errand
+            log.info("migration of slots %s has ended", _text(directive))
+            self._directive = None if self._directive is directive else self._directive
             self.on_change()
 
     def _end(self) -> None:
@@ -168,18 +168,18 @@ class SlotExport:
             if self._paused and known.since > self._paused:
                 self._engine.resume_slots()
                 self._paused = 0
-            errand = self._errand
-            if errand is not None and errand.number == self._number and errand.pause == known.since:
+            directive = self._directive
+            if directive is not None and directive.number == self._number and directive.pause == known.since:
                 self._engine.pause_slots()
-                self._paused = errand.pause
+                self._paused = directive.pause
         self._changed.set()
         self._changed = trio.Event()
 
-    async def _send(self, errand: ExportErrand, node: PrimaryAddress) -> None:
+    async def _send(self, directive: ExportDirective, node: PrimaryAddress) -> None:
         try:
-            stream, received = await self._connect(errand, node)
+            stream, received = await self._connect(directive, node)
             try:
-                slots = bitmap(errand.slots)
+                slots = bitmap(directive.slots)
                 stream.hand_over(self._engine)
                 self._engine.export_slots(stream.socket.fileno(), slots=slots, received=received)
             finally:
@@ -191,13 +191,13 @@ class SlotExport:
             self.on_change()
             return
         self._is_begun = True
-        log.info("migrating slots %s to %s", _text(errand), node)
+        log.info("migrating slots %s to %s", _text(directive), node)
         self._handle_change()
         while True:
             self.on_change()
             await trio.sleep(REPORT_S)
 
-    async def _connect(self, errand: ExportErrand, node: PrimaryAddress) -> tuple[LinkStream, bytes]:
+    async def _connect(self, directive: ExportDirective, node: PrimaryAddress) -> tuple[LinkStream, bytes]:
         """Connect to the target, retrying because it may learn of the import slightly later than this
         node.
         """
@@ -205,7 +205,7 @@ class SlotExport:
         while True:
             try:
                 return await open_import_link(
-                    self._engine, node, self._engine.secret, errand.number, silence_max_s=PATIENCE_S
+                    self._engine, node, self._engine.secret, directive.number, silence_max_s=PATIENCE_S
                 )
             except NotYetError:
                 if trio.current_time() >= end:
@@ -213,10 +213,10 @@ class SlotExport:
             await trio.sleep(AGAIN_S)
 
 
-def _has(node: NodeRecord, errand: ExportErrand) -> bool:
+def _has(node: NodeRecord, directive: ExportDirective) -> bool:
     """Return whether `node` is another node that owns the exported slots."""
-    return node.node_id != errand.run.node_id and are_within(errand.slots, node.slots)
+    return node.node_id != directive.run.node_id and are_within(directive.slots, node.slots)
 
 
-def _text(errand: ExportErrand) -> str:
-    return " ".join(map(str, errand.slots))
+def _text(directive: ExportDirective) -> str:
+    return " ".join(map(str, directive.slots))

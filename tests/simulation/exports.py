@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 import attrs
 
 from pycluster.cluster.charter.charter import ClusterMap, ShardRecord
-from pycluster.cluster.messages.runs import ExportErrand, ExportReport
+from pycluster.cluster.messages.runs import ExportDirective, ExportReport
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import SlotImport
 
@@ -80,14 +80,14 @@ class Exports:
         """Let a node that leads do what it should about slots."""
         if process.is_untidy and self._world.rng.random() < TIDY_CHANCE:
             self._tidy(process)
-        errand = process.export_errand
-        if errand is None or errand.run != process.run:
+        directive = process.export_directive
+        if directive is None or directive.run != process.run:
             return
-        found = find_import(process.cluster_map, errand.number)
+        found = find_import(process.cluster_map, directive.number)
         if found is None:
             process.export = None
         else:
-            self._go_on(process, errand, found[1])
+            self._go_on(process, directive, found[1])
         report = self.report(process)
         if report != process.export_told:
             process.export_told = report
@@ -111,14 +111,14 @@ class Exports:
             problem=export.problem,
         )
 
-    def _go_on(self, process: "Process", errand: ExportErrand, known: SlotImport) -> None:
-        if process.export is None or process.export.number != errand.number:
-            process.export = self._connect(process, errand)
+    def _go_on(self, process: "Process", directive: ExportDirective, known: SlotImport) -> None:
+        if process.export is None or process.export.number != directive.number:
+            process.export = self._connect(process, directive)
         export = process.export
         if export is None:
             return
-        if errand.pause == known.since:
-            process.slots_paused, process.paused_slots = errand.pause, export.slots
+        if directive.pause == known.since:
+            process.slots_paused, process.paused_slots = directive.pause, export.slots
         if not self._is_linked(process, export.target):
             export.problem = "the connection is lost"
         if export.problem or export.target.has_paused:
@@ -128,19 +128,19 @@ class Exports:
         export.waiting = export.waiting[count:]
         export.reached = len(export.target.log)
 
-    def _connect(self, process: "Process", errand: ExportErrand) -> Export | None:
+    def _connect(self, process: "Process", directive: ExportDirective) -> Export | None:
         """Begin, if the other node knows of the import and is there."""
-        found = find_import(process.cluster_map, errand.number)
+        found = find_import(process.cluster_map, directive.number)
         target = None if found is None else self._world.process(found[0].leader)
         if target is None or not self._is_linked(process, target) or target.has_paused:
             return None
-        if target.shard is None or all(each.number != errand.number for each in target.shard.imports):
+        if target.shard is None or all(each.number != directive.number for each in target.shard.imports):
             return None
-        slots = written(errand.slots)
+        slots = written(directive.slots)
         self.clear(target, slots)
         has = contents(process.log, self._world.slot_of)
         waiting = sorted(number for slot in slots for number in has.get(slot, ()))
-        return Export(errand.number, slots, target, waiting, len(waiting), len(target.log))
+        return Export(directive.number, slots, target, waiting, len(waiting), len(target.log))
 
     def clear(self, target: "Process", slots: frozenset[int]) -> None:
         """What a node has of slots that come is of an earlier try, or of earlier times."""

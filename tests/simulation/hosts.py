@@ -12,7 +12,7 @@ from pycluster.cluster.care.health import LOOKS_PER_TIMEOUT, HelloRefusedError
 from pycluster.cluster.charter.charter import HostId, Run
 from pycluster.cluster.host import Host
 from pycluster.cluster.messages.peers import LeaseRequest
-from pycluster.cluster.messages.runs import Errand, ExportErrand, RunEnd
+from pycluster.cluster.messages.runs import ExportDirective, NodeDirective, RunEnd
 from pycluster.cluster.step import Step
 from pycluster.cluster.votes.leases import LEASE_MS
 from pycluster.cluster.votes.memory import Memory
@@ -183,8 +183,8 @@ class SimulatedHost:
     def _do(self, core: Host, step: Step) -> None:
         for envelope in step.send:
             self._send(envelope)
-        for errand in step.errands:
-            self.world.timeline.after(0.3, partial(self._deliver, errand))
+        for directive in step.directives:
+            self.world.timeline.after(0.3, partial(self._deliver, directive))
         for run in step.end:
             self.end(run)
         if step.save is not None:
@@ -202,10 +202,10 @@ class SimulatedHost:
         """A process shows no sign of life: it must not come back."""
         self.world.kill(run)
 
-    def _deliver(self, errand: Errand | ExportErrand) -> None:
-        process = self.world.process(errand.run)
+    def _deliver(self, directive: NodeDirective | ExportDirective) -> None:
+        process = self.world.process(directive.run)
         if process is not None and process.is_running and self.core is not None:
-            process.handle_errand(errand)
+            process.handle_directive(directive)
             self.tell(process)
             self.act()
 

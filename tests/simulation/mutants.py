@@ -40,7 +40,7 @@ from pycluster.cluster.charter.charter import ClusterMap, MemberRecord, Run, Sha
 from pycluster.cluster.host import Host
 from pycluster.cluster.messages import peers
 from pycluster.cluster.messages.peers import LeaseRequest, Promise
-from pycluster.cluster.messages.runs import Errand
+from pycluster.cluster.messages.runs import NodeDirective
 from pycluster.cluster.rules import Rules
 from pycluster.cluster.votes import ballots, leases
 from pycluster.cluster.votes.outbox import Outbox
@@ -81,7 +81,7 @@ def _promise_from_the_start(self: leases.LeaseGiver, *args: Any, **kwargs: Any) 
 
 def _leave_at_once(self: SyncSet, shard: ShardRecord, *args: Any, **kwargs: Any) -> object:
     wanted = _decide(self, shard, *args, **kwargs)
-    if not isinstance(wanted, Errand) or len(shard.sync_set) < kwargs["copies"]:
+    if not isinstance(wanted, NodeDirective) or len(shard.sync_set) < kwargs["copies"]:
         return wanted
     runs = tuple(run for run in shard.sync_set if run.run_id in wanted.copies)
     return ChangeSyncSet(shard_id=shard.shard_id, entry_version=shard.entry_version, sync_set=runs)

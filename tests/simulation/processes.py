@@ -9,7 +9,7 @@ from simulation.measures import Counting
 
 from pycluster.bus.runner.watched import StreamPast
 from pycluster.cluster.charter.charter import ClusterMap, Run, ShardRecord
-from pycluster.cluster.messages.runs import Errand, ExportErrand, ExportReport, ProbeReport, RunData
+from pycluster.cluster.messages.runs import ExportDirective, ExportReport, NodeDirective, ProbeReport, RunData
 from pycluster.cluster.view import SlotImport
 
 if TYPE_CHECKING:
@@ -54,7 +54,7 @@ class Process:
     accepts: bool = False
     is_foreign: bool = False
     cluster_map: ClusterMap | None = None
-    export_errand: ExportErrand | None = None
+    export_directive: ExportDirective | None = None
     export: Export | None = None
     export_told: ExportReport | None = None
     slots_paused: int = 0
@@ -175,26 +175,26 @@ class Process:
         """Both say which version they have of their shard's entry when they connect."""
         return self.shard is not None and owner.shard is not None and owner.run == self.shard.leader
 
-    def handle_errand(self, errand: Errand | ExportErrand) -> None:
+    def handle_directive(self, directive: NodeDirective | ExportDirective) -> None:
         """The coordinator wants something."""
-        if isinstance(errand, ExportErrand):
-            self.export_errand = errand
+        if isinstance(directive, ExportDirective):
+            self.export_directive = directive
             return
         shard = self.shard
         if shard is None:
             return
-        if errand.probe:
-            self.world.streams.probe(self, errand.probe)
+        if directive.probe:
+            self.world.streams.probe(self, directive.probe)
             return
-        if errand.pause >= shard.entry_version:
+        if directive.pause >= shard.entry_version:
             self.close_port()
-            self.paused, self.paused_at = errand.pause, self.world.timeline.now
-        if errand.copies:
-            self.copies = errand.copies
-        if errand.seal >= shard.entry_version and self.sealed != errand.seal:
+            self.paused, self.paused_at = directive.pause, self.world.timeline.now
+        if directive.copies:
+            self.copies = directive.copies
+        if directive.seal >= shard.entry_version and self.sealed != directive.seal:
             self.world.streams.drain(self)
-            if not errand.reach or len(self.log) >= errand.reach:
-                self.sealed = errand.seal
+            if not directive.reach or len(self.log) >= directive.reach:
+                self.sealed = directive.seal
                 self.let_go()
 
     def close_port(self) -> None:

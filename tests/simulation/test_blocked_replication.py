@@ -209,12 +209,14 @@ def test_replicas_of_the_previous_release_cause_no_failover():
     assert primary(world) is old
 
 
-def _block_while_the_primary_ignores_errands(world):
+def _block_while_the_primary_ignores_directives(world):
     """Block a primary that does not pause; returns when the coordinator has ended its attempt."""
     old, version = primary(world), shard(world).entry_version
-    handle_errand = type(old).handle_errand
+    handle_directive = type(old).handle_directive
     with patch.object(
-        type(old), "handle_errand", lambda node, errand: node is old or handle_errand(node, errand)
+        type(old),
+        "handle_directive",
+        lambda node, directive: node is old or handle_directive(node, directive),
     ):
         block(world, old.host_id)
         wait(world, lambda: shard(world).entry_version > version, 15_000, "the block")
@@ -223,7 +225,7 @@ def _block_while_the_primary_ignores_errands(world):
 
 def test_primary_that_cannot_be_fenced_keeps_its_shard():
     world = cluster()
-    old = _block_while_the_primary_ignores_errands(world)
+    old = _block_while_the_primary_ignores_directives(world)
     world.network.blocked.clear()
     assert primary(world) is old
     wait_for_acknowledged_write(world)

@@ -6,7 +6,7 @@ from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map, run_id, ru
 
 from pycluster.cluster.charter.charter import ClusterMap, Run, ShardRecord
 from pycluster.cluster.host import Host
-from pycluster.cluster.messages.runs import Errand, ExportErrand, RunData, RunEnd
+from pycluster.cluster.messages.runs import ExportDirective, NodeDirective, RunData, RunEnd
 from pycluster.cluster.rules import Rules
 from pycluster.cluster.votes.memory import Memory, first_memory
 
@@ -23,8 +23,8 @@ class OneHost:
         self.memory: Memory = first_memory(cluster_map or planned_cluster_map(), HOST_ID)
         self.host = Host(self.memory, rules, random.Random(1), now_ms=0)
         self.now_ms = 0
-        self.errands: list[Errand] = []
-        self.exports: list[ExportErrand] = []
+        self.directives: list[NodeDirective] = []
+        self.exports: list[ExportDirective] = []
         self.ended: list[Run] = []
         self.settle()
 
@@ -32,8 +32,8 @@ class OneHost:
         """Do all that the core wants."""
         self.host.handle_time(now_ms=self.now_ms)
         while (step := self.host.poll_step()) is not None:
-            self.errands += (each for each in step.errands if isinstance(each, Errand))
-            self.exports += (each for each in step.errands if isinstance(each, ExportErrand))
+            self.directives += (each for each in step.directives if isinstance(each, NodeDirective))
+            self.exports += (each for each in step.directives if isinstance(each, ExportDirective))
             self.ended += step.end
             if step.save is not None:
                 self.memory = step.save
@@ -61,7 +61,11 @@ class OneHost:
 
     def confirm(self, index: int) -> None:
         """An owner says that the copies it was asked about have all that was confirmed."""
-        asked = [errand.copies for errand in self.errands if errand.run == run_of(index) and errand.copies]
+        asked = [
+            directive.copies
+            for directive in self.directives
+            if directive.run == run_of(index) and directive.copies
+        ]
         self.say(index, copies=asked[-1])
 
     def end(self, index: int, run: int = 1, *, offset: int | None = None, counted: int = 0) -> None:
@@ -84,4 +88,4 @@ class OneHost:
         for index in range(3, 6):
             self.say(index, follows=run_id(index - 3), history="first", offset=10)
         self.pass_time(10_000)
-        self.errands.clear()
+        self.directives.clear()

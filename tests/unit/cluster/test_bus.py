@@ -30,12 +30,12 @@ from pycluster.cluster.charter.rebalancing import Transfer
 from pycluster.cluster.messages.local import NodeExited, encode
 from pycluster.cluster.messages.requests import RequestEnded, TransferSlots
 from pycluster.cluster.messages.runs import (
-    Errand,
-    ExportErrand,
+    ExportDirective,
     ExportReport,
     HandoverEnded,
     HandoverRequest,
     NodeData,
+    NodeDirective,
     RunData,
 )
 from pycluster.cluster.slots import SlotRange
@@ -128,10 +128,10 @@ async def test_a_stopped_primary_is_killed_and_its_replica_is_asked_to_lead(
         while not (view := await next_view(replica)).node(node_id(3)).counts:
             pass
         other_process.send_signal(signal.SIGSTOP)
-        errand = await next_of(replica, Errand)
-        assert (errand.run, errand.seal) == (run_of(3), view.node(node_id(3)).entry_version)
+        directive = await next_of(replica, NodeDirective)
+        assert (directive.run, directive.seal) == (run_of(3), view.node(node_id(3)).entry_version)
         assert other_process.wait() == -signal.SIGKILL
-        await replica.send(encode(NodeData(data=RunData(seal=errand.seal))))
+        await replica.send(encode(NodeData(data=RunData(seal=directive.seal))))
         while (record := (await next_view(replica)).node(node_id(3))).role is not Role.PRIMARY:
             pass
         assert record.run_id == run_id(3)
@@ -149,9 +149,9 @@ async def test_of_two_replicas_that_ask_to_lead_at_once_one_does_and_the_other_i
             pass
         for replica in replicas:
             await replica.send(encode(HandoverRequest(number=7, to_me=True)))
-        version = (await next_of(primary, Errand)).pause
+        version = (await next_of(primary, NodeDirective)).pause
         await primary.send(encode(NodeData(data=RunData(pause=version, offset=5))))
-        await next_of(replicas[0], Errand)
+        await next_of(replicas[0], NodeDirective)
         await replicas[0].send(encode(NodeData(data=RunData(seal=version, offset=5))))
         answers = [await next_of(replica, HandoverEnded) for replica in replicas]
         assert [answer.problem for answer in answers] == ["", "another replica has taken over"]
@@ -203,11 +203,11 @@ async def test_until_clients_are_sent_on_only_the_two_owners_hear_that_slots_hav
         shards = [view.node(node_id(index)).shard_id for index in (0, 1)]
         transfer = Transfer(source=shards[0], target=shards[1], slots=moved)
         await asking.send(encode(TransferSlots(number=1, transfers=(transfer,))))
-        number = (await next_of(source, ExportErrand)).number
+        number = (await next_of(source, ExportDirective)).number
         # Nobody sends such a message: it hears all views until the end.
         tasks.start_soon(next_of, other, ClusterView)
         await say(source, number=number)
-        pause = (await next_of(source, ExportErrand)).pause
+        pause = (await next_of(source, ExportDirective)).pause
         await say(source, number=number, pause=pause, is_level=True)
         for frames in (source, target):
             while owner_of_moved(frames) != node_id(1):

@@ -32,7 +32,7 @@ def test_copies_are_waited_for_as_the_owners_host_wants_it(copies, leader):
     report = HostReport(number=1, runs=runs, ended=(run_of(0),), ack_replicas=copies, files_first=files_first)
     controller.handle_report(HOST_ID, report)
     controller.look(now_ms=0)
-    changes, _errands = controller.look(now_ms=LATER_MS)
+    changes, _directives = controller.look(now_ms=LATER_MS)
     assert [change.run for change in changes if isinstance(change, EnterOwner)] == (
         [] if leader is None else [leader]
     )

@@ -13,7 +13,7 @@ from pycluster.cluster.care.spare_replicas import ALONE_MS
 from pycluster.cluster.charter.charter import HostRecord
 from pycluster.cluster.charter.member_changes import AddMember, RemoveShard
 from pycluster.cluster.messages.peers import LeaseRequest
-from pycluster.cluster.messages.runs import Errand
+from pycluster.cluster.messages.runs import NodeDirective
 from pycluster.cluster.rules import Rules
 from pycluster.cluster.slots import SlotRange
 
@@ -47,7 +47,7 @@ def test_a_killed_primarys_replica_leads_after_it_has_shown_its_offset(world):
     version = world.shard().entry_version
     world.end(0)
     assert world.shard().leader == run_of(0)
-    assert world.errands == [Errand(run=run_of(3), seal=version)]
+    assert world.directives == [NodeDirective(run=run_of(3), seal=version)]
     world.say(3, seal=version, offset=12)
     assert world.shard().leader == run_of(3)
     assert world.shard().config_epoch == world.host.cluster_map.version
@@ -150,7 +150,7 @@ def test_a_stopped_process_is_ended_before_its_replica_leads(world):
         world.host.look_at_nodes(awake, now_ms=world.now_ms, unix_ms=0)
         world.settle()
     assert world.ended == [run_of(0)]
-    assert world.errands == []
+    assert world.directives == []
     world.end(0)
     world.say(3, seal=version)
     assert world.shard().leader == run_of(3)
@@ -232,9 +232,9 @@ def test_a_hand_over_loses_nothing(world):
     version = world.shard().entry_version
     handover = world.host.begin_handover(world.shard().shard_id, None, now_ms=world.now_ms)
     world.settle()
-    assert world.errands == [Errand(run=run_of(0), pause=version)]
+    assert world.directives == [NodeDirective(run=run_of(0), pause=version)]
     world.say(0, pause=version, offset=20)
-    assert world.errands[1:] == [Errand(run=run_of(3), seal=version, reach=20)]
+    assert world.directives[1:] == [NodeDirective(run=run_of(3), seal=version, reach=20)]
     assert world.shard().leader == run_of(0)
     world.say(3, seal=version, offset=20)
     assert world.shard().leader == run_of(3)
@@ -281,17 +281,17 @@ def test_a_copy_that_has_nothing_is_not_handed_anything(world):
     handover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
     assert handover.outcome is Outcome.NO_REPLICA
     assert (world.shard().leader, world.shard().entry_version) == (run_of(0), version)
-    assert world.errands == []
+    assert world.directives == []
 
 
 def test_writes_do_not_pause_for_a_copy_that_does_not_get_on(world):
     world.say(0, counting=())
     handover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
     world.pass_time(1_000)
-    assert (handover.outcome, world.errands) == (Outcome.NO_REPLICA, [])
+    assert (handover.outcome, world.directives) == (Outcome.NO_REPLICA, [])
     handover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
     world.say(0, counting=(run_id(3),))
-    assert world.errands == [Errand(run=run_of(0), pause=world.shard().entry_version)]
+    assert world.directives == [NodeDirective(run=run_of(0), pause=world.shard().entry_version)]
 
 
 def test_a_shard_without_an_owner_holds_up_no_hand_over_of_another(world):
@@ -380,11 +380,11 @@ def test_a_replica_that_confirms_writes_stays_until_the_others_can_do_without_it
     world.confirm(0)
     world.confirm(1)
     world.pass_time(10_000)
-    world.errands.clear()
+    world.directives.clear()
     move = world.host.begin_move(node_id(2), world.shard(1).shard_id, now_ms=world.now_ms)
     assert move is not None
     world.settle()
-    assert world.errands[0] == Errand(run=run_of(0), copies=(run_id(4),))
+    assert world.directives[0] == NodeDirective(run=run_of(0), copies=(run_id(4),))
     assert not move.is_over
     world.say(0, copies=(run_id(4),))
     assert (move.has_moved, world.shard(0).sync_set) == (True, (run_of(4),))
@@ -400,7 +400,7 @@ def test_a_copy_that_joins_a_new_owner_counts_when_it_has_what_was_confirmed_bef
     world.start(0)
     world.start(3, follows=run_id(0))
     assert world.shard().sync_set == ()
-    assert world.errands[-1] == Errand(run=run_of(0), copies=(run_id(3),))
+    assert world.directives[-1] == NodeDirective(run=run_of(0), copies=(run_id(3),))
     world.confirm(0)
     assert world.shard().sync_set == (run_of(3),)
 

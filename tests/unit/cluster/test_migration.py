@@ -10,7 +10,7 @@ from pycluster.cluster.care.migration import CANCELLED, PATIENCE_MS, PAUSE_MS, T
 from pycluster.cluster.care.spare_replicas import ALONE_MS
 from pycluster.cluster.charter.member_changes import AddMember, RemoveShard
 from pycluster.cluster.charter.rebalancing import Transfer
-from pycluster.cluster.messages.runs import ExportErrand, ExportReport
+from pycluster.cluster.messages.runs import ExportDirective, ExportReport
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import SlotImport
 
@@ -37,7 +37,7 @@ class Moving(OneHost):
         return begun
 
     @property
-    def wanted(self) -> ExportErrand:
+    def wanted(self) -> ExportDirective:
         """The newest errand about slots."""
         return self.exports[-1]
 

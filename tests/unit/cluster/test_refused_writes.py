@@ -8,7 +8,7 @@ from pycluster.cluster.care.caretaker import Controller
 from pycluster.cluster.care.refused_writes import RETRY_MS, SETTLE_MS
 from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.messages.peers import HostReport
-from pycluster.cluster.messages.runs import Errand, RunData, RunReport
+from pycluster.cluster.messages.runs import NodeDirective, RunData, RunReport
 from pycluster.cluster.rules import Rules
 
 FULL = "it cannot write its append-only file"
@@ -31,8 +31,8 @@ def look(controller: Controller, number: int, *, now_ms: int, primary: str, repl
     controller.handle_report(
         HOST_ID, HostReport(number=number, runs=runs, ended=(), ack_replicas=0, files_first=False)
     )
-    _changes, errands = controller.look(now_ms=now_ms)
-    return any(isinstance(errand, Errand) and errand.pause for errand in errands)
+    _changes, directives = controller.look(now_ms=now_ms)
+    return any(isinstance(directive, NodeDirective) and directive.pause for directive in directives)
 
 
 @pytest.fixture
@@ -45,8 +45,10 @@ def caretaker() -> Controller:
 def test_it_hands_over_once_its_neighbours_have_had_time_to_find_out_too(caretaker):
     assert not look(caretaker, 1, now_ms=0, primary=FULL, replica="")
     assert caretaker.next_deadline_ms() == SETTLE_MS
-    _changes, errands = caretaker.look(now_ms=SETTLE_MS)
-    assert [errand.run for errand in errands if isinstance(errand, Errand) and errand.pause] == [run_of(0)]
+    _changes, directives = caretaker.look(now_ms=SETTLE_MS)
+    assert [
+        directive.run for directive in directives if isinstance(directive, NodeDirective) and directive.pause
+    ] == [run_of(0)]
 
 
 @pytest.mark.parametrize(

@@ -23,7 +23,7 @@ from pycluster.cluster.messages.requests import (
     TransferProgress,
     TransferSlots,
 )
-from pycluster.cluster.messages.runs import ExportErrand, NodeData, RunData
+from pycluster.cluster.messages.runs import ExportDirective, NodeData, RunData
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.votes.memory import first_memory, initial_cluster_map
 from pycluster.files.first_state import STATE_NAME
@@ -108,7 +108,7 @@ async def test_who_asks_for_slots_to_move_hears_how_far_they_are_and_may_cancel(
     source, *_others = await owners(spec)
     asking = await connect(spec)
     await asking.send(encode(TRANSFER))
-    wanted = await next_of(source, ExportErrand)
+    wanted = await next_of(source, ExportDirective)
     assert (wanted.slots, wanted.target) == (MOVED, node_id(1))
     assert not (await next_of(asking, TransferProgress)).states[0].has_moved
     await asking.send(encode(CancelTransfer(number=TRANSFER.number)))
@@ -121,7 +121,7 @@ async def test_slots_stay_when_whoever_wished_for_them_to_move_has_gone(spec: Bu
     source, *_others = await owners(spec)
     async with await connect(spec) as asking:
         await asking.send(encode(TRANSFER))
-        await next_of(source, ExportErrand)
+        await next_of(source, ExportDirective)
     view = await next_view(source)
     while any(node.imports for node in view.nodes):
         view = await next_view(source)

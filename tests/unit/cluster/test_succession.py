@@ -21,7 +21,7 @@ def served(nodes: int = 2, **options: object) -> OneHost:
     if options.get("copies"):
         world.confirm(0)
     world.pass_time(10_000)
-    world.errands.clear()
+    world.directives.clear()
     assert len(world.shard().sync_set) == nodes - 1
     return world
 

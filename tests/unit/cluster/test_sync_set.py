@@ -8,7 +8,7 @@ from pycluster.cluster.care.sync_set import SyncSet
 from pycluster.cluster.charter.changes import ChangeSyncSet
 from pycluster.cluster.charter.charter import ClusterMap, HostRecord, Run, ShardRecord
 from pycluster.cluster.messages.peers import HostReport
-from pycluster.cluster.messages.runs import Errand, RunData, RunReport
+from pycluster.cluster.messages.runs import NodeDirective, RunData, RunReport
 from pycluster.supervisor.look.host_notes import confirmed_at_home
 
 FAR = "f" * 40
@@ -27,7 +27,9 @@ def spread(*sync_set: Run) -> ClusterMap:
     )
 
 
-def decide(cluster_map: ClusterMap, copies: int, *, ended: bool = False) -> ChangeSyncSet | Errand | None:
+def decide(
+    cluster_map: ClusterMap, copies: int, *, ended: bool = False
+) -> ChangeSyncSet | NodeDirective | None:
     """What is to be done while the owner says that all copies have everything."""
     (shard,), runs = cluster_map.shards, RunTable()
     there = [run_of(1)] if ended else [run_of(1), run_of(2)]
@@ -43,13 +45,13 @@ def decide(cluster_map: ClusterMap, copies: int, *, ended: bool = False) -> Chan
 
 
 def test_those_on_other_hosts_confirm_alone_while_there_are_enough() -> None:
-    assert decide(spread(run_of(1), run_of(2)), 1) == Errand(run=run_of(0), copies=(run_id(2),))
+    assert decide(spread(run_of(1), run_of(2)), 1) == NodeDirective(run=run_of(0), copies=(run_id(2),))
     assert decide(spread(run_of(2)), 1) is None
     assert decide(spread(run_of(1), run_of(2)), 2) is None
 
 
 def test_the_one_beside_the_owner_takes_the_place_of_one_that_has_ended() -> None:
-    assert decide(spread(run_of(2)), 1, ended=True) == Errand(run=run_of(0), copies=(run_id(1),))
+    assert decide(spread(run_of(2)), 1, ended=True) == NodeDirective(run=run_of(0), copies=(run_id(1),))
 
 
 def test_in_eventual_mode_all_count() -> None:
@@ -66,7 +68,7 @@ def test_last_in_sync_replica_may_leave_only_a_shard_without_data() -> None:
     cluster_map = spread(run_of(2))
     (shard,), runs, leaving = cluster_map.shards, RunTable(), run_of(2).node_id
 
-    def decide_for(shard: ShardRecord) -> ChangeSyncSet | Errand | None:
+    def decide_for(shard: ShardRecord) -> ChangeSyncSet | NodeDirective | None:
         return SyncSet().decide(
             shard, runs, cluster_map.members, ack_replicas=1, absent_ms=3_000, now_ms=0, leaving=leaving
         )

@@ -32,7 +32,7 @@ from pycluster.cluster.messages.requests import (
     TransferSlots,
     TransferState,
 )
-from pycluster.cluster.messages.runs import Errand, ExportErrand, NodeData, RunData
+from pycluster.cluster.messages.runs import ExportDirective, NodeData, NodeDirective, RunData
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ClusterView, Health
 from pycluster.node.member import bus_link
@@ -120,13 +120,13 @@ class LoadedCopy:
 
     def __init__(self) -> None:
         self.changed = trio.Event()
-        self._send, self.errands = trio.open_memory_channel[Errand | ExportErrand](10)
+        self._send, self.directives = trio.open_memory_channel[NodeDirective | ExportDirective](10)
 
     def data(self) -> RunData:
         return DATA
 
-    def handle_errand(self, errand: Errand | ExportErrand) -> None:
-        self._send.send_nowait(errand)
+    def handle_directive(self, directive: NodeDirective | ExportDirective) -> None:
+        self._send.send_nowait(directive)
 
 
 def start(
@@ -163,12 +163,12 @@ async def test_a_copy_is_reported_and_hears_what_is_wanted_of_it(
     socket_path: Path, member: RecordingMember, nursery: trio.Nursery
 ) -> None:
     reported = trio.Event()
-    errand = Errand(run=run_of(0), seal=7)
+    directive = NodeDirective(run=run_of(0), seal=7)
 
     async def bus(frames: FrameStream) -> None:
         await receive(frames)
         await frames.send(encode(NodeWelcome(view=VIEW)))
-        await frames.send(encode(errand))
+        await frames.send(encode(directive))
         while await receive(frames) != NodeData(data=DATA):
             pass
         reported.set()
@@ -178,7 +178,7 @@ async def test_a_copy_is_reported_and_hears_what_is_wanted_of_it(
         await listen(socket_path, nursery, bus)
         copy = LoadedCopy()
         start(nursery, socket_path, member, copy=copy)
-        assert await copy.errands.receive() == errand
+        assert await copy.directives.receive() == directive
         await reported.wait()
         nursery.cancel_scope.cancel()
 

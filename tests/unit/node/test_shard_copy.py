@@ -10,7 +10,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from pycluster.cluster.charter.charter import Run
 from pycluster.cluster.copies import COUNTS_WITHIN_MS, Place
-from pycluster.cluster.messages.runs import Errand, RunData
+from pycluster.cluster.messages.runs import NodeDirective, RunData
 from pycluster.node import _engine
 from pycluster.node.process.loading import Stored
 from pycluster.node.process.turns import Turns
@@ -236,15 +236,15 @@ def test_a_primary_of_an_earlier_version_is_the_one_at_the_owners_address(tmp_pa
 async def test_a_copy_whose_link_breaks_in_a_hand_over_goes_on_following_until_it_has_everything(tmp_path):
     node = Node(tmp_path, None)
     node.belong(HERE)
-    errand = Errand(run=Run(node_id=FOLLOWER, run_id=FOLLOWER), seal=1, reach=9)
+    directive = NodeDirective(run=Run(node_id=FOLLOWER, run_id=FOLLOWER), seal=1, reach=9)
     async with trio.open_nursery() as tasks:
         tasks.start_soon(node.copy.run)
-        node.copy.handle_errand(errand)
+        node.copy.handle_directive(directive)
         await wait_all_tasks_blocked()
         assert not node.copy.is_sealed
         node.engine.offset = 9
         node.sync()
-        node.copy.handle_errand(errand)
+        node.copy.handle_directive(directive)
         await wait_all_tasks_blocked()
         assert (node.say().seal, node.say().offset) == (1, 9)
         tasks.cancel_scope.cancel()

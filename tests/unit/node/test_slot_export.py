@@ -13,7 +13,7 @@ from support.waiting import WAIT_TIMEOUT_S
 from unit.cluster.plans import node_id, planned_view, run_of
 
 from pycluster.cluster.messages.local import TopologyUpdate
-from pycluster.cluster.messages.runs import ExportErrand, ExportReport
+from pycluster.cluster.messages.runs import ExportDirective, ExportReport
 from pycluster.cluster.slots import SlotRange, bitmap
 from pycluster.node.process.turns import Turns
 from pycluster.node.replication.import_link import Destination
@@ -116,8 +116,8 @@ async def taker() -> AsyncIterator[Taker]:
         tasks.cancel_scope.cancel()
 
 
-def errand(number: int = 1, pause: int = 0) -> ExportErrand:
-    return ExportErrand(run=run_of(0), number=number, slots=SLOTS, target=node_id(1), pause=pause)
+def directive(number: int = 1, pause: int = 0) -> ExportDirective:
+    return ExportDirective(run=run_of(0), number=number, slots=SLOTS, target=node_id(1), pause=pause)
 
 
 class Sending:
@@ -154,7 +154,7 @@ async def test_slots_are_sent_when_both_the_coordinator_and_the_charter_say_so(
     taker: Taker, nursery: trio.Nursery
 ) -> None:
     sending = Sending(taker, nursery)
-    sending.export.handle_errand(errand())
+    sending.export.handle_directive(directive())
     await trio.testing.wait_all_tasks_blocked()
     assert sending.engine.told == []
     sending.place((1, 7))
@@ -170,13 +170,13 @@ async def test_writes_go_on_when_the_charter_says_so_and_not_before(
 ) -> None:
     sending = Sending(taker, nursery)
     sending.place((1, 7))
-    sending.export.handle_errand(errand())
+    sending.export.handle_directive(directive())
     await sending.report()
-    sending.export.handle_errand(errand(pause=7))
+    sending.export.handle_directive(directive(pause=7))
     assert sending.engine.told == ["export", "pause"]
     # The connection is lost, the coordinator wants something else: neither is a reason.
     sending.engine.state = {**STATE, "is_level": True, "problem": "it closed the connection"}
-    sending.export.handle_errand(errand(number=2))
+    sending.export.handle_directive(directive(number=2))
     await trio.testing.wait_all_tasks_blocked()
     assert await sending.report() == ExportReport(
         number=1, keys_total=3, keys_sent=3, pause=7, is_level=True, problem="it closed the connection"
@@ -193,9 +193,9 @@ async def test_clients_are_sent_on_when_the_next_owner_knows_that_it_is(
 ) -> None:
     sending = Sending(taker, nursery)
     sending.place((1, 7))
-    sending.export.handle_errand(errand())
+    sending.export.handle_directive(directive())
     await sending.report()
-    sending.export.handle_errand(errand(pause=7))
+    sending.export.handle_directive(directive(pause=7))
     node = attrs.evolve(planned_view().nodes[1], slots=SLOTS)
     update = TopologyUpdate(since_version=1, version=2, current_epoch=9, nodes=(node,))
     applied = trio.Event()
@@ -219,9 +219,9 @@ async def test_what_has_paused_stays_so_when_the_node_ends(taker: Taker) -> None
     async with trio.open_nursery() as tasks:
         sending = Sending(taker, tasks)
         sending.place((1, 7))
-        sending.export.handle_errand(errand())
+        sending.export.handle_directive(directive())
         await sending.report()
-        sending.export.handle_errand(errand(pause=7))
+        sending.export.handle_directive(directive(pause=7))
         tasks.cancel_scope.cancel()
     assert sending.engine.told == ["export", "pause"]
 
@@ -232,7 +232,7 @@ async def test_a_node_that_has_not_heard_of_the_import_is_asked_again(
     taker.answers.insert(0, (*LET_IN, b"-TRYAGAIN No slots are on their way to this node\r\n"))
     sending = Sending(taker, nursery)
     sending.place((1, 7))
-    sending.export.handle_errand(errand())
+    sending.export.handle_directive(directive())
     await sending.until_told("export")
     assert len(taker.heard) == 2
 
@@ -253,6 +253,6 @@ async def test_a_refusal_is_reported(
     taker.answers = [answers]
     sending = Sending(taker, nursery)
     sending.place((1, 7))
-    sending.export.handle_errand(errand())
+    sending.export.handle_directive(directive())
     assert (await sending.report()).problem.endswith(problem)
     assert sending.engine.told == []
