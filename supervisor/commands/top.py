@@ -19,7 +19,7 @@ from pycluster.supervisor.directory.opening import open_cluster
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from pycluster.supervisor.figures.node_figures import NodeFigures
+    from pycluster.supervisor.figures.node_figures import NodeStats
     from pycluster.supervisor.figures.overview import Overview
     from pycluster.supervisor.look.happenings import Happening
 
@@ -76,14 +76,14 @@ async def _refresh(directory: ClusterDirectory, interval_s: float, show: "Show",
 
     # Imported lazily, as other commands do not need these modules.
     from pycluster.supervisor.figures.gathering import Gatherer
-    from pycluster.supervisor.figures.node_figures import FiguresQuestion
+    from pycluster.supervisor.figures.node_figures import StatsQuery
     from pycluster.supervisor.figures.overview import overview
     from pycluster.supervisor.look.news import News
 
-    gatherer = Gatherer(directory, FiguresQuestion.brief, timeout_s=NODE_TIMEOUT_S, asks_others=True)
+    gatherer = Gatherer(directory, StatsQuery.brief, timeout_s=NODE_TIMEOUT_S, asks_others=True)
     news = News(directory)
     events: deque[Happening] = deque(maxlen=EVENTS_KEPT)
-    before: dict[str, NodeFigures] = {}
+    before: dict[str, NodeStats] = {}
     looked_ms, wait_s, is_first = clock.monotonic_ms(), FIRST_INTERVAL_S, True
     while True:
         now = await gatherer.look()

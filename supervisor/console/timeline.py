@@ -7,7 +7,7 @@ from typing import Any
 import attrs
 
 from pycluster.supervisor.figures.gathering import Gathered
-from pycluster.supervisor.figures.node_figures import NodeFigures
+from pycluster.supervisor.figures.node_figures import NodeStats
 from pycluster.supervisor.figures.rates import Rates, calls_by_time, percentile
 
 STEP_S = 10
@@ -33,7 +33,7 @@ class Point:
 
 
 def point_between(
-    before: Mapping[str, NodeFigures], now: Gathered[NodeFigures], seconds: float, *, unix_s: int
+    before: Mapping[str, NodeStats], now: Gathered[NodeStats], seconds: float, *, unix_s: int
 ) -> Point:
     """Compute a point from two samples taken `seconds` apart. `before` holds the earlier stats by node id."""
     # Skip replicas, which only replay the commands of their primaries.

@@ -23,7 +23,7 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.figures.gathering import Gathered, Gatherer, NodeLinks, endpoints
-from pycluster.supervisor.figures.node_figures import FiguresQuestion, NodeFigures
+from pycluster.supervisor.figures.node_figures import NodeStats, StatsQuery
 from pycluster.supervisor.figures.overview import overview
 from pycluster.supervisor.look.happenings import Happening
 from pycluster.supervisor.look.news import News
@@ -49,14 +49,14 @@ class Watch:
 
     def __init__(self, directory: ClusterDirectory) -> None:
         self._directory = directory
-        self._figures = Gatherer(directory, FiguresQuestion.brief, timeout_s=NODE_TIMEOUT_S, asks_others=True)
+        self._figures = Gatherer(directory, StatsQuery.brief, timeout_s=NODE_TIMEOUT_S, asks_others=True)
         self._user_links = NodeLinks(NODE_TIMEOUT_S)
         self._bus: BusStatus | None = None
         self._news = News(directory)
         self._events: deque[Happening] = deque(maxlen=EVENTS_KEPT)
         self._timeline = Timeline()
-        self._before: tuple[float, Mapping[str, NodeFigures]] | None = None
-        self._point_before: tuple[float, Mapping[str, NodeFigures]] | None = None
+        self._before: tuple[float, Mapping[str, NodeStats]] | None = None
+        self._point_before: tuple[float, Mapping[str, NodeStats]] | None = None
         self._seen: dict[str, Any] = {}
         self._has_seen = trio.Event()
         self._read_s = float("-inf")
@@ -107,11 +107,11 @@ class Watch:
         now, looked_s = await self._figures.look(), trio.current_time()
         self._bus = now.bus
         self._events.extend(await self._news.look())
-        figures = {each.plan.node_id: each.figures for each in now.answers if each.figures}
-        before, self._before = self._before, (looked_s, figures)
+        stats = {each.plan.node_id: each.figures for each in now.answers if each.figures}
+        before, self._before = self._before, (looked_s, stats)
         if before is None:
             self._point_before = self._before
-            if figures:
+            if stats:
                 return
             # No node responded, so there is no point in waiting for a second sample.
             before = self._before
@@ -129,10 +129,10 @@ class Watch:
             "events": [event_fields(each) for each in reversed(self._events)],
         }
         self._has_seen.set()
-        point_s, point_figures = self._point_before or before
+        point_s, point_stats = self._point_before or before
         if looked_s - point_s >= STEP_S:
             unix_s = clock.unix_ms() // 1_000
-            self._timeline.add(point_between(point_figures, now, looked_s - point_s, unix_s=unix_s))
+            self._timeline.add(point_between(point_stats, now, looked_s - point_s, unix_s=unix_s))
             self._point_before = self._before
 
 
@@ -144,7 +144,7 @@ def event_fields(event: Happening) -> dict[str, Any]:
     return {**event.to_plain(), "reason": reason}
 
 
-def _slots_of(now: Gathered[NodeFigures]) -> dict[str, str]:
+def _slots_of(now: Gathered[NodeStats]) -> dict[str, str]:
     """Map each shard id to its slot ranges."""
     records = [each.record for each in now.bus.nodes] if now.bus else []
     return {each.shard_id: " ".join(map(str, each.slots)) for each in records if each.role is Role.PRIMARY}

@@ -151,7 +151,7 @@ class Gatherer(Generic[F]):
 
     Args:
         directory: The cluster directory.
-        make_question: Builds the query for each kind of node, such as `FiguresQuestion.full`.
+        make_question: Builds the query for each kind of node, such as `StatsQuery.full`.
         timeout_s: The reply timeout per node.
         asks_others: Also query the nodes of other hosts.
     """

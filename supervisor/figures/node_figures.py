@@ -47,7 +47,7 @@ class Spike:
 
 
 @attrs.frozen(kw_only=True)
-class NodeFigures:
+class NodeStats:
     """One sample of a node's statistics. `info` and `cluster` hold the fields of INFO and CLUSTER INFO."""
 
     info: Mapping[str, str]
@@ -75,7 +75,7 @@ class NodeFigures:
 
 
 @attrs.frozen
-class FiguresQuestion:
+class StatsQuery:
     """The pipeline that fetches a node's statistics. It omits CLUSTER INFO for nodes behind a plain port."""
 
     request: bytes
@@ -100,20 +100,20 @@ class FiguresQuestion:
         words = list(commands) if is_plain else [*commands, ("CLUSTER", "INFO")]
         return cls(b"".join(map(pack_words, words)), len(words), is_plain)
 
-    def read(self, replies: Sequence[object]) -> NodeFigures:
+    def read(self, replies: Sequence[object]) -> NodeStats:
         """Parse the replies. Raise `ProbeError` if INFO failed, as it can early in startup."""
         info, histograms, *rest = replies
         if not isinstance(info, str):
             raise ProbeError(str(info))
         cluster = "" if self.is_plain else str(rest.pop())
-        figures = NodeFigures(
+        stats = NodeStats(
             info=info_fields(info), cluster=info_fields(cluster), histograms=_histograms(histograms)
         )
         if not rest:
-            return figures
+            return stats
         spikes, limits, slow, *lengths = rest
         return attrs.evolve(
-            figures,
+            stats,
             spikes=[Spike(*each[:3]) for each in spikes] if isinstance(spikes, list) else (),
             limits={name: str(value) for name, value in fields_of(limits).items()},
             log_lengths={

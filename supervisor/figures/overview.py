@@ -11,7 +11,7 @@ from pycluster.cluster.view import Health, NodeRecord
 from pycluster.runtime.escaping import escape_line
 from pycluster.runtime.info import UNREADABLE
 from pycluster.supervisor.figures.gathering import Gathered, NodeAnswer
-from pycluster.supervisor.figures.node_figures import NodeFigures
+from pycluster.supervisor.figures.node_figures import NodeStats
 from pycluster.supervisor.figures.rates import Rates
 from pycluster.supervisor.report.node_problems import disk_problem, link_problem, memory_problem
 from pycluster.supervisor.report.report import WaitReport
@@ -126,7 +126,7 @@ class Overview:
         return [line if len(line) <= width else f"{line[: width - 1]}…" for line in escaped]
 
 
-def overview(before: Mapping[str, NodeFigures], now: Gathered[NodeFigures], seconds: float) -> Overview:
+def overview(before: Mapping[str, NodeStats], now: Gathered[NodeStats], seconds: float) -> Overview:
     """Build the overview from two samples taken `seconds` apart. `before` is the earlier one, by node id."""
     records = _records(now.bus)
     hosts = {answer.host for answer in now.answers}
@@ -162,16 +162,16 @@ def _table(rows: Sequence[NodeRow], *, width: int) -> list[str]:
 
 
 def _row(
-    answer: NodeAnswer[NodeFigures],
+    answer: NodeAnswer[NodeStats],
     records: Mapping[str, NodeRecord],
-    before: NodeFigures | None,
+    before: NodeStats | None,
     seconds: float,
-    now: Gathered[NodeFigures],
+    now: Gathered[NodeStats],
     *,
     has_hosts: bool,
 ) -> NodeRow:
-    plan, figures, record = answer.plan, answer.figures, records.get(answer.plan.node_id)
-    role = record.role.value if record else _role_of(figures)
+    plan, stats, record = answer.plan, answer.figures, records.get(answer.plan.node_id)
+    role = record.role.value if record else _role_of(stats)
     row = NodeRow(
         name=f"{answer.host}:{plan.port}" if has_hosts else plan.name,
         role=role,
@@ -179,21 +179,21 @@ def _row(
         slots=record.slot_count if record else 0,
         plain_port=plan.plain_port,
     )
-    if figures is None:
+    if stats is None:
         is_down = record is None or record.health is Health.FAIL
         return attrs.evolve(row, state=DOWN if is_down else SILENT, problem=answer.problem)
     lag_bytes = None
     if role == "replica":
         leader = _leader_of(record, records, now)
-        ours = figures.number("slave_repl_offset")
+        ours = stats.number("slave_repl_offset")
         lag_bytes = int(max(leader.number("master_repl_offset") - ours, 0)) if leader else None
     state = OK
-    if figures.info.get("loading") == "1":
+    if stats.info.get("loading") == "1":
         state = LOADING
-    elif figures.info.get("master_link_status", "up") != "up":
+    elif stats.info.get("master_link_status", "up") != "up":
         state = SYNCING
     try:
-        problems = [look(figures.info) for look in (disk_problem, memory_problem, link_problem)]
+        problems = [look(stats.info) for look in (disk_problem, memory_problem, link_problem)]
     except UNREADABLE as exc:
         problems = [f"reports a malformed INFO field: {exc!r:.200}"]
     problem = " and ".join(filter(None, problems))
@@ -201,14 +201,14 @@ def _row(
         row,
         state=TROUBLED if problem and state == OK else state,
         problem=problem,
-        rates=Rates.between(before, figures, seconds),
-        memory_bytes=int(figures.number("used_memory")),
-        clients=int(figures.number("connected_clients")),
+        rates=Rates.between(before, stats, seconds),
+        memory_bytes=int(stats.number("used_memory")),
+        clients=int(stats.number("connected_clients")),
         lag_bytes=lag_bytes,
-        maxmemory_bytes=int(figures.number("maxmemory")),
-        maxmemory_policy=figures.info.get("maxmemory_policy", ""),
-        keys=figures.keys_count,
-        evicted_keys=int(figures.number("evicted_keys")),
+        maxmemory_bytes=int(stats.number("maxmemory")),
+        maxmemory_policy=stats.info.get("maxmemory_policy", ""),
+        keys=stats.keys_count,
+        evicted_keys=int(stats.number("evicted_keys")),
     )
 
 
@@ -216,15 +216,15 @@ def _records(bus: BusStatus | None) -> dict[str, NodeRecord]:
     return {each.record.node_id: each.record for each in bus.nodes} if bus else {}
 
 
-def _role_of(figures: NodeFigures | None) -> str:
-    if figures is None:
+def _role_of(stats: NodeStats | None) -> str:
+    if stats is None:
         return "-"
-    return "replica" if figures.info.get("role") == "slave" else "primary"
+    return "replica" if stats.info.get("role") == "slave" else "primary"
 
 
 def _leader_of(
-    record: NodeRecord | None, records: Mapping[str, NodeRecord], now: Gathered[NodeFigures]
-) -> NodeFigures | None:
+    record: NodeRecord | None, records: Mapping[str, NodeRecord], now: Gathered[NodeStats]
+) -> NodeStats | None:
     """Return the statistics of a replica's primary."""
     if record is None:
         return None

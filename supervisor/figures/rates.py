@@ -6,7 +6,7 @@ from typing import Self
 
 import attrs
 
-from pycluster.supervisor.figures.node_figures import Histogram, NodeFigures
+from pycluster.supervisor.figures.node_figures import Histogram, NodeStats
 
 OF_OBSERVERS = frozenset({
     *("auth", "ping", "info", "cluster|info", "cluster|nodes", "latency|histogram", "latency|latest"),
@@ -36,7 +36,7 @@ class Rates:
     evictions_per_s: float = 0.0
 
     @classmethod
-    def between(cls, before: NodeFigures | None, after: NodeFigures, seconds: float) -> Self:
+    def between(cls, before: NodeStats | None, after: NodeStats, seconds: float) -> Self:
         """Compute the rates since the sample `before`, which was taken `seconds` ago.
 
         If `before` is None or the node has restarted since, the rates cover the lifetime of the process.

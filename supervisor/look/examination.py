@@ -305,7 +305,7 @@ def _has_only_its_slots(target: Target) -> bool:
     keys_count, slots = execute(target, commands, timeout_s=ANSWER_TIMEOUT_S)
     if not isinstance(slots, list):
         return False
-    return keys_count == sum(int(str(fields_of(figures)["key-count"])) for _slot, figures in slots)
+    return keys_count == sum(int(str(fields_of(stats)["key-count"])) for _slot, stats in slots)
 
 
 def _stray_slots(target: Target, node_reply: NodeReply) -> frozenset[int]:

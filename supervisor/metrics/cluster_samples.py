@@ -10,7 +10,7 @@ from pycluster.files.history import HISTORY_NAME, Passage, passages_of, read_his
 from pycluster.runtime.release import VERSION
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.figures.gathering import Gathered
-from pycluster.supervisor.figures.node_figures import NodeFigures
+from pycluster.supervisor.figures.node_figures import NodeStats
 from pycluster.supervisor.look.tail import Tail
 from pycluster.supervisor.metrics.page import Page, labels_of
 
@@ -66,7 +66,7 @@ class Failovers:
             self._last_unix_ms = max(self._last_unix_ms, each.unix_ms)
 
 
-def add_cluster(page: Page, gathered: Gathered[NodeFigures]) -> None:
+def add_cluster(page: Page, gathered: Gathered[NodeStats]) -> None:
     """Add the metrics that come from the bus."""
     config, bus = gathered.config, gathered.bus
     about = labels_of(cluster_id=config.cluster_id, version=VERSION)

@@ -6,7 +6,7 @@ from functools import lru_cache, partial
 
 from pycluster.runtime import clock
 from pycluster.runtime.info import UNREADABLE
-from pycluster.supervisor.figures.node_figures import Histogram, NodeFigures
+from pycluster.supervisor.figures.node_figures import Histogram, NodeStats
 from pycluster.supervisor.metrics.exporter_names import COUNTERS, GAUGES
 from pycluster.supervisor.metrics.page import Page, escape, is_number, labels_of
 
@@ -42,7 +42,7 @@ _IDENTITY = (
 )
 
 
-def add_node(page: Page, figures: NodeFigures, instance: str) -> list[str]:
+def add_node(page: Page, stats: NodeStats, instance: str) -> list[str]:
     """Add all metrics of a node, labelled with `instance`.
 
     Returns:
@@ -50,15 +50,15 @@ def add_node(page: Page, figures: NodeFigures, instance: str) -> list[str]:
     """
     node = labels_of(instance=instance)
     groups = (
-        partial(_add_fields, page, figures.info),
-        partial(_add_identity, page, figures.info),
-        partial(_add_replication, page, figures.info),
-        partial(_add_databases, page, figures.info),
-        partial(_add_commands, page, figures),
-        partial(_add_errors, page, figures.info),
-        partial(_add_logs, page, figures),
-        partial(_add_limits, page, figures.limits),
-        partial(_add_cluster, page, figures),
+        partial(_add_fields, page, stats.info),
+        partial(_add_identity, page, stats.info),
+        partial(_add_replication, page, stats.info),
+        partial(_add_databases, page, stats.info),
+        partial(_add_commands, page, stats),
+        partial(_add_errors, page, stats.info),
+        partial(_add_logs, page, stats),
+        partial(_add_limits, page, stats.limits),
+        partial(_add_cluster, page, stats),
     )
     problems = []
     for add in groups:
@@ -69,8 +69,8 @@ def add_node(page: Page, figures: NodeFigures, instance: str) -> list[str]:
     return problems
 
 
-def _add_cluster(page: Page, figures: NodeFigures, node: str) -> None:
-    for field, value in figures.cluster.items():
+def _add_cluster(page: Page, stats: NodeStats, node: str) -> None:
+    for field, value in stats.cluster.items():
         name = {
             "cluster_stats_messages_sent": "cluster_messages_sent_total",
             "cluster_stats_messages_received": "cluster_messages_received_total",
@@ -186,8 +186,8 @@ def _add_databases(page: Page, info: Mapping[str, str], node: str) -> None:
             page.add(name, "gauge", "Number of keys with expiring fields", count, database)
 
 
-def _add_commands(page: Page, figures: NodeFigures, node: str) -> None:
-    info = figures.info
+def _add_commands(page: Page, stats: NodeStats, node: str) -> None:
+    info = stats.info
     stats = {field.removeprefix("cmdstat_"): info[field] for field in info if field.startswith("cmdstat_")}
     if len(stats) > COMMANDS_MAX:
         often = heapq.nlargest(COMMANDS_MAX, stats, key=lambda command: int(_parts(stats[command])["calls"]))
@@ -197,7 +197,7 @@ def _add_commands(page: Page, figures: NodeFigures, node: str) -> None:
         percentiles = info.get(f"latency_percentiles_usec_{command}", "")
         labels = f'{node},cmd="{escape(command)}"'
         for lines, said in zip(
-            metrics, _lines_of(labels, counts, percentiles, figures.histograms.get(command)), strict=True
+            metrics, _lines_of(labels, counts, percentiles, stats.histograms.get(command)), strict=True
         ):
             if said:
                 lines.append(said)
@@ -258,17 +258,17 @@ def _add_errors(page: Page, info: Mapping[str, str], node: str) -> None:
         page.add("redis_errors_total", "counter", "Error replies by error prefix", counts[error], labels)
 
 
-def _add_logs(page: Page, figures: NodeFigures, node: str) -> None:
-    number, usec = figures.last_slow
+def _add_logs(page: Page, stats: NodeStats, node: str) -> None:
+    number, usec = stats.last_slow
     page.add("redis_slowlog_last_id", "gauge", "Id of the newest slow log entry", number, node)
     name = "redis_last_slow_execution_duration_seconds"
     page.add(name, "gauge", "Duration of the newest slow log entry", usec / 1e6, node)
-    for kind, length in figures.log_lengths.items():
+    for kind, length in stats.log_lengths.items():
         name = f"redis_commandlog_{kind.replace('-', '_')}_length"
         page.add(name, "gauge", f"Number of COMMANDLOG entries of type {kind}", length, node)
         if kind == "slow":
             page.add("redis_slowlog_length", "gauge", "Number of slow log entries", length, node)
-    for spike in figures.spikes:
+    for spike in stats.spikes:
         labels = f"{node},{labels_of(event_name=spike.event)}"
         page.add(
             "redis_latency_spike_last",

@@ -17,7 +17,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.figures.gathering import Gatherer
-from pycluster.supervisor.figures.node_figures import FiguresQuestion
+from pycluster.supervisor.figures.node_figures import StatsQuery
 from pycluster.supervisor.metrics.certificate import CertificateWatch
 from pycluster.supervisor.metrics.cluster_samples import Failovers, add_cluster, instance_of
 from pycluster.supervisor.metrics.host_samples import add_hosts
@@ -94,7 +94,7 @@ class Metrics:
 
     def __init__(self, directory: ClusterDirectory) -> None:
         self._directory = directory
-        self._gatherer = Gatherer(directory, FiguresQuestion.full, timeout_s=NODE_TIMEOUT_S)
+        self._gatherer = Gatherer(directory, StatsQuery.full, timeout_s=NODE_TIMEOUT_S)
         self._failovers = Failovers.of(directory)
         self._certificate = CertificateWatch()
         self._readiness = Readiness(directory)

@@ -16,7 +16,7 @@ from pycluster.supervisor.console.watch import event_fields
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.figures.gathering import Gathered, NodeAnswer
-from pycluster.supervisor.figures.node_figures import Histogram, NodeFigures
+from pycluster.supervisor.figures.node_figures import Histogram, NodeStats
 from pycluster.supervisor.figures.overview import NodeRow, Overview
 from pycluster.supervisor.figures.rates import Rates
 from pycluster.supervisor.look.happenings import Happening
@@ -27,14 +27,14 @@ PAGE_BYTES_MAX = 60_000
 ODD = "<img src=x onerror=alert(1)>\n\udcff"
 
 
-def figures(role: str = "master", *, run: str = "a", calls: int = 0, hits: int = 0) -> NodeFigures:
+def figures(role: str = "master", *, run: str = "a", calls: int = 0, hits: int = 0) -> NodeStats:
     info = {"role": role, "run_id": run, "keyspace_hits": str(hits), "keyspace_misses": "0"}
     info |= {"used_memory": "1000", "uptime_in_seconds": "10", "maxmemory": "4000"}
     info |= {"evicted_keys": str(hits), "db0": "keys=3,expires=1", "db12": "keys=4,expires=0"}
-    return NodeFigures(info=info, cluster={}, histograms={"get": Histogram(calls, ((2, calls),))})
+    return NodeStats(info=info, cluster={}, histograms={"get": Histogram(calls, ((2, calls),))})
 
 
-def gathered(*figures: NodeFigures | None) -> Gathered[NodeFigures]:
+def gathered(*figures: NodeStats | None) -> Gathered[NodeStats]:
     answers = [
         NodeAnswer(plan=plan, host="h", figures=each)
         for plan, each in zip(CONFIG.nodes, figures, strict=True)

@@ -10,7 +10,7 @@ from pycluster.runtime.info import info_fields
 from pycluster.supervisor.console.timeline import Timeline, point_between
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.figures.gathering import Gathered, NodeAnswer
-from pycluster.supervisor.figures.node_figures import NodeFigures
+from pycluster.supervisor.figures.node_figures import NodeStats
 from pycluster.supervisor.figures.overview import overview
 from pycluster.supervisor.metrics.node_samples import add_node
 from pycluster.supervisor.metrics.page import Page
@@ -84,7 +84,7 @@ def test_malformed_field_crashes_no_reader(field):
         with contextlib.suppress(ProbeError):
             Conversation(is_plain=True).feed(b"$%d\r\n%s\r\n" % (len(info.encode()), info.encode()))
 
-        figures = NodeFigures(info=info_fields(info), cluster={}, histograms={})
+        figures = NodeStats(info=info_fields(info), cluster={}, histograms={})
         answer = NodeAnswer(plan=CONFIG.nodes[0], host="h", figures=figures)
         now = Gathered(config=CONFIG, answers=(answer,), bus=None)
         seen, timeline = overview({}, now, 1), Timeline()

@@ -5,7 +5,7 @@ import socket
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from pycluster.supervisor.figures.node_figures import Histogram, NodeFigures
+from pycluster.supervisor.figures.node_figures import Histogram, NodeStats
 from pycluster.supervisor.metrics.cluster_samples import instance_of
 from pycluster.supervisor.metrics.node_samples import BOUNDS_US, COMMANDS_MAX, ERRORS_MAX, add_node
 from pycluster.supervisor.metrics.page import Page, labels_of
@@ -19,8 +19,8 @@ def read(page: Page) -> dict[str, list[tuple[dict[str, str], float]]]:
     return found
 
 
-def figures(info: dict[str, str], histograms: dict[str, Histogram] | None = None) -> NodeFigures:
-    return NodeFigures(info=info, cluster={}, histograms=histograms or {})
+def figures(info: dict[str, str], histograms: dict[str, Histogram] | None = None) -> NodeStats:
+    return NodeStats(info=info, cluster={}, histograms=histograms or {})
 
 
 def test_text_in_a_label_stays_text():

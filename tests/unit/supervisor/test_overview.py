@@ -4,15 +4,15 @@ import pytest
 
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.figures.gathering import Gathered, NodeAnswer
-from pycluster.supervisor.figures.node_figures import Histogram, NodeFigures
+from pycluster.supervisor.figures.node_figures import Histogram, NodeStats
 from pycluster.supervisor.figures.overview import NodeRow, Overview, overview, short, short_time
 from pycluster.supervisor.figures.rates import Rates, percentile
 
 
-def figures(run_id: str = "one", *, calls: int = 0, hits: int = 0, misses: int = 0) -> NodeFigures:
+def figures(run_id: str = "one", *, calls: int = 0, hits: int = 0, misses: int = 0) -> NodeStats:
     info = {"run_id": run_id, "uptime_in_seconds": "10", "keyspace_hits": hits, "keyspace_misses": misses}
     histograms = {"get": Histogram(calls, ((4, calls),)), "info": Histogram(99, ((1_000, 99),))}
-    return NodeFigures(
+    return NodeStats(
         info={name: str(value) for name, value in info.items()}, cluster={}, histograms=histograms
     )
 
@@ -61,7 +61,7 @@ def test_a_screen_that_is_too_small_shows_who_is_in_trouble_or_busy():
 def test_a_node_that_refuses_writes_is_no_healthy_one():
     plan = NodePlan(node_id="a" * 40, port=7000)
     full = {"role": "master", "maxmemory": "100", "used_memory": "100", "maxmemory_policy": "noeviction"}
-    answer = NodeAnswer(plan=plan, host="::1", figures=NodeFigures(info=full, cluster={}, histograms={}))
+    answer = NodeAnswer(plan=plan, host="::1", figures=NodeStats(info=full, cluster={}, histograms={}))
     config = ClusterConfig(cluster_id="c" * 40, secret="", host="::1", port=7000, replicas=0, nodes=(plan,))
     seen = overview({}, Gathered(config=config, answers=(answer,), bus=None), 1)
     assert (seen.state, seen.rows[0].state) == ("degraded", "trouble")
