@@ -42,7 +42,7 @@ from pycluster.cluster.messages.members import (
 )
 from pycluster.cluster.messages.questions import GiveWay, HostQuestion
 from pycluster.cluster.messages.requests import RequestEnded
-from pycluster.cluster.messages.runs import HandoverRequest, MoveRequest
+from pycluster.cluster.messages.runs import MoveRequest, SwitchoverRequest
 from pycluster.cluster.messages.settings import FollowSettings
 from pycluster.cluster.messages.versions import Versions, VersionsQuestion
 from pycluster.cluster.view import UnknownNodeError
@@ -149,7 +149,7 @@ class Bus:
         match message:
             case message if isinstance(message, Request):
                 requests.handle(message)
-            case HandoverRequest() if run is not None:
+            case SwitchoverRequest() if run is not None:
                 tasks.start_soon(hand_over, self.runner, stream, run, message)
             case MoveRequest() if run is not None:
                 tasks.start_soon(move, self.runner, stream, run, message)

@@ -9,7 +9,7 @@ import random
 from collections.abc import Container, Mapping
 
 from pycluster.cluster.care.gossip import Gossip
-from pycluster.cluster.care.handover import Handover
+from pycluster.cluster.care.handover import Switchover
 from pycluster.cluster.care.health import NodeHealth, NodeLife
 from pycluster.cluster.care.last_copies import is_spared
 from pycluster.cluster.care.migration import Migration
@@ -183,13 +183,13 @@ class Host:
 
     def begin_handover(
         self, shard_id: ShardId, target: NodeId | None, *, is_forced: bool = False, now_ms: int
-    ) -> Handover | None:
+    ) -> Switchover | None:
         """Start a switchover of a shard. Return None if this host is not the coordinator."""
         if (controller := self._duties.controller) is None:
             return None
-        handover = controller.begin_handover(shard_id, target, is_forced=is_forced, now_ms=now_ms)
+        switchover = controller.begin_handover(shard_id, target, is_forced=is_forced, now_ms=now_ms)
         self.handle_time(now_ms=now_ms)
-        return handover
+        return switchover
 
     def begin_move(self, node_id: NodeId, shard_id: ShardId | None, *, now_ms: int) -> ReplicaMove | None:
         """Start moving a replica to another shard or out of the cluster. Return None if not the

@@ -14,14 +14,14 @@ from pycluster.cluster.host import Host
 from pycluster.cluster.messages.local import MessageError, decode, encode, message_class
 from pycluster.cluster.messages.members import MemberRequest, MembersChanged
 from pycluster.cluster.messages.requests import CancelTransfer, RequestEnded
-from pycluster.cluster.messages.runs import HandoverEnded, HandoverRequest, MoveRequest
+from pycluster.cluster.messages.runs import MoveRequest, SwitchoverReply, SwitchoverRequest
 from pycluster.runtime.frames import FrameError
 
-Asked = Request | MemberRequest | HandoverRequest | MoveRequest
+Asked = Request | MemberRequest | SwitchoverRequest | MoveRequest
 """Requests that only the coordinator can handle."""
 Call = Callable[[HostId], Awaitable[PeerStream]]
 """Connects to another host."""
-Ended = RequestEnded | MembersChanged | HandoverEnded
+Ended = RequestEnded | MembersChanged | SwitchoverReply
 """The final reply to a forwarded request."""
 
 
@@ -131,6 +131,6 @@ class Forwarding:
 def _refusal(message: Asked, number: int, problem: str) -> Ended:
     if isinstance(message, MemberRequest):
         return MembersChanged(problem=problem)
-    if isinstance(message, HandoverRequest | MoveRequest):
-        return HandoverEnded(number=number, problem=problem)
+    if isinstance(message, SwitchoverRequest | MoveRequest):
+        return SwitchoverReply(number=number, problem=problem)
     return RequestEnded(number=number, problem=problem)

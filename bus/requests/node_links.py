@@ -21,10 +21,10 @@ from pycluster.cluster.messages.requests import RequestEnded
 from pycluster.cluster.messages.runs import (
     EndsInOrder,
     ExportDirective,
-    HandoverRequest,
     MoveRequest,
     NodeData,
     NodeDirective,
+    SwitchoverRequest,
 )
 from pycluster.cluster.view import ClusterView, NodeId
 from pycluster.files.lease_page import PAGE_NAME
@@ -170,7 +170,7 @@ class NodeLinks:
             case EndsInOrder() as message:
                 with self._runner.events() as host:
                     host.nodes.handle_order(run, message)
-            case HandoverRequest() as message:
+            case SwitchoverRequest() as message:
                 tasks.start_soon(hand_over, self._runner, frames, run, message)
             case MoveRequest() as message:
                 tasks.start_soon(move, self._runner, frames, run, message)

@@ -9,11 +9,11 @@ from pycluster.bus.runner.runner import HostRunner
 from pycluster.cluster.care.handover import Outcome
 from pycluster.cluster.charter.charter import Run
 from pycluster.cluster.messages.local import encode
-from pycluster.cluster.messages.runs import HandoverEnded, HandoverRequest, MoveRequest
+from pycluster.cluster.messages.runs import MoveRequest, SwitchoverReply, SwitchoverRequest
 from pycluster.runtime import clock
 
 
-async def hand_over(runner: HostRunner, frames: Frames, run: Run, request: HandoverRequest) -> None:
+async def hand_over(runner: HostRunner, frames: Frames, run: Run, request: SwitchoverRequest) -> None:
     """Perform a switchover in the node's shard and send the result."""
     shard = runner.host.cluster_map.shard_of(run.node_id)
     if shard is None:
@@ -21,15 +21,17 @@ async def hand_over(runner: HostRunner, frames: Frames, run: Run, request: Hando
         return
     problem = "the bus has just started"
     with runner.events() as host:
-        handover = host.begin_handover(
+        switchover = host.begin_handover(
             shard.shard_id,
             run.node_id if request.to_me else None,
             is_forced=request.is_forced,
             now_ms=clock.boottime_ms(),
         )
-    if handover is not None:
-        await runner.until(lambda: handover.outcome is not None)
-        problem = "" if handover.outcome is Outcome.DONE else str(handover.outcome and handover.outcome.value)
+    if switchover is not None:
+        await runner.until(lambda: switchover.outcome is not None)
+        problem = (
+            "" if switchover.outcome is Outcome.DONE else str(switchover.outcome and switchover.outcome.value)
+        )
         shard = runner.host.cluster_map.shard_of(run.node_id)
         if not problem and request.to_me and shard is not None and shard.owner != run.node_id:
             # This request joined a switchover that was already in progress.
@@ -53,4 +55,4 @@ async def move(runner: HostRunner, frames: Frames, run: Run, request: MoveReques
 
 async def _answer(frames: Frames, number: int, problem: str) -> None:
     with suppress(trio.BrokenResourceError):
-        await frames.send(encode(HandoverEnded(number=number, problem=problem)))
+        await frames.send(encode(SwitchoverReply(number=number, problem=problem)))

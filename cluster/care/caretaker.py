@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import attrs
 
-from pycluster.cluster.care.handover import Handover
+from pycluster.cluster.care.handover import Switchover
 from pycluster.cluster.care.migration import Migration
 from pycluster.cluster.care.migrations import Migrations
 from pycluster.cluster.care.replica_move import ReplicaMove
@@ -70,7 +70,7 @@ class Controller:
 
     def begin_handover(
         self, shard_id: ShardId, target: NodeId | None, *, is_forced: bool = False, now_ms: int
-    ) -> Handover:
+    ) -> Switchover:
         """Start a switchover of a shard, or return the one that is already in progress."""
         shard = None if self._cluster_map is None else self._cluster_map.shards_by_id.get(shard_id)
         self._restless.add(shard_id)

@@ -17,7 +17,7 @@ from pycluster.cluster.messages.runs import NodeDirective, RunReport
 from pycluster.cluster.view import NodeId
 from pycluster.cluster.votes.ballots import NOT_DECIDED
 
-HANDOVER_MS = 5_000
+SWITCHOVER_TIMEOUT_MS = 5_000
 """The longest time for which writes may be paused. A replica that needs longer to catch up is not
 promoted.
 """
@@ -43,7 +43,7 @@ class Outcome(enum.Enum):
 
 
 @attrs.define(kw_only=True)
-class Handover:
+class Switchover:
     """One switchover of a shard.
 
     Attributes:
@@ -82,7 +82,7 @@ class Handover:
                 for report in runs.up_to_date_replicas(shard, members)
                 if report.data is not None and self._may_lead(report)
             ]
-            choose_ms = self.deadline_ms - HANDOVER_MS + CHOOSE_MS
+            choose_ms = self.deadline_ms - SWITCHOVER_TIMEOUT_MS + CHOOSE_MS
             if not counting and now_ms < choose_ms and self._is_one_coming(shard, runs):
                 # The primary keeps accepting writes until there is a candidate.
                 return Decision(wake_ms=choose_ms)

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 import attrs
 
-from pycluster.cluster.care.handover import HANDOVER_MS, Handover, Outcome
+from pycluster.cluster.care.handover import SWITCHOVER_TIMEOUT_MS, Outcome, Switchover
 from pycluster.cluster.care.last_copies import waits_for_spared
 from pycluster.cluster.care.partition_failover import PartitionFailover
 from pycluster.cluster.care.refused_writes import RefusedWrites
@@ -62,7 +62,7 @@ class ShardCare:
     sync_set: SyncSet = attrs.field(factory=SyncSet)
     refused_writes: RefusedWrites = attrs.field(factory=RefusedWrites)
     partition: PartitionFailover = attrs.field(factory=PartitionFailover)
-    handover: Handover | None = None
+    switchover: Switchover | None = None
     move: ReplicaMove | None = None
     wake_ms: int | None = None
     waits_for: str = ""
@@ -73,21 +73,21 @@ class ShardCare:
     @property
     def is_calm(self) -> bool:
         """Whether the shard has a primary and no failover or switchover in progress."""
-        return self.handover is None and not self.waits_for
+        return self.switchover is None and not self.waits_for
 
     def begin_handover(
         self, shard: ShardRecord | None, target: NodeId | None, *, is_forced: bool, now_ms: int
-    ) -> Handover:
+    ) -> Switchover:
         """Start a switchover, or return the one that is already in progress."""
-        if self.handover is None:
-            self.handover = Handover(
+        if self.switchover is None:
+            self.switchover = Switchover(
                 before=None if shard is None else shard.leader,
                 target=target,
-                deadline_ms=now_ms + HANDOVER_MS,
+                deadline_ms=now_ms + SWITCHOVER_TIMEOUT_MS,
                 is_forced=is_forced,
             )
-        self.handover.is_forced |= is_forced
-        return self.handover
+        self.switchover.is_forced |= is_forced
+        return self.switchover
 
     def begin_move(self, node_id: NodeId, shard_id: ShardId | None, *, now_ms: int) -> ReplicaMove:
         """Start moving a replica out of this shard. The move fails if another one is in progress."""
@@ -100,8 +100,8 @@ class ShardCare:
 
     def give_up(self) -> None:
         """Fail the pending switchover and replica move because this host is no longer the coordinator."""
-        if self.handover is not None:
-            self.handover.outcome = Outcome.REPLACED
+        if self.switchover is not None:
+            self.switchover.outcome = Outcome.REPLACED
         if self.move is not None:
             self.move.problem = NOT_DECIDED
 
@@ -127,7 +127,7 @@ class ShardCare:
             members, owner = cluster_map.members_by_shard[shard.shard_id], runs.get(leader.node_id)
             is_spared = owner is not None and owner.is_spared
             self.waits_for = waits_for_spared(shard, members, runs) if is_spared else ""
-            if self.handover is None and self.partition.began_ms(shard) is None:
+            if self.switchover is None and self.partition.began_ms(shard) is None:
                 probes = self.partition.watch(shard, members, runs, rules, now_ms=now_ms)
             decision = self._look_after_owned(shard, leader, cluster_map, runs, rules, changes, now_ms)
         if decision.change is not None:
@@ -136,9 +136,9 @@ class ShardCare:
         self.wake_ms = decision.wake_ms
         if decision.directives:
             self.wake_ms = min(now_ms + REPEAT_MS, decision.wake_ms or now_ms + REPEAT_MS)
-        if self.handover is not None and self.handover.outcome is not None:
+        if self.switchover is not None and self.switchover.outcome is not None:
             # The in-sync set and the probes were not maintained during the switchover.
-            self.handover, self.wake_ms = None, now_ms + REPEAT_MS
+            self.switchover, self.wake_ms = None, now_ms + REPEAT_MS
         # Only the latest directive for an incarnation is delivered, and a probe has the lowest priority.
         busy = {directive.run for directive in decision.directives}
         return changes, (*decision.directives, *(probe for probe in probes if probe.run not in busy))
@@ -146,7 +146,7 @@ class ShardCare:
     def _owner_change(
         self, shard: ShardRecord, change: EnterOwner, decision: Decision, runs: RunTable, now_ms: int
     ) -> OwnerChange:
-        began_ms = now_ms if self.handover is None else self.handover.deadline_ms - HANDOVER_MS
+        began_ms = now_ms if self.switchover is None else self.switchover.deadline_ms - SWITCHOVER_TIMEOUT_MS
         partition_ms = self.partition.began_ms(shard) if self.vacant_since_ms is None else None
         began_ms = began_ms if partition_ms is None else partition_ms
         return OwnerChange(
@@ -178,13 +178,13 @@ class ShardCare:
         """Return the rules for a failover. A pending forced switchover relaxes them; any other switchover
         fails.
         """
-        if self.handover is None:
+        if self.switchover is None:
             return rules
-        if self.handover.is_forced:
+        if self.switchover.is_forced:
             return attrs.evolve(
                 rules, ack_replicas=0, files_first=False, node_timeout_ms=0, accepts_loss=True
             )
-        self.handover.outcome = Outcome.OWNER_DOWN
+        self.switchover.outcome = Outcome.OWNER_DOWN
         return rules
 
     def _look_after_owned(
@@ -202,10 +202,10 @@ class ShardCare:
         if self.partition.began_ms(shard) is not None:
             self.waits_for = "a failover, as the replicas cannot reach the primary"
             return self.partition.decide(shard, members, runs, rules, now_ms=now_ms)
-        if self.handover is None and self.refused_writes.is_due(shard, members, runs, now_ms=now_ms):
+        if self.switchover is None and self.refused_writes.is_due(shard, members, runs, now_ms=now_ms):
             self.begin_handover(shard, None, is_forced=False, now_ms=now_ms)
-        if self.handover is not None:
-            return self.handover.decide(shard, members, runs, now_ms=now_ms)
+        if self.switchover is not None:
+            return self.switchover.decide(shard, members, runs, now_ms=now_ms)
         if _is_interrupted(shard, cluster_map, runs):
             # A switchover or failover was abandoned. Commit the same primary again to release the fenced
             # nodes.

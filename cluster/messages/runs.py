@@ -157,7 +157,7 @@ class EndsInOrder:
 
 @message_class
 @attrs.frozen(kw_only=True)
-class HandoverRequest:
+class SwitchoverRequest:
     """A node's request for a switchover of its shard: to itself, or to any replica if `to_me` is false.
 
     `is_forced` accepts the loss of acknowledged writes if there is no other way.
@@ -184,8 +184,8 @@ class MoveRequest:
 
 @message_class
 @attrs.frozen(kw_only=True)
-class HandoverEnded:
-    """The reply to `HandoverRequest` and `MoveRequest`. `problem` is empty on success."""
+class SwitchoverReply:
+    """The reply to `SwitchoverRequest` and `MoveRequest`. `problem` is empty on success."""
 
     wire_name = "HandoverEnded"
 

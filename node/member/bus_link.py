@@ -41,12 +41,12 @@ from pycluster.cluster.messages.requests import (
 from pycluster.cluster.messages.runs import (
     EndsInOrder,
     ExportDirective,
-    HandoverEnded,
-    HandoverRequest,
     MoveRequest,
     NodeData,
     NodeDirective,
     RunData,
+    SwitchoverReply,
+    SwitchoverRequest,
 )
 from pycluster.cluster.messages.settings import UserNews
 from pycluster.cluster.view import NODE_COUNT_MAX, ClusterView, NodeId, ShardId
@@ -174,7 +174,7 @@ class BusLink:
         Waits for the outcome, then returns an error message, or an empty string on success.
         """
         return await self._ask(
-            lambda number: HandoverRequest(number=number, to_me=to_me, is_forced=is_forced)
+            lambda number: SwitchoverRequest(number=number, to_me=to_me, is_forced=is_forced)
         )
 
     async def move(self, shard_id: ShardId) -> str:
@@ -351,7 +351,7 @@ class BusLink:
                         if (question := self._questions.get(number)) is not None:
                             question.on_progress(progress)
                     case (
-                        HandoverEnded(number=number, problem=problem)
+                        SwitchoverReply(number=number, problem=problem)
                         | RequestEnded(number=number, problem=problem)
                     ):
                         if (question := self._questions.get(number)) is not None:

@@ -12,7 +12,7 @@ from pycluster.client import Cluster
 from pycluster.client.errors import TooManyRedirectsError
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
-HANDOVERS = 30
+SWITCHOVERS = 30
 NOT_YET = ("no replica of this shard has all data", "You should send CLUSTER FAILOVER to a replica")
 """Refusals that come at once, and pause no writes."""
 
@@ -48,7 +48,7 @@ def test_none_waits_in_vain_for_a_replica_to_catch_up():
         is_over = threading.Event()
         writer = stack.enter_context(ThreadPoolExecutor(1)).submit(count_up, client, is_over)
         try:
-            for node in itertools.islice(itertools.cycle(nodes), 1, HANDOVERS + 1):
+            for node in itertools.islice(itertools.cycle(nodes), 1, SWITCHOVERS + 1):
                 take_over(node)
         finally:
             is_over.set()

@@ -14,7 +14,7 @@ from simulation.older_hosts import as_heard
 from simulation.processes import Process
 from simulation.streams import Streams
 
-from pycluster.cluster.care.handover import Handover
+from pycluster.cluster.care.handover import Switchover
 from pycluster.cluster.charter.charter import ClusterMap, HostId, MemberRecord, Run
 from pycluster.cluster.messages.runs import EndsInOrder
 from pycluster.cluster.rules import Rules
@@ -217,17 +217,17 @@ class World:
         shard, coordinator = process.shard, self.coordinator()
         if process.leads and shard is not None and coordinator is not None and coordinator.core is not None:
             now_ms = coordinator.now_ms
-            handover = coordinator.core.begin_handover(shard.shard_id, None, now_ms=now_ms)
+            switchover = coordinator.core.begin_handover(shard.shard_id, None, now_ms=now_ms)
             coordinator.act()
-            self._part(process, handover)
+            self._part(process, switchover)
         else:
             self._part(process, None)
 
-    def _part(self, process: Process, handover: Handover | None) -> None:
+    def _part(self, process: Process, switchover: Switchover | None) -> None:
         if not process.is_alive:
             return
-        if not process.is_running or (handover is not None and handover.outcome is None):
-            self.timeline.after(20, partial(self._part, process, handover))
+        if not process.is_running or (switchover is not None and switchover.outcome is None):
+            self.timeline.after(20, partial(self._part, process, switchover))
             return
         host = self.hosts[process.host_id]
         if process.may_write and host.core is not None:

@@ -32,11 +32,11 @@ from pycluster.cluster.messages.requests import RequestEnded, TransferSlots
 from pycluster.cluster.messages.runs import (
     ExportDirective,
     ExportReport,
-    HandoverEnded,
-    HandoverRequest,
     NodeData,
     NodeDirective,
     RunData,
+    SwitchoverReply,
+    SwitchoverRequest,
 )
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ClusterView, Health, LinkState, Role
@@ -148,12 +148,12 @@ async def test_of_two_replicas_that_ask_to_lead_at_once_one_does_and_the_other_i
         while not all(node.record.counts for node in (await status(spec)).nodes[1:]):
             pass
         for replica in replicas:
-            await replica.send(encode(HandoverRequest(number=7, to_me=True)))
+            await replica.send(encode(SwitchoverRequest(number=7, to_me=True)))
         version = (await next_of(primary, NodeDirective)).pause
         await primary.send(encode(NodeData(data=RunData(pause=version, offset=5))))
         await next_of(replicas[0], NodeDirective)
         await replicas[0].send(encode(NodeData(data=RunData(seal=version, offset=5))))
-        answers = [await next_of(replica, HandoverEnded) for replica in replicas]
+        answers = [await next_of(replica, SwitchoverReply) for replica in replicas]
         assert [answer.problem for answer in answers] == ["", "another replica has taken over"]
 
 

@@ -6,7 +6,7 @@ from unit.cluster.one_host import TIMEOUT_MS, OneHost
 from unit.cluster.plans import node_id, planned_cluster_map, run_id, run_of
 
 from pycluster.cluster.care.caretaker import Controller
-from pycluster.cluster.care.handover import HANDOVER_MS, Outcome
+from pycluster.cluster.care.handover import SWITCHOVER_TIMEOUT_MS, Outcome
 from pycluster.cluster.care.health import HelloRefusedError
 from pycluster.cluster.care.replica_move import MOVE_MS, NO_OTHER_REPLICA, STILL_NEEDED
 from pycluster.cluster.care.spare_replicas import ALONE_MS
@@ -230,7 +230,7 @@ def test_where_each_write_is_synced_the_old_owners_files_are_waited_for():
 
 def test_a_hand_over_loses_nothing(world):
     version = world.shard().entry_version
-    handover = world.host.begin_handover(world.shard().shard_id, None, now_ms=world.now_ms)
+    switchover = world.host.begin_handover(world.shard().shard_id, None, now_ms=world.now_ms)
     world.settle()
     assert world.directives == [NodeDirective(run=run_of(0), pause=version)]
     world.say(0, pause=version, offset=20)
@@ -239,16 +239,16 @@ def test_a_hand_over_loses_nothing(world):
     world.say(3, seal=version, offset=20)
     assert world.shard().leader == run_of(3)
     assert world.shard().sync_set == (run_of(0),)
-    assert handover.outcome is Outcome.DONE
+    assert switchover.outcome is Outcome.DONE
 
 
 def test_a_hand_over_that_nobody_can_take_ends_with_the_old_owner_entered_anew(world):
     version = world.shard().entry_version
-    handover = world.host.begin_handover(world.shard().shard_id, None, now_ms=world.now_ms)
+    switchover = world.host.begin_handover(world.shard().shard_id, None, now_ms=world.now_ms)
     world.settle()
     world.say(0, pause=version, offset=20)
-    world.pass_time(HANDOVER_MS)
-    assert handover.outcome is Outcome.TOO_LATE
+    world.pass_time(SWITCHOVER_TIMEOUT_MS)
+    assert switchover.outcome is Outcome.TOO_LATE
     assert world.shard().leader == run_of(0)
     assert world.shard().entry_version > version
 
@@ -278,18 +278,18 @@ def test_a_copy_that_has_nothing_is_not_handed_anything(world):
     version = world.shard().entry_version
     world.host.nodes.handle_link_lost(run_of(3), unix_ms=0)
     world.settle()
-    handover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
-    assert handover.outcome is Outcome.NO_REPLICA
+    switchover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
+    assert switchover.outcome is Outcome.NO_REPLICA
     assert (world.shard().leader, world.shard().entry_version) == (run_of(0), version)
     assert world.directives == []
 
 
 def test_writes_do_not_pause_for_a_copy_that_does_not_get_on(world):
     world.say(0, counting=())
-    handover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
+    switchover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
     world.pass_time(1_000)
-    assert (handover.outcome, world.directives) == (Outcome.NO_REPLICA, [])
-    handover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
+    assert (switchover.outcome, world.directives) == (Outcome.NO_REPLICA, [])
+    switchover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
     world.say(0, counting=(run_id(3),))
     assert world.directives == [NodeDirective(run=run_of(0), pause=world.shard().entry_version)]
 
@@ -298,10 +298,10 @@ def test_a_shard_without_an_owner_holds_up_no_hand_over_of_another(world):
     world.end(4)
     world.end(1)
     version = world.shard().entry_version
-    handover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
+    switchover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
     world.say(0, pause=version, offset=20)
     world.say(3, seal=version, offset=20)
-    assert (handover.outcome, world.shard().leader) == (Outcome.DONE, run_of(3))
+    assert (switchover.outcome, world.shard().leader) == (Outcome.DONE, run_of(3))
     assert world.host.waits == {world.shard(1).shard_id: "what the files of node-1, node-4 hold"}
 
 
@@ -426,11 +426,11 @@ def test_whoever_waits_for_a_coordinator_that_is_replaced_hears_of_it():
     cluster_map = planned_cluster_map()
     controller.handle_cluster_map(cluster_map)
     first, second, _ = (shard.shard_id for shard in cluster_map.shards)
-    handover = controller.begin_handover(first, None, now_ms=0)
+    switchover = controller.begin_handover(first, None, now_ms=0)
     move = controller.begin_move(node_id(4), first, now_ms=0)
     migration = controller.begin_migration(first, second, (SlotRange(1, 1),), now_ms=0)
     controller.give_up()
-    assert handover.outcome is Outcome.REPLACED
+    assert switchover.outcome is Outcome.REPLACED
     assert move.problem == migration.problem == "another host makes the changes now"
 
 

@@ -294,13 +294,13 @@ def test_slots_do_not_move_while_their_owner_hands_over():
         follows = None if index < 3 else world.shard(index).owner_run
         world.say(index, moves_slots=True, history="first", offset=10, follows=follows)
     first, second = world.shard(0).shard_id, world.shard(1).shard_id
-    handover = world.host.begin_handover(first, None, now_ms=world.now_ms)
+    switchover = world.host.begin_handover(first, None, now_ms=world.now_ms)
     wish = world.host.begin_migration(Transfer(source=first, target=second, slots=MOVED), now_ms=world.now_ms)
     assert wish is not None
     world.pass_time(1_000)
-    assert handover is not None
-    assert handover.outcome is None
+    assert switchover is not None
+    assert switchover.outcome is None
     assert world.shard(1).imports == ()
     world.pass_time(6_000)
-    assert handover.outcome is not None
+    assert switchover.outcome is not None
     assert world.shard(1).imports

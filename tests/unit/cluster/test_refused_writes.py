@@ -71,7 +71,7 @@ def test_copies_that_all_fill_up_do_not_pass_the_shard_around(caretaker):
     assert look(caretaker, 2, now_ms=SETTLE_MS, primary=FULL, replica="")
     # The replica that was to lead fails as well, so the old primary is entered anew, and so is its disk.
     (care,) = caretaker._cares.values()
-    care.handover = None
+    care.switchover = None
     assert not look(caretaker, 3, now_ms=2 * SETTLE_MS, primary=FULL, replica=FULL)
     assert not look(caretaker, 4, now_ms=3 * SETTLE_MS, primary=FULL, replica="")
     assert not look(caretaker, 5, now_ms=5 * SETTLE_MS, primary=FULL, replica="")

@@ -103,10 +103,10 @@ def test_a_person_can_have_a_copy_lead_that_has_less() -> None:
     world.end(0, offset=200, counted=100)
     seal(world, 1, 50)
     shard_id = world.shard().shard_id
-    handover = world.host.begin_handover(shard_id, run_of(1).node_id, is_forced=True, now_ms=world.now_ms)
+    switchover = world.host.begin_handover(shard_id, run_of(1).node_id, is_forced=True, now_ms=world.now_ms)
     world.pass_time(100)
-    assert handover is not None
-    assert (world.shard().leader, handover.outcome) == (run_of(1), Outcome.DONE)
+    assert switchover is not None
+    assert (world.shard().leader, switchover.outcome) == (run_of(1), Outcome.DONE)
 
 
 def test_who_refuses_writes_leads_only_if_no_other_copy_counts() -> None:
@@ -166,23 +166,23 @@ def test_only_a_person_has_an_owner_hand_over_to_a_replica_with_no_failover() ->
     for target, leader, outcome in ((None, 0, Outcome.BARRED), (run_of(1).node_id, 1, Outcome.DONE)):
         world = served()
         world.say(1, follows=run_id(0), history="a", offset=100, no_failover=True)
-        handover = world.host.begin_handover(world.shard().shard_id, target, now_ms=world.now_ms)
+        switchover = world.host.begin_handover(world.shard().shard_id, target, now_ms=world.now_ms)
         if target is not None:
             world.pass_time(10)
             world.say(0, history="a", offset=100, pause=world.shard().entry_version)
             seal(world, 1, 100, no_failover=True)
-        assert handover is not None
-        assert (world.shard().leader, handover.outcome) == (run_of(leader), outcome)
+        assert switchover is not None
+        assert (world.shard().leader, switchover.outcome) == (run_of(leader), outcome)
 
 
 def test_an_owner_goes_on_if_its_only_copy_says_in_the_end_that_it_would_refuse_writes() -> None:
     world = served()
-    handover = world.host.begin_handover(world.shard().shard_id, None, now_ms=world.now_ms)
+    switchover = world.host.begin_handover(world.shard().shard_id, None, now_ms=world.now_ms)
     world.pass_time(10)
     world.say(0, history="a", offset=100, pause=world.shard().entry_version)
     seal(world, 1, 100, refuses="its disk is full")
-    assert handover is not None
-    assert (world.shard().leader, handover.outcome) == (run_of(0), Outcome.REFUSES)
+    assert switchover is not None
+    assert (world.shard().leader, switchover.outcome) == (run_of(0), Outcome.REFUSES)
 
 
 def test_in_acknowledged_mode_one_of_the_killed_nodes_that_have_a_write_is_waited_for() -> None:
