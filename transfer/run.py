@@ -127,7 +127,7 @@ class Import:
         """Wait until the target has nearly caught up and its data has been verified."""
         while True:
             for source in heads.sources:
-                await source.wait_image_applied()
+                await source.wait_snapshot_applied()
             await self._wait_near(heads)
             await check_evictions(self._target, found)
             gaps = self._gaps(heads)
@@ -238,19 +238,19 @@ class Import:
 
     async def _show(self, heads: Heads, comparison: Comparison, found: Survey) -> None:
         while True:
-            if all(source.image_applied for source in heads.sources):
+            if all(source.snapshot_applied for source in heads.sources):
                 await heads.read()
             self._progress.show(self._state(heads, comparison, found))
             await trio.sleep(LOOK_INTERVAL_S)
 
     def _state(self, heads: Heads, comparison: Comparison, found: Survey) -> State:
         sources = heads.sources
-        copying = not all(source.image_applied for source in sources)
+        copying = not all(source.snapshot_applied for source in sources)
         return State(
             copying=copying,
             keys=sum(source.keys for source in sources),
             keys_total=found.source_keys,
-            bytes_copied=sum(source.image_bytes for source in sources),
+            bytes_copied=sum(source.snapshot_bytes for source in sources),
             compared=comparison.keys_done,
             commands=sum(source.commands for source in sources),
             lag_bytes=0 if copying else heads.lag_bytes,

@@ -38,13 +38,13 @@ RETRY_MAX_S = 5.0
 class Batch:
     """Keys and commands in stream order, with the replication state after applying them.
 
-    ``image_done`` is true if the snapshot ends in or before this batch. ``offset`` is the source's offset
+    ``snapshot_done`` is true if the snapshot ends in or before this batch. ``offset`` is the source's offset
     after the batch, or negative during the snapshot. ``resyncs`` is the number of full resyncs before this
     batch.
     """
 
     items: Sequence[KeyRecord | StreamCommand]
-    image_done: bool
+    snapshot_done: bool
     offset: int
     resyncs: int = 0
 
@@ -62,8 +62,8 @@ class Source:
         engine: Holds the TLS certificates. None for a plaintext link.
         stream: The parser of the replication stream. Set once the sync has started.
         applied_offset: The replication offset applied to the target, or negative if there is none yet.
-        image_applied: Whether the entire snapshot has been applied to the target.
-        keys, image_bytes, commands: The snapshot keys, snapshot bytes and stream commands applied so far.
+        snapshot_applied: Whether the entire snapshot has been applied to the target.
+        keys, snapshot_bytes, commands: The snapshot keys, snapshot bytes and stream commands applied so far.
         changes: The stream commands applied, excluding heartbeats.
         resyncs: The number of full resyncs. After one, the target may still have keys that the source
             deleted.
@@ -77,9 +77,9 @@ class Source:
     engine: SecuringEngine | None = None
     stream: SourceStream | None = None
     applied_offset: int = -1
-    image_applied: bool = False
+    snapshot_applied: bool = False
     keys: int = 0
-    image_bytes: int = 0
+    snapshot_bytes: int = 0
     commands: int = 0
     changes: int = 0
     resyncs: int = 0
@@ -108,9 +108,9 @@ class Source:
         """The replication position of the data that the cluster has received."""
         return Position(self._replication_id, self.applied_offset)
 
-    async def wait_image_applied(self) -> None:
+    async def wait_snapshot_applied(self) -> None:
         """Wait until the entire snapshot has been applied to the target."""
-        while not self.image_applied:
+        while not self.snapshot_applied:
             await self.progressed.wait()
 
     async def wait_applied(self, offset: int) -> None:
@@ -122,10 +122,10 @@ class Source:
     def _note_applied(self, batch: Batch) -> None:
         """Record that `batch` has been applied to the target."""
         if batch.resyncs == self.resyncs:
-            self.applied_offset, self.image_applied = batch.offset, batch.image_done
+            self.applied_offset, self.snapshot_applied = batch.offset, batch.snapshot_done
         records = [item for item in batch.items if isinstance(item, KeyRecord)]
         self.keys += len(records)
-        self.image_bytes += sum(len(record.key) + len(record.payload) for record in records)
+        self.snapshot_bytes += sum(len(record.key) + len(record.payload) for record in records)
         self.commands += len(batch.items) - len(records)
         self.changes += sum(_is_change(item) for item in batch.items)
         self._note_progress()
@@ -140,7 +140,7 @@ class Source:
 
     async def _connect(self) -> tuple[LinkStream, SyncStart]:
         """Connect and request a partial resync if the snapshot was complete, otherwise a full sync."""
-        follows = self.stream is not None and self.stream.image_done
+        follows = self.stream is not None and self.stream.snapshot_done
         introduction = Introduction(
             user=self.user,
             password=self.password,
@@ -170,7 +170,9 @@ class Source:
                     tasks.start_soon(self._acknowledge, connection)
                     reason = await self._read_link(stream, connection, start.received, sender)
                     tasks.cancel_scope.cancel()
-                failures = 0 if stream.image_done and (start.full or stream.offset > offset) else failures + 1
+                failures = (
+                    0 if stream.snapshot_done and (start.full or stream.offset > offset) else failures + 1
+                )
                 self.say(f"lost the link to {self._name}: {reason}; reconnecting")
                 connection, start = await self._connect_again(reason, failures)
 
@@ -183,7 +185,7 @@ class Source:
             # Batches from the old link may still be queued. The resync count distinguishes them from the new
             # snapshot.
             self.resyncs += 1
-            self.applied_offset, self.image_applied, self.keys = -1, False, 0
+            self.applied_offset, self.snapshot_applied, self.keys = -1, False, 0
             self._note_progress()
         self.stream = SourceStream(start)
         return self.stream
@@ -211,14 +213,14 @@ class Source:
         """Read until the link is lost, and return the reason."""
         while True:
             if data:
-                was_done = stream.image_done
+                was_done = stream.snapshot_done
                 items = stream.feed(data)
-                if stream.image_done and not was_done:
+                if stream.snapshot_done and not was_done:
                     for warning in stream.warnings:
                         self.say(f"warning: {self._name}: {warning}")
                 # Send even an empty batch: it carries the offset and marks the end of the snapshot.
-                if stream.image_done or items:
-                    done = stream.image_done
+                if stream.snapshot_done or items:
+                    done = stream.snapshot_done
                     await sender.send(Batch(items, done, stream.offset if done else -1, self.resyncs))
             try:
                 with trio.fail_after(SILENCE_MAX_S):
@@ -240,7 +242,7 @@ class Source:
 
     def _sign_of_life(self) -> bytes:
         assert self.stream is not None
-        if not self.stream.image_done:
+        if not self.stream.snapshot_done:
             return b"\n"
         offset = b"%d" % max(self.applied_offset, 0)
         return b"*3\r\n$8\r\nREPLCONF\r\n$3\r\nACK\r\n$%d\r\n%s\r\n" % (len(offset), offset)

@@ -19,7 +19,7 @@ from support.waiting import wait_until
 from pycluster.client import Address, Cluster
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 from pycluster.transfer.backup import taking
-from pycluster.transfer.backup.image_link import ImageLink
+from pycluster.transfer.backup.image_link import SnapshotLink
 from pycluster.transfer.backup.manifest import Manifest
 from pycluster.transfer.backup.reading import open_backup
 from pycluster.transfer.backup.restoring import Restoring, Wish
@@ -134,7 +134,7 @@ def around_first_image(
     """Have something happen just before the first image of the owner's shard begins, and just after."""
     begin, turns = taking.Taking._begin, [True]
 
-    def begin_amid(self: taking.Taking, origin: Any, primary: Address) -> ImageLink:
+    def begin_amid(self: taking.Taking, origin: Any, primary: Address) -> SnapshotLink:
         if primary.port != port_of(pair.old) or not turns:
             return begin(self, origin, primary)
         turns.clear()

@@ -56,7 +56,7 @@ class Opening:
 
 
 @attrs.frozen(kw_only=True)
-class Image:
+class Snapshot:
     """A snapshot that has been written as an RDB file.
 
     Attributes:

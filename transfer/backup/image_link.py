@@ -22,7 +22,7 @@ _FULL_RESYNC = re.compile(rb"\+FULLRESYNC (\w+) (\d{1,20})")
 _LOGIN_WANTED = (b"-NOAUTH", b"-NOPERM", b"-WRONGPASS")
 
 
-class ImageLink:
+class SnapshotLink:
     """A blocking connection that receives one snapshot, meant for a worker thread. A context manager.
 
     Args:
@@ -84,7 +84,7 @@ class ImageLink:
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
 
-    def __enter__(self) -> "ImageLink":
+    def __enter__(self) -> "SnapshotLink":
         return self
 
     def __exit__(self, *exc_info: object) -> None:

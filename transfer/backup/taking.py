@@ -11,8 +11,8 @@ import attrs
 from pycluster.client import Address, Cluster, ClusterError
 from pycluster.client.errors import NoPermissionError
 from pycluster.runtime import clock
-from pycluster.transfer.backup.coverage import Image, Opening, open_slots, whole_slots
-from pycluster.transfer.backup.image_link import ImageLink
+from pycluster.transfer.backup.coverage import Opening, Snapshot, open_slots, whole_slots
+from pycluster.transfer.backup.image_link import SnapshotLink
 from pycluster.transfer.backup.manifest import BackupError, DataSet, Part
 from pycluster.transfer.backup.origins import (
     ALL_SLOTS,
@@ -56,7 +56,7 @@ class Taking:
     def __init__(self, writer: BackupWriter, show: Callable[[int, int], None]) -> None:
         self._writer = writer
         self._show = show
-        self._links: list[ImageLink] = []
+        self._links: list[SnapshotLink] = []
         self._names: set[str] = set()
         self._problem: SourceError | None = None
         self._expected_bytes = 0
@@ -105,26 +105,28 @@ class Taking:
             for owner, slots in owners.items()
             if slots & missing
         ]
-        images = self._copy_all(jobs)
+        snapshots = self._copy_all(jobs)
         # Snapshot the importing nodes last: a key missing from the owner's snapshot has arrived there by now.
-        openings = [opening for image in images for opening in image.openings]
+        openings = [opening for snapshot in snapshots for opening in snapshot.openings]
         arrived = self._copy_all([partial(self._copy_arrived, origin, opening) for opening in openings])
-        completed = sum(image.slots for image in arrived)
+        completed = sum(snapshot.slots for snapshot in arrived)
         parts, copied = list[Part](), 0
-        for image in images:
-            shared = completed & sum(opening.slots for opening in image.openings)
-            parts.append(image.part_of(image.slots | shared, shared) if origin.has_slots else image.part)
-            copied |= image.slots | shared
-        parts += [attrs.evolve(image.part_of(image.slots), is_supplement=True) for image in arrived]
+        for snapshot in snapshots:
+            shared = completed & sum(opening.slots for opening in snapshot.openings)
+            parts.append(
+                snapshot.part_of(snapshot.slots | shared, shared) if origin.has_slots else snapshot.part
+            )
+            copied |= snapshot.slots | shared
+        parts += [attrs.evolve(snapshot.part_of(snapshot.slots), is_supplement=True) for snapshot in arrived]
         return parts, copied
 
-    def _copy_all(self, jobs: Sequence[Callable[[], Image]]) -> list[Image]:
+    def _copy_all(self, jobs: Sequence[Callable[[], Snapshot]]) -> list[Snapshot]:
         """Run the jobs and return the snapshots of those that succeed."""
         pool = ThreadPoolExecutor(1 if self._writer.is_one_stream else AT_ONCE_MAX)
         futures = [pool.submit(self._try, job) for job in jobs]
         try:
             self._watch(futures)
-            return [image for future in futures if (image := future.result()) is not None]
+            return [snapshot for future in futures if (snapshot := future.result()) is not None]
         finally:
             for link in self._links:
                 link.abort()
@@ -154,7 +156,7 @@ class Taking:
             self._problem = SourceError(str(exc))
             return None
 
-    def _copy_owned(self, origin: Origin, primary: Address, slots: int) -> Image:
+    def _copy_owned(self, origin: Origin, primary: Address, slots: int) -> Snapshot:
         """Snapshot `slots` from the shard that owns them. Raises SourceError or ClusterError."""
         before = origin.look_before(primary)
         openings = [
@@ -200,7 +202,7 @@ class Taking:
             self._problem = _left_open(slots, peer, str(exc))
         return None
 
-    def _copy_arrived(self, origin: Origin, opening: Opening) -> Image:
+    def _copy_arrived(self, origin: Origin, opening: Opening) -> Snapshot:
         """Snapshot the importing node, for the keys that have already left the owner. Raises SourceError."""
         try:
             with self._begin(origin, opening.address) as link:
@@ -219,8 +221,8 @@ class Taking:
             raise _left_open(opening.slots, opening.peer, str(exc)) from exc
 
     def _write(
-        self, origin: Origin, link: ImageLink, slots: int, sizes: Mapping[int, int], ending: str = ""
-    ) -> Image:
+        self, origin: Origin, link: SnapshotLink, slots: int, sizes: Mapping[int, int], ending: str = ""
+    ) -> Snapshot:
         """Write a started snapshot to the file for `slots`. Raises SourceError or ClusterError."""
         unix_ms = clock.unix_ms()
         facts = info(origin.client, link.address, "memory", "keyspace")
@@ -251,9 +253,9 @@ class Taking:
             size_bytes=file.bytes_count,
             unix_ms=unix_ms,
         )
-        return Image(part=part, sizes=sizes, keys_total=sum(databases.values()), slots=slots)
+        return Snapshot(part=part, sizes=sizes, keys_total=sum(databases.values()), slots=slots)
 
-    def _begin(self, origin: Origin, source: Address) -> ImageLink:
+    def _begin(self, origin: Origin, source: Address) -> SnapshotLink:
         """Start a snapshot that is verified to be current. Raises `SourceError` or `ClusterError`.
 
         `source` is a primary, unless the user specified a replica of a standalone server.
@@ -269,9 +271,9 @@ class Taking:
                 problem = exc
         raise problem
 
-    def _link(self, origin: Origin, address: Address, primary: Address, current: Position) -> ImageLink:
+    def _link(self, origin: Origin, address: Address, primary: Address, current: Position) -> SnapshotLink:
         """Start a snapshot at `address` that includes the position `current` of `primary`."""
-        link = ImageLink(address, origin.client.options)
+        link = SnapshotLink(address, origin.client.options)
         self._links.append(link)
         try:
             link.begin()

@@ -41,9 +41,9 @@ class SourceStream:
         """The replication offset after the last complete command."""
         self.received_offset = start.offset
         """The replication offset after the last received byte, including an incomplete command."""
-        self.image_done = not start.full
-        self.image_bytes = 0
-        self.image_bytes_total: int | None = None
+        self.snapshot_done = not start.full
+        self.snapshot_bytes = 0
+        self.snapshot_bytes_total: int | None = None
         """The snapshot size, or None for a diskless sync, where it is not known in advance."""
         self._head = bytearray()
         self._in_head = start.full
@@ -76,8 +76,8 @@ class SourceStream:
         items: list[KeyRecord | StreamCommand] = []
         if self._in_head:
             data = self._feed_head(data)
-        if data and not self.image_done:
-            data = self._feed_image(data, items)
+        if data and not self.snapshot_done:
+            data = self._feed_snapshot(data, items)
         if data:
             self._feed_commands(data, items)
         return items
@@ -98,36 +98,36 @@ class SourceStream:
         if line.startswith(b"$EOF:") and len(line) == 5 + MARK_BYTES:
             self._mark = line[5:]
         elif line.startswith(b"$") and line[1:].isdigit():
-            self.image_bytes_total = int(line[1:])
+            self.snapshot_bytes_total = int(line[1:])
         else:
             raise SourceError(f"the source sent an invalid snapshot header: {line[:60]!r}")
         self._in_head = False
         self._head.clear()
         return rest
 
-    def _feed_image(self, data: bytes, items: list[KeyRecord | StreamCommand]) -> bytes:
+    def _feed_snapshot(self, data: bytes, items: list[KeyRecord | StreamCommand]) -> bytes:
         """Parse snapshot keys into `items`. Return the bytes that follow the snapshot."""
         if not self._splitter.done:
             try:
                 items += [KeyRecord(*record) for record in self._splitter.feed(data)]
             except ValueError as exc:
                 raise SourceError(f"cannot parse the source's snapshot: {exc}") from exc
-            self.image_bytes += len(data)
+            self.snapshot_bytes += len(data)
             if not self._splitter.done:
                 return b""
             data = self._splitter.take_rest()
-            self.image_bytes -= len(data)
+            self.snapshot_bytes -= len(data)
         if not self._mark:
-            if self.image_bytes_total not in (None, self.image_bytes):
+            if self.snapshot_bytes_total not in (None, self.snapshot_bytes):
                 raise SourceError("the source's snapshot does not have the announced length")
-            self.image_done = True
+            self.snapshot_done = True
             return data
         self._tail += data
         if len(self._tail) < MARK_BYTES:
             return b""
         if not self._tail.startswith(self._mark):
             raise SourceError("the source's snapshot does not end with the announced EOF marker")
-        self.image_done = True
+        self.snapshot_done = True
         data, self._tail = self._tail[MARK_BYTES:], b""
         return data
 

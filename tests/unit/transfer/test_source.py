@@ -41,15 +41,15 @@ async def test_the_image_is_copied_when_the_cluster_has_it_and_not_when_it_was_r
         if not taken:
             # The rest is read while the cluster is still busy with the first key.
             may_go_on.set()
-            while source.stream is None or not source.stream.image_done:
+            while source.stream is None or not source.stream.snapshot_done:
                 await trio.lowlevel.checkpoint()
         taken.append(batch)
-        assert not source.image_applied or len(taken) > 1
+        assert not source.snapshot_applied or len(taken) > 1
         assert source.applied_offset < 0 or len(taken) > 1
 
     with trio.fail_after(WAIT_TIMEOUT_S):
         nursery.start_soon(source.run, take)
-        await source.wait_image_applied()
+        await source.wait_snapshot_applied()
         assert len(taken) >= 2
         await source.wait_applied(100 + len(SET))
     assert (source.keys, source.changes) == (1, 1)
@@ -148,6 +148,6 @@ async def test_a_source_that_saves_is_waited_for_as_long_as_it_gives_signs_of_li
         pass
 
     nursery.start_soon(source.run, take)
-    await source.wait_image_applied()
+    await source.wait_snapshot_applied()
     assert (source.keys, source.resyncs) == (1, 0)
     nursery.cancel_scope.cancel()

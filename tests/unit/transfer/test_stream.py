@@ -42,7 +42,7 @@ def test_keys_and_commands_come_in_their_order_however_the_stream_is_cut(
         StreamCommand([b"SET", b"k", b"\r\n\r\n"], 100 + len(SET)),
         StreamCommand([b"PING"], 100 + len(SET) + len(PING)),
     ]
-    assert (stream.image_done, stream.image_bytes) == (True, len(IMAGE))
+    assert (stream.snapshot_done, stream.snapshot_bytes) == (True, len(IMAGE))
     assert stream.offset == stream.received_offset == 100 + len(SET) + len(PING)
 
 
