@@ -45,10 +45,10 @@ def main() -> NoReturn:
 
         channel.sendall(encode_frame({"v": 1, "t": "Failed", "reason": f"{type(exc).__name__}: {exc}"}))
         os._exit(1)
-    from pycluster.supervisor.processes.forking import Nursery
+    from pycluster.supervisor.processes.forking import ForkServer
 
     keep_pages_shared()
-    Nursery(channel, {"bus": _run_bus, "node": _run_node, "metrics": _run_metrics}).serve()
+    ForkServer(channel, {"bus": _run_bus, "node": _run_node, "metrics": _run_metrics}).serve()
     os._exit(0)
 
 

@@ -397,14 +397,14 @@ def serve(
         StartError: the cluster failed to start.
         SupervisorError: some nodes did not shut down cleanly.
     """
-    from pycluster.supervisor.processes.forker import NurseryProcess
+    from pycluster.supervisor.processes.forker import ForkServerProcess
 
     directory, config = claimed.directory, claimed.config
     sockets = PlainSockets()
     sockets.open(directory, config)
     # Start the fork server first, as it is slowest: it imports the node modules while this process imports
     # its own.
-    nursery = NurseryProcess(directory.supervisor_log)
+    fork_server = ForkServerProcess(directory.supervisor_log)
 
     from pycluster.supervisor.directory.formats import release_record
 
@@ -429,11 +429,11 @@ def serve(
     logs.setup("supervisor", log_format=config.log_format, file=directory.supervisor_log)
     display = make_display(audience)
     try:
-        run = SupervisorRun(directory, config, nursery, display, options, sockets)
+        run = SupervisorRun(directory, config, fork_server, display, options, sockets)
         problems = trio.run(run.run, restrict_keyboard_interrupt_to_checkpoints=True)
     finally:
         display.close()
-        nursery.close()
+        fork_server.close()
         sockets.close()
         remove_dead(directory.path)
     if run.successor is not None:

@@ -23,12 +23,12 @@ log = logging.getLogger(__name__)
 # Limit on uncollected exit statuses; the oldest are dropped.
 STATUSES_KEPT_MAX = 4_096
 # Give up after this many consecutive fork servers exit before becoming ready.
-NURSERY_FAILURES_MAX = 5
+FORK_SERVER_FAILURES_MAX = 5
 # The fork server's exit report may arrive this long after the child's pidfd has signalled the exit.
 STATUS_WAIT_S = 0.2
 
 
-class NurseryProcess:
+class ForkServerProcess:
     """A fork server process and its socket. It can be started before trio runs, so that both load in
     parallel.
     """
@@ -61,9 +61,9 @@ class NurseryProcess:
 class Forker:
     """Forks processes through a fork server, and restarts the fork server when it dies."""
 
-    def __init__(self, log_file: Path, nursery: NurseryProcess) -> None:
+    def __init__(self, log_file: Path, fork_server: ForkServerProcess) -> None:
         self._log_file = log_file
-        self._nursery = nursery
+        self._fork_server = fork_server
         self._stream: FrameStream | None = None
         self._sending = trio.Lock()
         self._failures = 0
@@ -81,19 +81,19 @@ class Forker:
         async with trio.open_nursery() as tasks:
             if os.getpid() == 1:
                 tasks.start_soon(reap_orphans)
-            await self._keep_nursery()
+            await self._supervise_fork_server()
 
-    async def _keep_nursery(self) -> None:
+    async def _supervise_fork_server(self) -> None:
         try:
             await self._converse()
             while self._failure is None:
                 log.warning("the fork server exited; restarting it")
-                self._nursery.close()
-                self._nursery = NurseryProcess(self._log_file)
+                self._fork_server.close()
+                self._fork_server = ForkServerProcess(self._log_file)
                 await self._converse()
             log.error("can no longer start processes: %s", self._failure)
         finally:
-            self._nursery.close()
+            self._fork_server.close()
 
     async def wait_ready(self) -> FrameStream:
         """Wait until a fork server is ready and return its connection. Raises `StartError` if none can be
@@ -142,7 +142,7 @@ class Forker:
         return self._statuses.pop(pid, None)
 
     async def _converse(self) -> None:
-        self._connection = trio.socket.from_stdlib_socket(self._nursery.channel)
+        self._connection = trio.socket.from_stdlib_socket(self._fork_server.channel)
         stream = FrameStream(trio.SocketStream(self._connection))
         try:
             while (message := await stream.receive()) is not None:
@@ -153,7 +153,7 @@ class Forker:
             self._stream = None
             self._children.clear()
             self._failures += 1
-            if self._failures >= NURSERY_FAILURES_MAX and self._failure is None:
+            if self._failures >= FORK_SERVER_FAILURES_MAX and self._failure is None:
                 self._failure = "the fork server keeps exiting"
             self._tell_waiters()
             while self._pending:

@@ -19,7 +19,7 @@ from pycluster.supervisor.processes.becoming import Entries, become
 RECEIVE_BYTES = 64 * 1024
 
 
-class Nursery:
+class ForkServer:
     """Forks children and collects their exit statuses. Single-threaded, with no event loop."""
 
     def __init__(self, channel: socket.socket, entries: Entries) -> None:

@@ -30,7 +30,7 @@ from pycluster.supervisor.plan.joining import move_in
 from pycluster.supervisor.plan.live_settings import Outcome, ack_replicas_delta, change_running
 from pycluster.supervisor.plan.shared_ports import ports_of_shards
 from pycluster.supervisor.plan.up_options import UpOptions
-from pycluster.supervisor.processes.forker import Forker, NurseryProcess
+from pycluster.supervisor.processes.forker import Forker, ForkServerProcess
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.renewal.successor import Successor
 from pycluster.supervisor.report.report import (
@@ -89,7 +89,7 @@ class SupervisorRun:
         self,
         directory: ClusterDirectory,
         config: ClusterConfig,
-        nursery: NurseryProcess,
+        fork_server: ForkServerProcess,
         display: Display,
         options: RunOptions,
         sockets: PlainSockets,
@@ -97,7 +97,7 @@ class SupervisorRun:
         self._directory = directory
         self._display = display
         self._options = options
-        forker = Forker(directory.supervisor_log, nursery)
+        forker = Forker(directory.supervisor_log, fork_server)
         self._tree = ProcessTree(directory, config, forker, self._on_happening, sockets)
         self._restarts = Restarts(directory, self._tree)
         self._growth = Growth(directory, self._tree, self._share_anew)
