@@ -49,7 +49,9 @@ class HostStage:
         """Return the shards whose primary is on ``host``."""
         cluster_map, host_id = self.cluster.cluster_map, host.host_id
         return [
-            shard for shard in cluster_map.shards if cluster_map.members_by_id[shard.owner].host_id == host_id
+            shard
+            for shard in cluster_map.shards
+            if cluster_map.members_by_id[shard.primary_id].host_id == host_id
         ]
 
     def see_replaced(self, host: Host, shards: list[ShardRecord]) -> None:
@@ -86,11 +88,11 @@ def links_cut_in_one_direction(stage: HostStage) -> None:
 
 def links_delayed(stage: HostStage) -> None:
     """Added latency on one host's links must not trigger a failover."""
-    host, owners = stage.cluster.leading()[0], stage.cluster.owners()
+    host, primaries = stage.cluster.leading()[0], stage.cluster.primaries()
     with stage.cluster.lan.delayed(host.machine, DELAY_MS):
         stage.say(f"host {host.name} has {DELAY_MS} ms of added latency", is_fault=True)
         time.sleep(DELAYED_S)
-        if stage.cluster.owners() != owners:
+        if stage.cluster.primaries() != primaries:
             raise UnexpectedError(f"unexpected failover: host {host.name} only had added latency")
     stage.say("no failover occurred")
 
@@ -111,10 +113,10 @@ def stopped_past_its_lease(stage: HostStage) -> None:
     """
     host = stage.cluster.leading()[0]
     shards, cluster_map = stage.led_by(host), stage.cluster.cluster_map
-    owner = cluster_map.members_by_id[shards[0].owner]
+    primary = cluster_map.members_by_id[shards[0].primary_id]
     names = keys_in(((each.start, each.end) for each in shards[0].slots), "chaos-late")
     with stage.connect() as cluster, ThreadPoolExecutor(LATE_WRITES) as threads:
-        connections = [cluster.dedicated(node=(owner.host, owner.port)) for _ in range(LATE_WRITES)]
+        connections = [cluster.dedicated(node=(primary.host, primary.port)) for _ in range(LATE_WRITES)]
         with host.frozen():
             stage.say(f"paused host {host.name}", is_fault=True)
             late = [
@@ -137,7 +139,7 @@ def host_lost_during_migration(stage: HostStage) -> None:
         lost = source if is_source else target
         witness = next(each for each in stage.cluster.hosts if each not in (source, target))
         cluster_map, shard = stage.cluster.cluster_map, stage.led_by(source)[0]
-        taker = cluster_map.members_by_id[stage.led_by(target)[0].owner]
+        taker = cluster_map.members_by_id[stage.led_by(target)[0].primary_id]
         first, last = shard.slots[0].start, (shard.slots[0].start + shard.slots[0].end) // 2
         names = keys_in([(first, last)], "chaos-moving")
         keys = [next(names) for _ in range(MOVING_KEYS)]
@@ -166,8 +168,10 @@ def plain_port_loses_its_host(stage: HostStage) -> None:
     stage.faults.wait_healed()
     stage.say(f"each host serves the plain port {PLAIN_PORT}")
     cluster_map = stage.cluster.cluster_map
-    owner = next(cluster_map.members_by_id[shard.owner] for shard in cluster_map.shards if shard.plain_port)
-    lost = next(host for host in stage.cluster.hosts if host.host_id == owner.host_id)
+    primary = next(
+        cluster_map.members_by_id[shard.primary_id] for shard in cluster_map.shards if shard.plain_port
+    )
+    lost = next(host for host in stage.cluster.hosts if host.host_id == primary.host_id)
     others = [host for host in stage.cluster.hosts if host is not lost]
     count = 0
     for number in range(WRITES):

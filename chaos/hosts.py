@@ -39,7 +39,7 @@ def memory_in(directory: Path) -> Memory:
 
 def leading_in(cluster_map: ClusterMap) -> set[str]:
     """Return the ids of the hosts that run a primary."""
-    return {cluster_map.members_by_id[shard.owner].host_id for shard in cluster_map.shards}
+    return {cluster_map.members_by_id[shard.primary_id].host_id for shard in cluster_map.shards}
 
 
 class Host:
@@ -211,16 +211,16 @@ class HostCluster:
         for _ in looks(START_TIMEOUT_S):
             cluster_map = self.cluster_map
             primaries = (
-                cluster_map.members_by_id[shard.owner] for shard in cluster_map.shards if shard.slots
+                cluster_map.members_by_id[shard.primary_id] for shard in cluster_map.shards if shard.slots
             )
             if len({primary.host_id for primary in primaries}) == SHARDS:
                 return
         raise StartError(f"all primaries are still on one host after {START_TIMEOUT_S} s")
 
-    def owners(self) -> list[MemberRecord]:
+    def primaries(self) -> list[MemberRecord]:
         """Return the primary of each shard."""
         cluster_map = self.cluster_map
-        return [cluster_map.members_by_id[shard.owner] for shard in cluster_map.shards]
+        return [cluster_map.members_by_id[shard.primary_id] for shard in cluster_map.shards]
 
     def leading(self) -> list[Host]:
         """Return the hosts that run a primary."""
@@ -238,7 +238,7 @@ class HostCluster:
                 parts.append(f"only {len(cluster_map.voters_before)} hosts are voters")
             for shard in cluster_map.shards:
                 replica_count = len(cluster_map.members_by_shard[shard.shard_id]) - 1
-                if shard.owner_run is None or len(shard.sync_set) < replica_count:
+                if shard.primary_run_id is None or len(shard.sync_set) < replica_count:
                     parts.append(
                         f"slots {shard.title} have {len(shard.sync_set)} of {replica_count} replicas in sync"
                     )

@@ -70,14 +70,14 @@ class PartitionStage(ProbeStage):
         """Wait until a shard has a new primary and return its id. Raises `UnexpectedError` on timeout."""
         for _ in looks(GIVE_UP_S):
             current = self.topology.cluster_map.shards_by_id[shard.shard_id]
-            if current.owner != shard.owner and current.owner_run is not None:
-                return current.owner
-        raise UnexpectedError(f"{self.topology.name(shard.owner)} was not replaced in {GIVE_UP_S:.0f} s")
+            if current.primary_id != shard.primary_id and current.primary_run_id is not None:
+                return current.primary_id
+        raise UnexpectedError(f"{self.topology.name(shard.primary_id)} was not replaced in {GIVE_UP_S:.0f} s")
 
 
 def timed_partition(stage: PartitionStage, kinds: Sequence[str]) -> None:
     """Partition a primary's host for a random time, which may or may not cause a failover."""
-    with stage.partition(stage.rng.choice(kinds), stage.host_of(stage.choose_shard().owner)):
+    with stage.partition(stage.rng.choice(kinds), stage.host_of(stage.choose_shard().primary_id)):
         time.sleep(stage.rng.uniform(FAULT_S_MIN, PARTITION_S_MAX))
 
 
@@ -91,13 +91,13 @@ def step_in_partition(stage: PartitionStage, kind: str = "", step: str = "") -> 
     partner, slot = rng.choice(shard.sync_set).node_id, None
     if step == "slot-move":
         target, slot = stage.choose_other_shard(shard), key_slot(stage.workload.new_group(shard)[0].encode())
-        partner, start = target.owner, partial(planned_steps.move_slot, topology, slot, target)
+        partner, start = target.primary_id, partial(planned_steps.move_slot, topology, slot, target)
     elif step == "failover":
         start = partial(planned_steps.fail_over, topology, partner)
     else:
-        start = partial(planned_steps.restart, topology, shard.owner)
+        start = partial(planned_steps.restart, topology, shard.primary_id)
     with ThreadPoolExecutor(1) as threads:
-        with stage.partition(kind, stage.host_of(rng.choice((shard.owner, partner)))):
+        with stage.partition(kind, stage.host_of(rng.choice((shard.primary_id, partner)))):
             time.sleep(rng.choice((0, rng.uniform(0, STEP_DELAY_S_MAX))))
             result = threads.submit(start)
             time.sleep(rng.uniform(FAULT_S_MIN, PARTITION_S_MAX / 2))
@@ -130,7 +130,7 @@ def dirty_read(stage: PartitionStage, *, plain: bool | None = None, command: str
             pause.enter_context(workload.paused())
             for client in (writer, *readers):
                 initialise(client, keys)
-            with stage.partition("outbound", stage.host_of(shard.owner)):
+            with stage.partition("outbound", stage.host_of(shard.primary_id)):
                 written = threads.submit(writes[command], keys)
                 for reads in [threads.submit(_read_until, each, keys, written) for each in readers]:
                     reads.result()
@@ -158,18 +158,18 @@ def write_at_deposed_primary(stage: PartitionStage) -> None:
     shard = stage.choose_shard(plain=False)
     keys, other_keys = workload.new_group(shard), workload.new_group(shard)
     with (
-        _ack_timeout(stage, shard.owner, LONG_ACK_TIMEOUT_MS),
-        closing(workload.client(topology.node(shard.owner), LONG_ACK_TIMEOUT_MS / 1_000)) as writer,
+        _ack_timeout(stage, shard.primary_id, LONG_ACK_TIMEOUT_MS),
+        closing(workload.client(topology.node(shard.primary_id), LONG_ACK_TIMEOUT_MS / 1_000)) as writer,
         ThreadPoolExecutor(1) as threads,
     ):
         initialise(writer, keys)
-        with stage.partition("outbound", stage.host_of(shard.owner)):
+        with stage.partition("outbound", stage.host_of(shard.primary_id)):
             written = threads.submit(writer.set, keys)
             # The new replication history must grow beyond the offset of the waiting write.
             _write_at(stage, stage.wait_replaced(shard), other_keys, OVERTAKING_WRITES)
         stage.timeline.wait_healed()
-        stage.timeline.note(str(planned_steps.fail_over(topology, shard.owner)))
-        primary = topology.cluster_map.shards_by_id[shard.shard_id].owner
+        stage.timeline.note(str(planned_steps.fail_over(topology, shard.primary_id)))
+        primary = topology.cluster_map.shards_by_id[shard.shard_id].primary_id
         _write_at(stage, primary, other_keys, 1)
         reply = "OK" if written.result() else writer.last_error
         stage.timeline.note(f"the reply to the waiting write: {reply}", is_fault=False)

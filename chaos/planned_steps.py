@@ -51,8 +51,8 @@ def restart(topology: Topology, node_id: str) -> StepResult:
 def move_slot(topology: Topology, slot: int, target: ShardRecord) -> StepResult:
     """Start the migration of a slot to the current primary of ``target``."""
     source, taker = (
-        shard_of_slot(topology, slot).owner,
-        topology.cluster_map.shards_by_id[target.shard_id].owner,
+        shard_of_slot(topology, slot).primary_id,
+        topology.cluster_map.shards_by_id[target.shard_id].primary_id,
     )
     args = ("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", str(slot), str(slot), "NODE", taker)
     return StepResult(f"migration of slot {slot} to {topology.name(taker)}", send(topology, source, *args))

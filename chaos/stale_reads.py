@@ -84,7 +84,7 @@ def slow_switchover(stage: ProbeStage, *, plain: bool | None = None) -> None:
     shard = stage.choose_shard(plain=plain)
     replicas = [run.node_id for run in shard.sync_set]
     if shard.plain_port:
-        step = partial(planned_steps.restart, stage.topology, shard.owner)
+        step = partial(planned_steps.restart, stage.topology, shard.primary_id)
     else:
         replicas = [stage.rng.choice(replicas)]
         step = partial(planned_steps.fail_over, stage.topology, replicas[0])
@@ -97,7 +97,7 @@ def slow_slot_move(stage: ProbeStage) -> None:
     target, keys = stage.choose_other_shard(shard), stage.workload.new_group(shard)
     slot = key_slot(keys[0].encode())
     step = partial(planned_steps.move_slot, stage.topology, slot, target)
-    _read_after_step(stage, shard, keys, [target.owner], step)
+    _read_after_step(stage, shard, keys, [target.primary_id], step)
     planned_steps.return_slot(stage.topology, slot, shard)
 
 
@@ -138,12 +138,12 @@ def _read_after_step(
     one.
     """
     topology, workload = stage.topology, stage.workload
-    process = topology.process(shard.owner)
+    process = topology.process(shard.primary_id)
     # New primaries are reached on their own ports, where clients use database 0.
     endpoints = [each for each in topology.primary_endpoints(shard) if each in workload.endpoints]
     endpoints = [each for each in endpoints if not each.database]
     if process is None or not endpoints:
-        raise SkippedError(f"the primary {topology.name(shard.owner)} cannot be probed")
+        raise SkippedError(f"the primary {topology.name(shard.primary_id)} cannot be probed")
     with ExitStack() as stack, ThreadPoolExecutor(1 + len(endpoints)) as threads:
         readers = [stack.enter_context(closing(workload.client(each))) for each in endpoints]
         writers = [
@@ -152,7 +152,7 @@ def _read_after_step(
         ]
         for reader in readers:
             initialise(reader, keys)
-        stage.timeline.note(f"the primary {topology.name(shard.owner)} is slow")
+        stage.timeline.note(f"the primary {topology.name(shard.primary_id)} is slow")
         result = threads.submit(step)
         deadline = time.monotonic() + SLOW_S_MAX
         reads: list[Future[Transaction | None]] = []

@@ -55,7 +55,7 @@ class Topology:
             shard
             for shard in cluster_map.shards
             if (shard.slots or shard.plain_port)
-            and cluster_map.members_by_id[shard.owner].host_id in self._directories
+            and cluster_map.members_by_id[shard.primary_id].host_id in self._directories
         ]
 
     def endpoints(self) -> list[Endpoint]:
@@ -72,8 +72,8 @@ class Topology:
     def primary_endpoints(self, shard: ShardRecord) -> list[Endpoint]:
         """Return the ports on which clients reach the primary of a local shard without a relay."""
         if not shard.plain_port:
-            return [self.node(shard.owner)]
-        ports = self._shared_ports(self.host_id(shard.owner))
+            return [self.node(shard.primary_id)]
+        ports = self._shared_ports(self.host_id(shard.primary_id))
         return [each for each in ports if each.plain_port == shard.plain_port]
 
     def node(self, node_id: str) -> Endpoint:

@@ -41,19 +41,19 @@ class Place:
         return (self.version, self.offset) > (other.version, other.offset)
 
 
-def counts(replica: "RunReport | None", leader: "Run | None", owner: "RunReport | None") -> bool:
+def counts(replica: "RunReport | None", leader: "Run | None", primary_report: "RunReport | None") -> bool:
     """Whether a replica is up to date: it replicates from the current primary, which confirms that it keeps
     up.
 
     Args:
         replica: The report on the replica's current incarnation, or None if there is none.
         leader: The shard's primary incarnation. If None, no replica is up to date.
-        owner: The report on the primary. If None, its host is unreachable, and a connected replication link
+        primary_report: The report on the primary. If None, its host is unreachable, and a connected replication link
             is accepted as sufficient.
     """
     if replica is None or leader is None or not replica.is_connected or replica.data is None:
         return False
     if replica.data.follows != leader.run_id:
         return False
-    said = owner.data if owner is not None and owner.run == leader else None
+    said = primary_report.data if primary_report is not None and primary_report.run == leader else None
     return said is None or said.counting is None or replica.run.run_id in said.counting

@@ -16,7 +16,7 @@ from pycluster.cluster.care.migration import Migration
 from pycluster.cluster.care.replica_move import ReplicaMove
 from pycluster.cluster.care.replication_health import ReplicationHealth
 from pycluster.cluster.care.reporter import Reporter
-from pycluster.cluster.care.shard_care import OwnerChange
+from pycluster.cluster.care.shard_care import PrimaryChange
 from pycluster.cluster.charter.changes import Change
 from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord
 from pycluster.cluster.charter.rebalancing import Transfer
@@ -162,7 +162,7 @@ class Host:
             cluster_map=None if accepted == self.cluster_map else self.cluster_map,
         )
 
-    def take_owner_changes(self) -> list[OwnerChange]:
+    def take_primary_changes(self) -> list[PrimaryChange]:
         """Take the primary changes committed since the last call. Empty unless this host is the
         coordinator.
         """

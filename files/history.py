@@ -9,7 +9,7 @@ from typing import Any
 
 import attrs
 
-from pycluster.cluster.care.shard_care import OwnerChange
+from pycluster.cluster.care.shard_care import PrimaryChange
 from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.view import NodeId
 from pycluster.cluster.wire import LATER
@@ -65,7 +65,7 @@ class Passage:
     after_at: str = attrs.field(default="", metadata={LATER: True})
 
 
-def passage(change: OwnerChange, cluster_map: ClusterMap, **seen: object) -> Passage:
+def passage(change: PrimaryChange, cluster_map: ClusterMap, **seen: object) -> Passage:
     """Build the record of a primary change. `seen` supplies the fields that the controller does not know."""
     names = {member.node_id: member.name for member in cluster_map.members}
     shard = cluster_map.shards_by_id[change.shard_id]

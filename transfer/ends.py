@@ -76,7 +76,7 @@ def ends_by_port(path: Path) -> dict[int, End]:
     for port in config.plain_ports:
         # A memcached-only port does not speak RESP, so connect to the primary's own port.
         is_memcached = port in config.caches_of_memcached
-        target = Target.of(*(_owner(directory, port) if is_memcached else (config.host, port)))
+        target = Target.of(*(_primary_address(directory, port) if is_memcached else (config.host, port)))
         ends[port] = ([(target.host, target.port)], settings)
     return ends
 
@@ -99,7 +99,7 @@ def ends_of_all_hosts(path: Path) -> dict[int, End]:
         shard.plain_port for shard in load_cluster_map(directory).shards if shard.plain_port or shard.slots
     }
     for port in ports - ends.keys():
-        target = Target.of(*_owner(directory, port))
+        target = Target.of(*_primary_address(directory, port))
         ends[port] = ([(target.host, target.port)], client_settings_of(config))
     return dict(sorted(ends.items()))
 
@@ -116,14 +116,14 @@ def _wait_for_lease(directory: "ClusterDirectory") -> None:
         time.sleep(RETRY_S)
 
 
-def _owner(directory: "ClusterDirectory", plain_port: int) -> tuple[str, int]:
+def _primary_address(directory: "ClusterDirectory", plain_port: int) -> tuple[str, int]:
     """Return the host and node port of the primary of the shard behind `plain_port`."""
     from pycluster.cluster.view import WILDCARD_HOSTS
     from pycluster.supervisor.directory.state import load_cluster_map
 
     cluster_map = load_cluster_map(directory)
     shard = next(shard for shard in cluster_map.shards if shard.plain_port == plain_port)
-    member = cluster_map.members_by_id[shard.owner]
+    member = cluster_map.members_by_id[shard.primary_id]
     host = cluster_map.hosts_by_id[member.host_id].bus_host if member.host in WILDCARD_HOSTS else member.host
     return host, member.port
 

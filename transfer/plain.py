@@ -84,9 +84,9 @@ def take_over(source: Server, target: Server, plan: PlainPlan, say: Callable[[st
     Raises:
         TransferError: the import is not possible or failed. The source is unchanged.
     """
-    owner = _survey(source, target, replace=plan.replace)
-    with _following(source, owner):
-        _wait_until_linked(owner, say)
+    primary_node = _survey(source, target, replace=plan.replace)
+    with _following(source, primary_node):
+        _wait_until_linked(primary_node, say)
         if plan.follow is not None:
             say("the cluster is replicating from the source; press Ctrl-C to cut over")
             plan.follow()
@@ -95,11 +95,11 @@ def take_over(source: Server, target: Server, plan: PlainPlan, say: Callable[[st
         source.ask(("CLIENT", "PAUSE", str(plan.pause_ms), "WRITE"))
         is_proven = False
         try:
-            keys = _prove(source, owner, plan.pause_ms)
-            copied = Position.of(owner.info())
+            keys = _prove(source, primary_node, plan.pause_ms)
+            copied = Position.of(primary_node.info())
             source.verify(lambda verifier, address: verifier.check_copy(address, copied))
-            owner.ask(("REPLICAOF", "NO", "ONE"))
-            owner.verify(Verifier.check_primary)
+            primary_node.ask(("REPLICAOF", "NO", "ONE"))
+            primary_node.verify(Verifier.check_primary)
             if time.monotonic() >= pause_end_s:
                 raise ProofError(
                     "verification took longer than the write pause: try again with a longer --pause"
@@ -127,23 +127,23 @@ def _survey(source: Server, target: Server, *, replace: bool) -> Server:
             "the source's data"
         )
     source.verify(Verifier.check_primary)
-    owner = attrs.evolve(target, port=int(here["tcp_port"]))
-    owner.verify(Verifier.check_quorum)
-    return owner
+    primary_node = attrs.evolve(target, port=int(here["tcp_port"]))
+    primary_node.verify(Verifier.check_quorum)
+    return primary_node
 
 
 @contextmanager
-def _following(source: Server, owner: Server) -> Iterator[None]:
-    """Make `owner` replicate from the source inside this block, and always promote it again on exit."""
+def _following(source: Server, primary_node: Server) -> Iterator[None]:
+    """Make `primary_node` replicate from the source inside this block, and always promote it again on exit."""
     names = ("primaryuser", "primaryauth")
-    before = [_setting(owner, name) for name in names]
+    before = [_setting(primary_node, name) for name in names]
     login = ("", *source.login)[-2:] if source.login else ("", "")
-    owner.ask(*_set(zip(names, login, strict=True)))
+    primary_node.ask(*_set(zip(names, login, strict=True)))
     try:
-        owner.ask(("REPLICAOF", source.host, str(source.port)))
+        primary_node.ask(("REPLICAOF", source.host, str(source.port)))
         yield
     finally:
-        owner.ask(("REPLICAOF", "NO", "ONE"), *_set(zip(names, before, strict=True)))
+        primary_node.ask(("REPLICAOF", "NO", "ONE"), *_set(zip(names, before, strict=True)))
 
 
 def _set(settings: Iterable[tuple[str, str]]) -> list[tuple[str, ...]]:
@@ -155,10 +155,10 @@ def _setting(server: Server, name: str) -> str:
     return str(reply[1]) if isinstance(reply, list) and len(reply) > 1 else ""
 
 
-def _wait_until_linked(owner: Server, say: Callable[[str], None]) -> None:
+def _wait_until_linked(primary_node: Server, say: Callable[[str], None]) -> None:
     """Wait until the full sync is complete and the replication link is up."""
     lost_s, said = time.monotonic(), False
-    while (state := owner.info()).get("master_link_status") != "up":
+    while (state := primary_node.info()).get("master_link_status") != "up":
         if state.get("role") != "slave":
             raise TargetError("the plain port failed over to another node: run the import again")
         if state.get("master_sync_in_progress") == "1":
@@ -167,15 +167,15 @@ def _wait_until_linked(owner: Server, say: Callable[[str], None]) -> None:
                 say("copying all data")
                 said = True
         elif time.monotonic() - lost_s > LINK_LOST_S:
-            raise SourceError(f"cannot replicate from the source: see the log of node {owner.port}")
+            raise SourceError(f"cannot replicate from the source: see the log of node {primary_node.port}")
         time.sleep(LOOK_S)
 
 
-def _prove(source: Server, owner: Server, pause_ms: int) -> dict[int, int]:
-    """Wait until `owner` has caught up with the source, then compare the key counts."""
+def _prove(source: Server, primary_node: Server, pause_ms: int) -> dict[int, int]:
+    """Wait until `primary_node` has caught up with the source, then compare the key counts."""
     end_s = time.monotonic() + pause_ms / 1_000
     while time.monotonic() < end_s:
-        there, here = source.info(), owner.info()
+        there, here = source.info(), primary_node.info()
         if here.get("master_link_status") != "up":
             raise ProofError("the replication link to the source was lost during the write pause: try again")
         if int(here["slave_repl_offset"]) >= int(there["master_repl_offset"]):

@@ -10,7 +10,7 @@ import time
 from pycluster.bench.clients.loads import KEYS, VALUE, Load, Node
 from pycluster.bench.clients.unix_socket import LAPS
 from pycluster.bench.processes import cpu_ns
-from pycluster.bench.runners.cluster.failover import owner_of
+from pycluster.bench.runners.cluster.failover import primary_and_replica
 from pycluster.client import AsyncCluster, Cluster
 
 REQUEST = f"*2\r\n$3\r\nGET\r\n${len(KEYS[0])}\r\n{KEYS[0]}\r\n".encode()
@@ -37,7 +37,7 @@ class _Unparsed(asyncio.BufferedProtocol):
 async def _by_a_bare_protocol(node: Node, count: int) -> float:
     """Return the CPU time of our async GET divided by that of a bare write and future, both over TCP."""
     with Cluster(*node) as finder:
-        primary, _replica = owner_of(finder, KEYS[0])
+        primary, _replica = primary_and_replica(finder, KEYS[0])
     loop = asyncio.get_running_loop()
     transport, protocol = await loop.create_connection(_Unparsed, node[0], primary.port)
     ours_ns = bare_ns = 0

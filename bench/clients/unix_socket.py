@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from pycluster.bench.clients.loads import KEYS, Load, Node
 from pycluster.bench.processes import cpu_ns
-from pycluster.bench.runners.cluster.failover import owner_of
+from pycluster.bench.runners.cluster.failover import primary_and_replica
 from pycluster.bench.servers import info
 from pycluster.client import Cluster
 
@@ -22,7 +22,7 @@ def _by_tcp(clock_of: Callable[[int], Callable[[], int]]) -> Load:
     def load(node: Node, count: int) -> float:
         near, far = Cluster(*node), Cluster(*node, unix_sockets=False)
         with near, far:
-            primary, _replica = owner_of(near, KEYS[0])
+            primary, _replica = primary_and_replica(near, KEYS[0])
             read_clock = clock_of(int(info(primary.port, "server")["process_id"]))
             taken = {near: 0, far: 0}
             for client in (near, far) * LAPS:

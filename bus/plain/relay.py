@@ -32,7 +32,7 @@ def relay_token(secret: str, run_id: str) -> str:
     return hmac.digest(secret.encode(), f"pycluster relay to run {run_id}".encode(), "sha256").hex()
 
 
-def owners(view: ClusterView) -> Iterator[NodeRecord]:
+def plain_port_primaries(view: ClusterView) -> Iterator[NodeRecord]:
     """Return the primary of each plain-port shard, whether or not it currently accepts writes."""
     return (node for node in view.nodes if node.plain_port and node.role is Role.PRIMARY)
 
@@ -70,7 +70,9 @@ class RelayGuide:
         with trio.socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as connection:
             while True:
                 changed = self._changed()
-                message = "".join([await self._routes(node) for node in owners(self._state()[1])])
+                message = "".join(
+                    [await self._routes(node) for node in plain_port_primaries(self._state()[1])]
+                )
                 try:
                     await connection.sendto(message.encode(), str(self._path))
                 except OSError as exc:
@@ -79,27 +81,27 @@ class RelayGuide:
                 with trio.move_on_after(REPEAT_S):
                     await changed.wait()
 
-    async def _routes(self, owner: NodeRecord) -> str:
+    async def _routes(self, primary: NodeRecord) -> str:
         """Return the route lines for a primary's ports, in the format parsed by
         ``node/relay/src/routes.rs``.
         """
-        place = await self._place(owner)
-        doors = [port for port, plain_port in self._memcached.items() if plain_port == owner.plain_port]
-        plain = "" if owner.plain_port in doors else f"{owner.plain_port} {place}\n"
+        place = await self._place(primary)
+        doors = [port for port, plain_port in self._memcached.items() if plain_port == primary.plain_port]
+        plain = "" if primary.plain_port in doors else f"{primary.plain_port} {place}\n"
         return plain + "".join(f"{port} {place} memcached\n" for port in doors)
 
-    async def _place(self, owner: NodeRecord) -> str:
+    async def _place(self, primary: NodeRecord) -> str:
         cluster_map, _view = self._state()
-        member = cluster_map.members_by_id.get(owner.node_id)
-        if member is None or owner.run_id is None or owner.waits_for:
+        member = cluster_map.members_by_id.get(primary.node_id)
+        if member is None or primary.run_id is None or primary.waits_for:
             return "none"
         is_here = member.host_id == self._host_id
-        host = LOOPBACK if is_here and owner.host in WILDCARD_HOSTS else owner.host
+        host = LOOPBACK if is_here and primary.host in WILDCARD_HOSTS else primary.host
         try:
-            found = await trio.socket.getaddrinfo(host, owner.port, type=socket.SOCK_STREAM)
+            found = await trio.socket.getaddrinfo(host, primary.port, type=socket.SOCK_STREAM)
         except OSError as exc:
-            log.warning("clients of port %d must wait: cannot resolve %s: %s", owner.plain_port, host, exc)
+            log.warning("clients of port %d must wait: cannot resolve %s: %s", primary.plain_port, host, exc)
             return "none"
         side = "here" if is_here else "away"
-        token = relay_token(secrets_of(self._secret)[0], owner.run_id)
-        return f"{side} {found[0][4][0]} {owner.port} {token}"
+        token = relay_token(secrets_of(self._secret)[0], primary.run_id)
+        return f"{side} {found[0][4][0]} {primary.port} {token}"

@@ -35,7 +35,7 @@ class MemberHandler:
         """Remove nodes: first the replicas of shards that remain, then entire shards."""
         cluster_map = self._runner.host.cluster_map
         leaving = {node_id: shard for node_id in request.nodes if (shard := cluster_map.shard_of(node_id))}
-        ending = {shard.shard_id: shard for node_id, shard in leaving.items() if shard.owner == node_id}
+        ending = {shard.shard_id: shard for node_id, shard in leaving.items() if shard.primary_id == node_id}
         for shard in ending.values():
             members = cluster_map.members_by_shard[shard.shard_id]
             if staying := [
@@ -58,7 +58,7 @@ class MemberHandler:
         shard = cluster_map.shard_of(node_id)
         if shard is None:
             return "" if node_id in self._forgotten else f"Unknown node {node_id}"
-        if shard.owner == node_id and not shard.slots:
+        if shard.primary_id == node_id and not shard.slots:
             for replica in cluster_map.members_by_shard[shard.shard_id]:
                 taker = _neediest(self._runner.host.cluster_map)
                 if replica.node_id != node_id and (problem := await self.move(replica.node_id, taker)):

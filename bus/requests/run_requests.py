@@ -33,7 +33,7 @@ async def hand_over(runner: HostRunner, frames: Frames, run: Run, request: Switc
             "" if switchover.outcome is Outcome.DONE else str(switchover.outcome and switchover.outcome.value)
         )
         shard = runner.host.cluster_map.shard_of(run.node_id)
-        if not problem and request.to_me and shard is not None and shard.owner != run.node_id:
+        if not problem and request.to_me and shard is not None and shard.primary_id != run.node_id:
             # This request joined a switchover that was already in progress.
             problem = "another replica was promoted"
     await _answer(frames, request.number, problem)

@@ -15,7 +15,7 @@ from pycluster.bus.runner.shared_lease import SharedLease
 from pycluster.bus.runner.watched import ProcessEnd, WatchedProcess
 from pycluster.cluster.care.charter_view import Records, view_of
 from pycluster.cluster.care.health import LOOKS_PER_TIMEOUT
-from pycluster.cluster.care.shard_care import OwnerChange
+from pycluster.cluster.care.shard_care import PrimaryChange
 from pycluster.cluster.charter.charter import ClusterMap, Run
 from pycluster.cluster.host import NUMBERS_PER_INCARNATION, Host
 from pycluster.cluster.messages.published import Published, changes, handed_over_in, moved_between
@@ -116,7 +116,7 @@ class HostRunner:
             self.lease.update(self.host, now_ms=clock.boottime_ms(), unix_ms=clock.unix_ms())
         self._do_steps()
         self._publish()
-        for change in self.host.take_owner_changes():
+        for change in self.host.take_primary_changes():
             self._tasks.start_soon(self._record, change)
         self._timer.set()
         self._eventful.set()
@@ -207,7 +207,7 @@ class HostRunner:
             del self._processes[run]
             watched.close()
 
-    async def _record(self, change: OwnerChange) -> None:
+    async def _record(self, change: PrimaryChange) -> None:
         """Record a change of primary in the history, with the time of its first write if one occurs soon."""
         counted_ms, unix_ms = clock.boottime_ms() - change.began_ms, clock.unix_ms()
         cluster_map = self.host.cluster_map
@@ -234,7 +234,7 @@ class HostRunner:
                 )
             )
 
-    async def _first_write_ms(self, change: OwnerChange) -> int | None:
+    async def _first_write_ms(self, change: PrimaryChange) -> int | None:
         """Return the time from the start of a change to the new primary's first write, or None if there is no
         write within a second.
         """
@@ -358,7 +358,7 @@ class HostRunner:
         self.wake_links()
 
 
-def reason_of_change(change: OwnerChange, end: ProcessEnd | None, cluster_map: ClusterMap) -> str:
+def reason_of_change(change: PrimaryChange, end: ProcessEnd | None, cluster_map: ClusterMap) -> str:
     """Return the reason for a change of primary. ``end`` describes the old primary's exit, if known on this
     host.
     """

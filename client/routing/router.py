@@ -111,7 +111,7 @@ class Router:
         """Return the node for each command, like :meth:`address_for`."""
         if self._replicas_read or None in slots:
             return [self.address_for(slot, access) for slot, access in zip(slots, accesses, strict=True)]
-        return self.slots.owners(slots)  # type: ignore[arg-type]  # no slot is None here
+        return self.slots.primaries_for(slots)  # type: ignore[arg-type]  # no slot is None here
 
     def node_for(self, key: Argument | None, node: tuple[str, int] | None) -> Address:
         """Return ``node`` if given, else the primary of ``key``, else any primary.

@@ -134,7 +134,7 @@ class SlotCache:
             None,
         )
 
-    def owners(self, slots: Iterable[int]) -> list[Address | None]:
+    def primaries_for(self, slots: Iterable[int]) -> list[Address | None]:
         """Return the primary of each slot, like :meth:`primary`."""
         shards = self._shards
         return [None if (shard := shards[slot]) is None else shard.primary for slot in slots]

@@ -46,7 +46,7 @@ class Candidates:
         able = [run for run in whole if not self.shown[run].refuses]
         # On a tie, prefer the previous primary's node.
         those = able or whole or self.shown.keys() - self.barred
-        candidates = sorted(those, key=lambda run: (run.node_id != shard.owner, run))
+        candidates = sorted(those, key=lambda run: (run.node_id != shard.primary_id, run))
         best = candidates[0]
         for run in candidates[1:]:
             if has_more(self.shown[run], self.shown[best]):
@@ -77,7 +77,7 @@ def look_at(shard: ShardRecord, members: Iterable[MemberRecord], runs: RunTable,
             continue
         data, was_copy = report.data, report.run in shard.sync_set
         # An incarnation that started after the primary failed never replicated from it and needs no fencing.
-        may_take = was_copy or (data is not None and data.follows == shard.owner_run is not None)
+        may_take = was_copy or (data is not None and data.follows == shard.primary_run_id is not None)
         if may_take and (data is None or data.seal != shard.entry_version):
             unasked.append(report)
         elif data is not None:
@@ -88,7 +88,9 @@ def look_at(shard: ShardRecord, members: Iterable[MemberRecord], runs: RunTable,
         whole = _confirmed(shard, shown, runs, rules)
     else:
         whole = frozenset(run for run, data in shown.items() if _counted(run, data, shard, runs, rules))
-    barred = frozenset(run for run, data in shown.items() if data.no_failover and run.node_id != shard.owner)
+    barred = frozenset(
+        run for run, data in shown.items() if data.no_failover and run.node_id != shard.primary_id
+    )
     return Candidates(
         shown=shown,
         unasked=tuple(unasked),
@@ -147,7 +149,7 @@ def _confirmed(
         # files hold every write.
         nodes = {run.node_id for run in shard.sync_set}
         copies |= {run: data for run, data in back.items() if run.node_id in nodes}
-        whole |= {run for run in back if run.node_id == shard.owner}
+        whole |= {run for run in back if run.node_id == shard.primary_id}
     if copies and len(copies) >= copies_needed(shard, rules):
         # Quorum intersection: each acknowledged write is on at least this many of the replicas that reported.
         holders = min(rules.ack_replicas - len(shard.sync_set) + len(copies), len(copies))

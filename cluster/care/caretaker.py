@@ -9,7 +9,7 @@ from pycluster.cluster.care.migration import Migration
 from pycluster.cluster.care.migrations import Migrations
 from pycluster.cluster.care.replica_move import ReplicaMove
 from pycluster.cluster.care.run_table import RunTable
-from pycluster.cluster.care.shard_care import OwnerChange, ShardCare
+from pycluster.cluster.care.shard_care import PrimaryChange, ShardCare
 from pycluster.cluster.care.spare_replicas import SpareReplicas
 from pycluster.cluster.charter.changes import Change, ChangeMemberAddress
 from pycluster.cluster.charter.charter import ClusterMap, HostId, ShardRecord
@@ -35,7 +35,7 @@ class Controller:
         self._spare = SpareReplicas()
         self._migrations = Migrations()
         self.runs = RunTable()
-        self.entered: list[OwnerChange] = []
+        self.entered: list[PrimaryChange] = []
         """Committed primary changes that the caller has not yet taken for logging."""
 
     def handle_cluster_map(self, cluster_map: ClusterMap) -> None:
@@ -46,7 +46,7 @@ class Controller:
             if known.get(shard.shard_id) != shard:
                 self._restless.add(shard.shard_id)
         for shard in cluster_map.shards:
-            self._note_owner(shard, before)
+            self._record_primary_change(shard, before)
             self._cares.setdefault(shard.shard_id, ShardCare())
         self._cares = {shard.shard_id: self._cares[shard.shard_id] for shard in cluster_map.shards}
 
@@ -152,12 +152,12 @@ class Controller:
                 yield ChangeMemberAddress(member=attrs.evolve(member, host=report.host, port=report.port))
         self._moved.clear()
 
-    def _note_owner(self, shard: ShardRecord, before: ClusterMap | None) -> None:
+    def _record_primary_change(self, shard: ShardRecord, before: ClusterMap | None) -> None:
         known = None if before is None else before.shards_by_id.get(shard.shard_id)
         care = self._cares.get(shard.shard_id)
         if known is None or care is None or known.leader == shard.leader:
             return
-        if (change := care.handle_new_owner(shard.leader)) is not None:
+        if (change := care.handle_new_primary(shard.leader)) is not None:
             self.entered.append(change)
 
     def _is_calm(self, shard_id: ShardId) -> bool:

@@ -97,7 +97,7 @@ def _with_address(member: MemberRecord, host: HostRecord, *, is_here: bool) -> M
 def _record(
     member: MemberRecord, shard: ShardRecord, life: NodeLife | NodeNews, waits_for: str
 ) -> NodeRecord:
-    is_owner = member.node_id == shard.owner
+    is_primary = member.node_id == shard.primary_id
     return NodeRecord(
         node_id=member.node_id,
         shard_id=member.shard_id,
@@ -106,18 +106,18 @@ def _record(
         port=member.port,
         bus_host=member.bus_host,
         bus_port=member.bus_port,
-        role=Role.PRIMARY if is_owner else Role.REPLICA,
-        config_epoch=shard.config_epoch if is_owner else 0,
-        slots=shard.slots if is_owner else (),
+        role=Role.PRIMARY if is_primary else Role.REPLICA,
+        config_epoch=shard.config_epoch if is_primary else 0,
+        slots=shard.slots if is_primary else (),
         health=life.health,
         link=life.link,
-        run_id=shard.owner_run if is_owner else life.run_id,
+        run_id=shard.primary_run_id if is_primary else life.run_id,
         changed_unix_ms=life.changed_unix_ms,
         announced=life.announced,
         entry_version=shard.entry_version,
-        waits_for=waits_for if is_owner else "",
+        waits_for=waits_for if is_primary else "",
         plain_port=shard.plain_port,
-        imports=shard.imports if is_owner else (),
-        open_slots=shard.open_slots if is_owner else (),
+        imports=shard.imports if is_primary else (),
+        open_slots=shard.open_slots if is_primary else (),
         counts=any((run.node_id, run.run_id) == (member.node_id, life.run_id) for run in shard.sync_set),
     )

@@ -11,7 +11,7 @@ import attrs
 
 from pycluster.cluster.care.run_table import RunTable
 from pycluster.cluster.care.succession import Decision
-from pycluster.cluster.charter.changes import EnterOwner
+from pycluster.cluster.charter.changes import PromotePrimary
 from pycluster.cluster.charter.charter import MemberRecord, Run, ShardRecord
 from pycluster.cluster.messages.runs import NodeDirective, RunReport
 from pycluster.cluster.view import NodeId
@@ -38,7 +38,7 @@ class Outcome(enum.Enum):
     LOADING = "the replica is still loading its files"
     REFUSES = "the replica would refuse writes"
     TOO_LATE = "no replica caught up in time"
-    OWNER_DOWN = "the primary is down"
+    PRIMARY_DOWN = "the primary is down"
     REPLACED = NOT_DECIDED
 
 
@@ -69,13 +69,13 @@ class Switchover:
         """Advance the switchover by one step. Sets :attr:`outcome` once it has finished."""
         leader = shard.leader
         if leader is None or leader != self.before:
-            is_done = shard.owner == self.target if self.target else shard.leader is not None
-            self.outcome = Outcome.DONE if is_done else Outcome.OWNER_DOWN
+            is_done = shard.primary_id == self.target if self.target else shard.leader is not None
+            self.outcome = Outcome.DONE if is_done else Outcome.PRIMARY_DOWN
             return Decision()
-        owner = runs.live(leader)
-        if owner is None:
+        primary_report = runs.live(leader)
+        if primary_report is None:
             return Decision(waits_for="its primary to exit")
-        is_paused = owner.data is not None and owner.data.pause == shard.entry_version
+        is_paused = primary_report.data is not None and primary_report.data.pause == shard.entry_version
         if self._candidates is None:
             counting = [
                 report.run
@@ -90,7 +90,7 @@ class Switchover:
         candidates = [report for run in sorted(self._candidates) if (report := runs.live(run)) is not None]
         # A replica reports again, with its offset, whether it could accept writes.
         replicas = [report for report in candidates if not _refuses(report)]
-        if not replicas and _refuses(owner):
+        if not replicas and _refuses(primary_report):
             # The current primary refuses writes too, so such a replica is no worse.
             replicas = candidates
         if not replicas or now_ms >= self.deadline_ms:
@@ -98,10 +98,10 @@ class Switchover:
             self.outcome = Outcome.TOO_LATE if replicas else missing
             # The new entry version also releases the fenced replicas.
             return Decision(change=_enter(shard, leader, shard.sync_set)) if is_paused else Decision()
-        if not is_paused or owner.data is None:
+        if not is_paused or primary_report.data is None:
             directive = NodeDirective(run=leader, pause=shard.entry_version)
             return Decision(directives=(directive,), wake_ms=self.deadline_ms)
-        offset = owner.data.offset
+        offset = primary_report.data.offset
         equal = [report for report in replicas if _has_reached(report, shard.entry_version, offset)]
         if equal:
             best = equal[0].run
@@ -146,7 +146,7 @@ def _has_reached(report: RunReport, seal: int, offset: int) -> bool:
     return report.data is not None and report.data.seal == seal and report.data.offset >= offset
 
 
-def _enter(shard: ShardRecord, run: Run, sync_set: tuple[Run, ...]) -> EnterOwner:
-    return EnterOwner(
+def _enter(shard: ShardRecord, run: Run, sync_set: tuple[Run, ...]) -> PromotePrimary:
+    return PromotePrimary(
         shard_id=shard.shard_id, entry_version=shard.entry_version, run=run, sync_set=tuple(sync_set)
     )

@@ -15,11 +15,11 @@ from pycluster.cluster.messages.peers import NodeNews
 from pycluster.cluster.rules import Rules
 from pycluster.cluster.view import Health, LinkState, NodeId
 
-OWNER_TIMEOUTS = 30
+PRIMARY_SPARE_TIMEOUTS = 30
 """The maximum number of node timeouts for which a primary is spared: a cache must recover without an
 operator.
 """
-REPLICA_SPARE_TIMEOUTS = OWNER_TIMEOUTS + 2
+REPLICA_SPARE_TIMEOUTS = PRIMARY_SPARE_TIMEOUTS + 2
 """The same limit for a replica. It may hang one node timeout earlier than its primary, and must be killed
 last.
 """
@@ -46,8 +46,8 @@ def is_spared(
         # Until this node reports its entry version, it blocks the lease of the whole host; see `Deposed`.
         return False
     if life.run == shard.leader:
-        is_in_time = life.silent_ms < OWNER_TIMEOUTS * rules.node_timeout_ms
-        return is_in_time and _is_owner_needed(life, shard, lives, rules)
+        is_in_time = life.silent_ms < PRIMARY_SPARE_TIMEOUTS * rules.node_timeout_ms
+        return is_in_time and _is_primary_needed(life, shard, lives, rules)
     is_in_time = life.silent_ms < REPLICA_SPARE_TIMEOUTS * rules.node_timeout_ms
     return is_in_time and life.run in shard.sync_set and not _responds(shard.leader, lives)
 
@@ -67,15 +67,15 @@ def waits_for_spared(shard: ShardRecord, members: Sequence[MemberRecord], runs: 
     )
 
 
-def _is_owner_needed(owner: NodeLife, shard: ShardRecord, lives: Lives, rules: Rules) -> bool:
+def _is_primary_needed(primary: NodeLife, shard: ShardRecord, lives: Lives, rules: Rules) -> bool:
     """Whether no replica could be promoted now, and at least one in-sync replica is hung as well."""
     responding = [run for run in shard.sync_set if _responds(run, lives)]
     # In acknowledged mode, the in-sync set has the acknowledged writes however far it lags otherwise.
-    counting = None if rules.ack_replicas or owner.data is None else owner.data.counting
+    counting = None if rules.ack_replicas or primary.data is None else primary.data.counting
     if any(counting is None or run.run_id in counting for run in responding):
         return False
     # Once the primary is spared, it stays spared even if the hung replica exits.
-    return owner.is_spared or any(_may_live(run, lives) for run in shard.sync_set if run not in responding)
+    return primary.is_spared or any(_may_live(run, lives) for run in shard.sync_set if run not in responding)
 
 
 def _may_live(run: Run, lives: Lives) -> bool:

@@ -176,7 +176,7 @@ class Migration:
         source, target = cluster_map.shards_by_id[self.source], cluster_map.shards_by_id[self.target]
         assert source.leader is not None, "an import is removed when its source loses its primary"
         wanted = ExportDirective(
-            run=source.leader, number=begun.number, slots=begun.slots, target=target.owner
+            run=source.leader, number=begun.number, slots=begun.slots, target=target.primary_id
         )
         run = runs.live(source.leader)
         report = None if run is None or run.data is None else run.data.export

@@ -18,7 +18,7 @@ import attrs
 from pycluster.cluster.care.candidates import look_at, with_acknowledged_writes
 from pycluster.cluster.care.run_table import RunTable
 from pycluster.cluster.care.succession import Decision
-from pycluster.cluster.charter.changes import EnterOwner
+from pycluster.cluster.charter.changes import PromotePrimary
 from pycluster.cluster.charter.charter import MemberRecord, Run, ShardRecord
 from pycluster.cluster.messages.runs import NodeDirective, ProbeReport, RunData
 from pycluster.cluster.rules import Rules
@@ -107,7 +107,7 @@ class PartitionFailover:
         assert attempt is not None, "a failover is in progress"
         assert leader is not None, "the shard's entry is unchanged since the failover began"
         deadline_ms = attempt.began_ms + ATTEMPT_MS
-        replicas = [member for member in members if member.node_id != shard.owner]
+        replicas = [member for member in members if member.node_id != shard.primary_id]
         candidates = look_at(shard, replicas, runs, rules)
         candidates = attrs.evolve(candidates, whole=(candidates.whole & attempt.targets) - candidates.barred)
         if now_ms >= deadline_ms or not (candidates.whole or candidates.unasked):
@@ -158,7 +158,7 @@ def _lacks_replicas(
     if len(in_sync) >= rules.ack_replicas or shard.leader not in nodes or not shard.holds_data:
         return False
     hosts = {member.node_id: member.host_id for member in members}
-    return any(hosts[run.node_id] != hosts[shard.owner] for run in nodes.keys() - in_sync)
+    return any(hosts[run.node_id] != hosts[shard.primary_id] for run in nodes.keys() - in_sync)
 
 
 def _targets(
@@ -192,8 +192,8 @@ def _is_partitioned(
     shard: ShardRecord, probes: Mapping[Run, ProbeReport], in_sync: set[Run], rules: Rules
 ) -> bool:
     """Whether a replica has failed to connect to the primary, and too few replicas can connect."""
-    connected = in_sync | {run for run, probe in probes.items() if shard.owner in probe.reachable}
-    has_failed = any(shard.owner in probes[run].unreachable for run in probes.keys() - connected)
+    connected = in_sync | {run for run, probe in probes.items() if shard.primary_id in probe.reachable}
+    has_failed = any(shard.primary_id in probes[run].unreachable for run in probes.keys() - connected)
     return has_failed and len(connected) < rules.ack_replicas
 
 
@@ -202,5 +202,7 @@ def _is_fenced(primary: Run, entry_version: int, runs: RunTable) -> bool:
     return report is not None and report.data is not None and report.data.pause == entry_version
 
 
-def _enter(shard: ShardRecord, run: Run, sync_set: tuple[Run, ...]) -> EnterOwner:
-    return EnterOwner(shard_id=shard.shard_id, entry_version=shard.entry_version, run=run, sync_set=sync_set)
+def _enter(shard: ShardRecord, run: Run, sync_set: tuple[Run, ...]) -> PromotePrimary:
+    return PromotePrimary(
+        shard_id=shard.shard_id, entry_version=shard.entry_version, run=run, sync_set=sync_set
+    )

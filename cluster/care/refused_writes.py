@@ -31,10 +31,10 @@ class RefusedWrites:
         self, shard: ShardRecord, members: Iterable[MemberRecord], runs: RunTable, *, now_ms: int
     ) -> bool:
         """Whether a switchover should start now. If True, the caller must start it."""
-        owner = None if shard.leader is None else runs.live(shard.leader)
+        primary_report = None if shard.leader is None else runs.live(shard.leader)
         able = (
-            owner is not None
-            and _refuses(owner)
+            primary_report is not None
+            and _refuses(primary_report)
             and any(map(_may_lead, runs.up_to_date_replicas(shard, members)))
         )
         if not able:

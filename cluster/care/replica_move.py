@@ -40,7 +40,7 @@ class ReplicaMove:
         """Whether the shard can give up this replica: it holds no data, or another replica is up to date."""
         members = cluster_map.members_by_shard[left.shard_id]
         counting = {report.run.node_id for report in runs.up_to_date_replicas(left, members)}
-        staying = {member.node_id for member in members} - {left.owner, self.node_id}
+        staying = {member.node_id for member in members} - {left.primary_id, self.node_id}
         # If this is the last replica, or the others are not running, the requester has accepted the lost
         # redundancy.
         are_coming = any(runs.get(node_id) is not None for node_id in staying)

@@ -72,7 +72,7 @@ def _stalled(
     """The replicas that are online, but neither in sync nor loading data."""
     for member in cluster_map.members_by_shard[shard.shard_id]:
         life = lives.get(member.node_id)
-        if member.node_id == shard.owner or life is None or life.health is not Health.ONLINE:
+        if member.node_id == shard.primary_id or life is None or life.health is not Health.ONLINE:
             continue
         if life.run_id not in in_sync and not life.is_loading:
             yield member.node_id

@@ -30,9 +30,9 @@ def replication_stalls(cluster_map: ClusterMap, lives: Lives) -> Iterator[Replic
 
 def _faults(cluster_map: ClusterMap, lives: Lives) -> Iterator[tuple[ShardRecord, ReplicationFault]]:
     for shard in cluster_map.shards:
-        life = lives.get(shard.owner)
+        life = lives.get(shard.primary_id)
         # Gossip about a former primary may still be in transit.
-        if life is None or life.run_id != shard.owner_run or life.health is not Health.ONLINE:
+        if life is None or life.run_id != shard.primary_run_id or life.health is not Health.ONLINE:
             continue
         if life.replication_fault is not None and (shard.slots or shard.plain_port):
             yield shard, life.replication_fault
@@ -40,9 +40,11 @@ def _faults(cluster_map: ClusterMap, lives: Lives) -> Iterator[tuple[ShardRecord
 
 def _cause(shard: ShardRecord, fault: ReplicationFault, cluster_map: ClusterMap, lives: Lives) -> str:
     """Describe the cause of a fault and, after a semicolon, its remedy."""
-    primary = _address(shard.owner, cluster_map)
+    primary = _address(shard.primary_id, cluster_map)
     replicas = [
-        each.node_id for each in cluster_map.members_by_shard[shard.shard_id] if each.node_id != shard.owner
+        each.node_id
+        for each in cluster_map.members_by_shard[shard.shard_id]
+        if each.node_id != shard.primary_id
     ]
     if stalled := [_address(each, cluster_map) for each in replicas if each in fault.stalled]:
         return (

@@ -27,7 +27,7 @@ class RunTable:
     def __init__(self) -> None:
         self._hosts: dict[HostId, _HostRuns] = {}
         self._by_node: dict[NodeId, tuple[HostId, RunReport]] = {}
-        self._owners: dict[NodeId, RunReport] = {}
+        self._primary_reports: dict[NodeId, RunReport] = {}
         """Each node's last report as a primary, which lists its up-to-date replicas."""
         self._ends: dict[NodeId, RunEnd] = {}
         """The last final position reported for each node. It is kept here because a restarted bus
@@ -51,7 +51,7 @@ class RunTable:
             report.number, runs, ended, ack_replicas=report.ack_replicas, files_first=report.files_first
         )
         self._ends.update({end.run.node_id: end for end in report.ends})
-        self._owners.update(
+        self._primary_reports.update(
             {node_id: each for node_id, each in runs.items() if each.data and each.data.counting is not None}
         )
         self._by_node.update({node_id: (host_id, each) for node_id, each in runs.items()})
@@ -86,9 +86,9 @@ class RunTable:
 
     def up_to_date_replicas(self, shard: ShardRecord, members: Iterable[MemberRecord]) -> list[RunReport]:
         """Return the replicas among `members` that are currently up to date."""
-        owner = self.get(shard.owner)
-        reports = (self.get(member.node_id) for member in members if member.node_id != shard.owner)
-        return [each for each in reports if each is not None and counts(each, shard.leader, owner)]
+        primary = self.get(shard.primary_id)
+        reports = (self.get(member.node_id) for member in members if member.node_id != shard.primary_id)
+        return [each for each in reports if each is not None and counts(each, shard.leader, primary)]
 
     def end_of(self, run: Run) -> RunEnd | None:
         """Return an incarnation's final stream position, or None if it is alive or the position is
@@ -97,12 +97,12 @@ class RunTable:
         end = self._ends.get(run.node_id)
         return end if end is not None and end.run == run else None
 
-    def counted_last(self, replica: Run, owner: Run) -> bool:
+    def counted_last(self, replica: Run, primary: Run) -> bool:
         """Whether a replica was up to date in the last report of a primary, whose host may since have been
         lost.
         """
-        said = self._owners.get(owner.node_id)
-        counting = said.data.counting if said is not None and said.run == owner and said.data else None
+        said = self._primary_reports.get(primary.node_id)
+        counting = said.data.counting if said is not None and said.run == primary and said.data else None
         return counting is None or replica.run_id in counting
 
     def can_write(self, run: Run, host_id: HostId) -> bool:

@@ -12,7 +12,7 @@ from pycluster.cluster.care.replica_move import MOVE_MS, ReplicaMove
 from pycluster.cluster.care.run_table import RunTable
 from pycluster.cluster.care.succession import Decision, Succession
 from pycluster.cluster.care.sync_set import SyncSet
-from pycluster.cluster.charter.changes import Change, EnterOwner
+from pycluster.cluster.charter.changes import Change, PromotePrimary
 from pycluster.cluster.charter.charter import ClusterMap, Run, ShardRecord
 from pycluster.cluster.messages.runs import NodeDirective
 from pycluster.cluster.rules import Rules
@@ -24,7 +24,7 @@ REPEAT_MS = 250
 
 
 @attrs.frozen(kw_only=True)
-class OwnerChange:
+class PrimaryChange:
     """A change of a shard's primary, as recorded for the failover history.
 
     Attributes:
@@ -67,7 +67,7 @@ class ShardCare:
     wake_ms: int | None = None
     waits_for: str = ""
     vacant_since_ms: int | None = None
-    entering: OwnerChange | None = None
+    entering: PrimaryChange | None = None
     seen: Run | None = None
 
     @property
@@ -105,7 +105,7 @@ class ShardCare:
         if self.move is not None:
             self.move.problem = NOT_DECIDED
 
-    def handle_new_owner(self, leader: Run | None) -> OwnerChange | None:
+    def handle_new_primary(self, leader: Run | None) -> PrimaryChange | None:
         """Handle a committed change of primary. Return its record if this controller proposed it."""
         entered, self.entering, self.vacant_since_ms = self.entering, None, None
         return entered if entered is not None and entered.run == leader else None
@@ -117,22 +117,22 @@ class ShardCare:
         changes: list[Change] = []
         probes: tuple[NodeDirective, ...] = ()
         leader = shard.leader
-        owner_host = cluster_map.members_by_id[shard.owner].host_id
-        rules = runs.rules_of(owner_host, rules)
-        if leader is None or not runs.can_write(leader, owner_host):
+        primary_host = cluster_map.members_by_id[shard.primary_id].host_id
+        rules = runs.rules_of(primary_host, rules)
+        if leader is None or not runs.can_write(leader, primary_host):
             decision = self._find_owner(shard, cluster_map, runs, rules, now_ms)
         else:
-            self.succession.handle_owner_alive(shard, now_ms=now_ms)
+            self.succession.handle_primary_alive(shard, now_ms=now_ms)
             self.seen = leader if runs.live(leader) else self.seen
-            members, owner = cluster_map.members_by_shard[shard.shard_id], runs.get(leader.node_id)
-            is_spared = owner is not None and owner.is_spared
+            members, primary_report = cluster_map.members_by_shard[shard.shard_id], runs.get(leader.node_id)
+            is_spared = primary_report is not None and primary_report.is_spared
             self.waits_for = waits_for_spared(shard, members, runs) if is_spared else ""
             if self.switchover is None and self.partition.began_ms(shard) is None:
                 probes = self.partition.watch(shard, members, runs, rules, now_ms=now_ms)
             decision = self._look_after_owned(shard, leader, cluster_map, runs, rules, changes, now_ms)
         if decision.change is not None:
             changes.append(decision.change)
-            self.entering = self._owner_change(shard, decision.change, decision, runs, now_ms)
+            self.entering = self._primary_change(shard, decision.change, decision, runs, now_ms)
         self.wake_ms = decision.wake_ms
         if decision.directives:
             self.wake_ms = min(now_ms + REPEAT_MS, decision.wake_ms or now_ms + REPEAT_MS)
@@ -143,13 +143,13 @@ class ShardCare:
         busy = {directive.run for directive in decision.directives}
         return changes, (*decision.directives, *(probe for probe in probes if probe.run not in busy))
 
-    def _owner_change(
-        self, shard: ShardRecord, change: EnterOwner, decision: Decision, runs: RunTable, now_ms: int
-    ) -> OwnerChange:
+    def _primary_change(
+        self, shard: ShardRecord, change: PromotePrimary, decision: Decision, runs: RunTable, now_ms: int
+    ) -> PrimaryChange:
         began_ms = now_ms if self.switchover is None else self.switchover.deadline_ms - SWITCHOVER_TIMEOUT_MS
         partition_ms = self.partition.began_ms(shard) if self.vacant_since_ms is None else None
         began_ms = began_ms if partition_ms is None else partition_ms
-        return OwnerChange(
+        return PrimaryChange(
             shard_id=shard.shard_id,
             before=shard.leader,
             run=change.run,
@@ -170,7 +170,7 @@ class ShardCare:
         decision = self.succession.decide(shard, members, runs, rules, now_ms=now_ms)
         self.waits_for = waits_for_spared(shard, members, runs) or decision.waits_for or "a new primary"
         if self.move is not None:
-            self.move.problem, self.move = Outcome.OWNER_DOWN.value, None
+            self.move.problem, self.move = Outcome.PRIMARY_DOWN.value, None
         self.vacant_since_ms = now_ms if self.vacant_since_ms is None else self.vacant_since_ms
         return decision
 
@@ -184,7 +184,7 @@ class ShardCare:
             return attrs.evolve(
                 rules, ack_replicas=0, files_first=False, node_timeout_ms=0, accepts_loss=True
             )
-        self.switchover.outcome = Outcome.OWNER_DOWN
+        self.switchover.outcome = Outcome.PRIMARY_DOWN
         return rules
 
     def _look_after_owned(
@@ -210,7 +210,7 @@ class ShardCare:
             # A switchover or failover was abandoned. Commit the same primary again to release the fenced
             # nodes.
             return Decision(
-                change=EnterOwner(
+                change=PromotePrimary(
                     shard_id=shard.shard_id,
                     entry_version=shard.entry_version,
                     run=leader,

@@ -67,9 +67,9 @@ class SpareReplicas:
         taker = min(due)
         self._alone_since_ms[taker] = now_ms
         self._wake_ms = now_ms + ALONE_MS
-        owner_host = cluster_map.members_by_id[shards[taker].owner].host_id
+        primary_host = cluster_map.members_by_id[shards[taker].primary_id].host_id
         hosts = {member.node_id: member.host_id for member in members[best]}
-        return Gift(min(replicas[best], key=lambda node_id: (hosts[node_id] == owner_host, node_id)), taker)
+        return Gift(min(replicas[best], key=lambda node_id: (hosts[node_id] == primary_host, node_id)), taker)
 
     def next_deadline_ms(self) -> int | None:
         """Return when :meth:`decide` must next be called even if no event occurs."""
@@ -79,7 +79,7 @@ class SpareReplicas:
 def has_replicas(cluster_map: ClusterMap, shard: ShardRecord, runs: RunTable) -> bool:
     """Whether a shard has running replicas, even if they have not synced yet."""
     members = cluster_map.members_by_shard[shard.shard_id]
-    reports = (runs.get(member.node_id) for member in members if member.node_id != shard.owner)
+    reports = (runs.get(member.node_id) for member in members if member.node_id != shard.primary_id)
     return any(report is not None and report.is_connected for report in reports)
 
 

@@ -6,7 +6,7 @@ from pycluster.cluster.charter.charter import ClusterMap, HostId, ShardRecord
 from pycluster.cluster.view import NodeId
 
 
-def owners_to_copy(cluster_map: ClusterMap, host_id: HostId, count: int) -> list[NodeId]:
+def primaries_to_replicate(cluster_map: ClusterMap, host_id: HostId, count: int) -> list[NodeId]:
     """Choose a primary to replicate for each of `count` new nodes on a host.
 
     Shards that span the fewest hosts come first, then those with the fewest nodes. Nodes of the same host
@@ -29,7 +29,7 @@ def owners_to_copy(cluster_map: ClusterMap, host_id: HostId, count: int) -> list
             ),
         )
         hosts[neediest.shard_id][host_id] += 1
-        chosen.append(neediest.owner)
+        chosen.append(neediest.primary_id)
     return chosen
 
 

@@ -12,7 +12,7 @@ import attrs
 from pycluster.cluster.care.candidates import Candidates, has_more, look_at
 from pycluster.cluster.care.last_copies import REPLICA_SPARE_TIMEOUTS
 from pycluster.cluster.care.run_table import RunTable
-from pycluster.cluster.charter.changes import EnterOwner
+from pycluster.cluster.charter.changes import PromotePrimary
 from pycluster.cluster.charter.charter import MemberRecord, Run, ShardRecord, names_of
 from pycluster.cluster.messages.runs import NodeDirective
 from pycluster.cluster.rules import Rules
@@ -38,7 +38,7 @@ class Decision:
     choice of the new primary was based.
     """
 
-    change: EnterOwner | None = None
+    change: PromotePrimary | None = None
     directives: tuple[NodeDirective, ...] = ()
     wake_ms: int | None = None
     waits_for: str = ""
@@ -74,7 +74,7 @@ class Succession:
         """
         self._short_lives = 0
 
-    def handle_owner_alive(self, shard: ShardRecord, *, now_ms: int) -> None:
+    def handle_primary_alive(self, shard: ShardRecord, *, now_ms: int) -> None:
         """Reset the failover state, because the shard has a primary that may accept writes."""
         if shard.leader != self._leader:
             # The backoff only applies to a primary promoted by a failover, not to one that was promoted by a
@@ -111,7 +111,7 @@ class Succession:
             self._looked_ms = now_ms
         if shard.is_new:
             # A new shard has no data, so only its designated primary needs to be considered.
-            members = [member for member in members if member.node_id == shard.owner]
+            members = [member for member in members if member.node_id == shard.primary_id]
         candidates = look_at(shard, members, runs, rules)
         directives = tuple(
             NodeDirective(run=report.run, seal=shard.entry_version) for report in candidates.unasked
@@ -188,7 +188,7 @@ def _are_others_there(shard: ShardRecord, members: Sequence[MemberRecord], runs:
     """Whether the shard has a running replica, up to date or not, that a crashing command could reach
     next.
     """
-    reports = (runs.get(member.node_id) for member in members if member.node_id != shard.owner)
+    reports = (runs.get(member.node_id) for member in members if member.node_id != shard.primary_id)
     return any(report is not None and report.is_connected for report in reports)
 
 
@@ -256,7 +256,9 @@ def _what_for(
     if unasked:
         return f"the replication offsets of {', '.join(names[node_id] for node_id in unasked)}"
     missing = [name for node_id, name in names.items() if node_id in awaited]
-    return f"the data files of {', '.join(missing) or names.get(shard.owner, 'its primary')} to be loaded"
+    return (
+        f"the data files of {', '.join(missing) or names.get(shard.primary_id, 'its primary')} to be loaded"
+    )
 
 
 def _what_else_for(shard: ShardRecord, members: Sequence[MemberRecord], barred: Iterable[Run]) -> str:
@@ -264,14 +266,14 @@ def _what_else_for(shard: ShardRecord, members: Sequence[MemberRecord], barred: 
     names = names_of(members)
     those = ", ".join(sorted(names[run.node_id] for run in barred))
     return (
-        f"{names.get(shard.owner, 'its primary')}, because cluster-replica-no-failover prevents promoting "
+        f"{names.get(shard.primary_id, 'its primary')}, because cluster-replica-no-failover prevents promoting "
         f"{those}"
     )
 
 
 def _enter(shard: ShardRecord, candidates: Candidates, rules: Rules) -> Decision:
     best = candidates.best(shard)
-    change = EnterOwner(
+    change = PromotePrimary(
         shard_id=shard.shard_id,
         entry_version=shard.entry_version,
         run=best,

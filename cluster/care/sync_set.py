@@ -54,8 +54,8 @@ class SyncSet:
         }
         absent = [run for run in shard.sync_set if run not in present]
         hosts = {member.node_id: member.host_id for member in members}
-        owner = None if shard.leader is None else runs.live(shard.leader)
-        if owner is None or owner.is_silent:
+        primary_report = None if shard.leader is None else runs.live(shard.leader)
+        if primary_report is None or primary_report.is_silent:
             self._absent_since_ms.clear()
         self._absent_since_ms = {run: self._absent_since_ms.get(run, now_ms) for run in absent}
         replaced = {run.node_id for run in present}
@@ -83,7 +83,7 @@ class SyncSet:
         if len(wanted) < ack_replicas or shard.leader is None:
             return None
         asked = tuple(run.run_id for run in wanted)
-        said = None if owner is None else owner.data
+        said = None if primary_report is None else primary_report.data
         # Earlier releases do not report which entry version their reply refers to (it is 0).
         if said is not None and said.copies == asked and said.entry_version in (0, shard.entry_version):
             return change
@@ -101,8 +101,8 @@ def stands_back(cluster_map: ClusterMap, member: MemberRecord) -> bool:
     """
     shard = cluster_map.shards_by_id[member.shard_id]
     hosts = {cluster_map.members_by_id[run.node_id].host_id for run in shard.sync_set}
-    owner_host = cluster_map.members_by_id[shard.owner].host_id
-    return bool(hosts) and member.host_id == owner_host not in hosts
+    primary_host = cluster_map.members_by_id[shard.primary_id].host_id
+    return bool(hosts) and member.host_id == primary_host not in hosts
 
 
 def _abroad(
@@ -111,5 +111,5 @@ def _abroad(
     """Return the incarnations that should acknowledge writes: those not on the primary's host, if there are
     enough.
     """
-    others = {run for run in runs if hosts[run.node_id] != hosts[shard.owner]}
+    others = {run for run in runs if hosts[run.node_id] != hosts[shard.primary_id]}
     return others if ack_replicas and len(others) >= ack_replicas else runs

@@ -60,7 +60,7 @@ class Together:
 
 
 @attrs.frozen(kw_only=True)
-class EnterOwner:
+class PromotePrimary:
     """Make an incarnation the primary of its shard, with `sync_set` as the in-sync set."""
 
     shard_id: ShardId
@@ -73,9 +73,9 @@ class EnterOwner:
         _check_members(draft, shard, (self.run, *self.sync_set))
         entered = attrs.evolve(
             shard,
-            config_epoch=shard.config_epoch if shard.owner == self.run.node_id else draft.version,
-            owner=self.run.node_id,
-            owner_run=self.run.run_id,
+            config_epoch=shard.config_epoch if shard.primary_id == self.run.node_id else draft.version,
+            primary_id=self.run.node_id,
+            primary_run_id=self.run.run_id,
             sync_set=tuple(sorted(self.sync_set)),
             is_new=False,
         )
@@ -129,7 +129,7 @@ class MoveMember:
             raise ChangeRefusedError(f"node {self.node_id} or shard {self.shard_id} does not exist")
         if left is joined:
             raise ChangeRefusedError(f"node {self.node_id} is already in shard {self.shard_id}")
-        if self.node_id in (left.owner, *(run.node_id for run in left.sync_set)):
+        if self.node_id in (left.primary_id, *(run.node_id for run in left.sync_set)):
             raise ChangeRefusedError(
                 f"node {self.node_id} is still the primary or an in-sync replica of shard {left.shard_id}"
             )

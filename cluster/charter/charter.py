@@ -28,7 +28,7 @@ from pycluster.cluster.view import (
     is_host,
     is_port,
 )
-from pycluster.cluster.wire import LATER, to_plain
+from pycluster.cluster.wire import LATER, to_plain, wire_names
 
 VOTERS_MAX = 5
 DIGEST_BYTES = 8
@@ -88,6 +88,7 @@ class MemberRecord(_Entry):
     bus_port: int = attrs.field(validator=is_port)
 
 
+@wire_names(primary_id="owner", primary_run_id="owner_run")
 @attrs.frozen(kw_only=True)
 class ShardRecord(_Entry):
     """A shard's entry in the cluster map. A shard serves either a set of slots or a plain port.
@@ -96,8 +97,8 @@ class ShardRecord(_Entry):
         config_epoch: The map version that last changed the shard's primary or slots.
         entry_version: The map version that last changed anything in this record. A change quotes it as its
             precondition.
-        owner: The node that is the primary, or was most recently.
-        owner_run: The run id of the primary's incarnation that may accept writes. If None, no process may
+        primary_id: The node that is the primary, or was most recently.
+        primary_run_id: The run id of the primary's incarnation that may accept writes. If None, no process may
             write until one is promoted.
         sync_set: The in-sync set: replica incarnations with a complete copy of the data. The next primary is
             chosen from them, and in acknowledged mode only they acknowledge writes.
@@ -115,8 +116,8 @@ class ShardRecord(_Entry):
     slots: tuple[SlotRange, ...]
     config_epoch: int = attrs.field(validator=is_counter)
     entry_version: int = attrs.field(validator=is_counter)
-    owner: NodeId = attrs.field(validator=is_hex_id)
-    owner_run: RunId | None = attrs.field(default=None, validator=optional(is_hex_id))
+    primary_id: NodeId = attrs.field(validator=is_hex_id)
+    primary_run_id: RunId | None = attrs.field(default=None, validator=optional(is_hex_id))
     sync_set: tuple[Run, ...] = ()
     is_new: bool = False
     plain_port: int = attrs.field(default=0, validator=is_port, metadata={LATER: True})
@@ -130,7 +131,7 @@ class ShardRecord(_Entry):
             raise ValueError(f"slot ranges of shard {self.shard_id} overlap, are adjacent or are not sorted")
         if any(left.slot >= right.slot for left, right in pairwise(self.open_slots)):
             raise ValueError(f"open slots of shard {self.shard_id} are not in strictly ascending order")
-        nodes = [self.owner, *(run.node_id for run in self.sync_set)]
+        nodes = [self.primary_id, *(run.node_id for run in self.sync_set)]
         if len(set(nodes)) != len(nodes):
             raise ValueError(
                 f"a node is listed twice among the primary and in-sync set of shard {self.shard_id}"
@@ -139,7 +140,9 @@ class ShardRecord(_Entry):
     @cached_property
     def leader(self) -> Run | None:
         """The incarnation that may accept writes, or None if there is none."""
-        return None if self.owner_run is None else Run(node_id=self.owner, run_id=self.owner_run)
+        return (
+            None if self.primary_run_id is None else Run(node_id=self.primary_id, run_id=self.primary_run_id)
+        )
 
     @property
     def holds_data(self) -> bool:
@@ -209,7 +212,7 @@ class ClusterMap:
             raise ValueError(
                 f"shard {shard.shard_id} has a version newer than cluster map version {self.version}"
             )
-        for node_id in (shard.owner, *(run.node_id for run in shard.sync_set)):
+        for node_id in (shard.primary_id, *(run.node_id for run in shard.sync_set)):
             member = self.members_by_id.get(node_id)
             if member is None or member.shard_id != shard.shard_id:
                 raise ValueError(f"node {node_id} is not a member of shard {shard.shard_id}")

@@ -30,7 +30,7 @@ class AddMember:
                 slots=(),
                 config_epoch=draft.version,
                 entry_version=draft.version,
-                owner=member.node_id,
+                primary_id=member.node_id,
                 is_new=True,
                 plain_port=self.plain_port,
             )
@@ -51,7 +51,7 @@ class RemoveMember:
         shard = draft.shard_of(self.node_id)
         if shard is None:
             raise ChangeRefusedError(f"node {self.node_id} is not a member")
-        if self.node_id in (shard.owner, *(run.node_id for run in shard.sync_set)):
+        if self.node_id in (shard.primary_id, *(run.node_id for run in shard.sync_set)):
             raise ChangeRefusedError(
                 f"node {self.node_id} is still the primary or an in-sync replica of shard {shard.shard_id}"
             )

@@ -20,7 +20,7 @@ class BeginShard:
             raise ChangeRefusedError(
                 f"node {self.node_id} does not exist, or shard {self.shard_id} already exists"
             )
-        if self.node_id in (left.owner, *(run.node_id for run in left.sync_set)):
+        if self.node_id in (left.primary_id, *(run.node_id for run in left.sync_set)):
             raise ChangeRefusedError(
                 f"node {self.node_id} is still the primary or an in-sync replica of shard {left.shard_id}"
             )
@@ -29,7 +29,7 @@ class BeginShard:
             slots=(),
             config_epoch=draft.version,
             entry_version=draft.version,
-            owner=self.node_id,
+            primary_id=self.node_id,
             is_new=True,
         )
         return _moved(draft, self.node_id, self.shard_id, shards=(*draft.shards, begun))

@@ -92,7 +92,7 @@ def initial_cluster_map(
             slots=() if primary.plain_port else (slots[primary.node_id],),
             config_epoch=epoch,
             entry_version=epoch,
-            owner=primary.node_id,
+            primary_id=primary.node_id,
             is_new=True,
             plain_port=primary.plain_port,
         )
@@ -158,20 +158,20 @@ def cluster_map_from_view(view: ClusterView, host_id: HostId) -> ClusterMap:
 
     A view does not record which incarnations held the data, so no primary incarnation is named.
     """
-    owners = [node for node in view.nodes if node.role is Role.PRIMARY]
+    primaries = [node for node in view.nodes if node.role is Role.PRIMARY]
     shards = tuple(
         ShardRecord(
-            shard_id=owner.shard_id,
-            slots=owner.slots,
-            config_epoch=owner.config_epoch,
-            entry_version=max(owner.config_epoch, 1),
-            owner=owner.node_id,
+            shard_id=primary.shard_id,
+            slots=primary.slots,
+            config_epoch=primary.config_epoch,
+            entry_version=max(primary.config_epoch, 1),
+            primary_id=primary.node_id,
             sync_set=tuple(
-                Run(node_id=replica.node_id, run_id=UNKNOWN_RUN) for replica in view.replicas_of(owner)
+                Run(node_id=replica.node_id, run_id=UNKNOWN_RUN) for replica in view.replicas_of(primary)
             ),
-            plain_port=owner.plain_port,
+            plain_port=primary.plain_port,
         )
-        for owner in owners
+        for primary in primaries
     )
     members = tuple(
         MemberRecord(

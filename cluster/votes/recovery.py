@@ -54,7 +54,7 @@ def _remaining(cluster_map: ClusterMap, host_id: HostId, lost: Collection[HostId
         if shard.imports or shard.open_slots:
             # Abort all migrations; the slots stay with their current owners.
             shard = attrs.evolve(shard, entry_version=version, imports=(), open_slots=())
-        if not nodes.issuperset((shard.owner, *(run.node_id for run in shard.sync_set))):
+        if not nodes.issuperset((shard.primary_id, *(run.node_id for run in shard.sync_set))):
             shard = _without_nodes(shard, cluster_map, nodes, version)
         shards.append(shard)
     return attrs.evolve(
@@ -74,7 +74,7 @@ def _without_nodes(
 ) -> ShardRecord:
     """Return the shard's entry restricted to the surviving `nodes`."""
     counted = tuple(run for run in shard.sync_set if run.node_id in nodes)
-    if shard.owner in nodes:
+    if shard.primary_id in nodes:
         return attrs.evolve(shard, entry_version=version, sync_set=counted)
     # This primary is provisional. With no incarnation named, a failover compares all nodes and promotes the
     # one with the most data.
@@ -86,7 +86,7 @@ def _without_nodes(
         shard,
         entry_version=version,
         config_epoch=version,
-        owner=candidates[0],
-        owner_run=None,
+        primary_id=candidates[0],
+        primary_run_id=None,
         sync_set=(),
     )

@@ -127,7 +127,7 @@ class ClusterCommands:
         if self._replies.me.role is Role.PRIMARY:
             raise CommandError("ERR You should send CLUSTER FAILOVER to a replica")
         problem = await self._hand_over(to_me=True, is_forced=bool(words))
-        if problem == Outcome.OWNER_DOWN.value:
+        if problem == Outcome.PRIMARY_DOWN.value:
             raise CommandError("ERR Master is down or failed, please use CLUSTER FAILOVER FORCE")
         if problem:
             raise CommandError(f"ERR {problem}")

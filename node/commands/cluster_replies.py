@@ -107,11 +107,11 @@ class ClusterReplies:
         """``CLUSTER INFO``. ``serving`` is whether this node currently serves its slots."""
         slots = dict.fromkeys(Health, 0)
         nodes = dict(slots)
-        owners = dict(slots)
+        primaries = dict(slots)
         for node in self.view.nodes:
             slots[node.health] += node.slot_count
             nodes[node.health] += 1
-            owners[node.health] += bool(node.slots)
+            primaries[node.health] += bool(node.slots)
         fields: dict[str, str | int] = {
             "cluster_state": "ok" if serving else "fail",
             "cluster_slots_assigned": self.view.slots_assigned_count,
@@ -120,8 +120,8 @@ class ClusterReplies:
             "cluster_slots_fail": slots[Health.FAIL],
             "cluster_nodes_pfail": nodes[Health.PFAIL],
             "cluster_nodes_fail": nodes[Health.FAIL],
-            "cluster_voting_nodes_pfail": owners[Health.PFAIL],
-            "cluster_voting_nodes_fail": owners[Health.FAIL],
+            "cluster_voting_nodes_pfail": primaries[Health.PFAIL],
+            "cluster_voting_nodes_fail": primaries[Health.FAIL],
             "cluster_known_nodes": len(self.view.nodes),
             "cluster_size": len(self.view.owners),
             "cluster_current_epoch": self.view.current_epoch,
@@ -146,10 +146,10 @@ class ClusterReplies:
 
     def _slots(self, local_address: str) -> Plain:
         entries: dict[SlotRange, Plain] = {}
-        for owner in self.view.owners:
-            up = [replica for replica in self.view.replicas_of(owner) if not replica.is_failing]
-            members = [self._slots_node(node, local_address) for node in (owner, *up)]
-            entries |= {slots: [slots.start, slots.end, *members] for slots in owner.slots}
+        for primary in self.view.owners:
+            up = [replica for replica in self.view.replicas_of(primary) if not replica.is_failing]
+            members = [self._slots_node(node, local_address) for node in (primary, *up)]
+            entries |= {slots: [slots.start, slots.end, *members] for slots in primary.slots}
         return [entries[slots] for slots in sorted(entries)]
 
     def _nodes(self, local_address: str) -> str:

@@ -31,23 +31,23 @@ class OwnersLink:
 
     def __init__(self, link: Link) -> None:
         self._link = link
-        self._is_owner = False
+        self._is_primary = False
         self._source: PrimaryAddress | None = None
 
     def lead(self) -> None:
         """Act as the shard's primary. An import in progress continues."""
-        self._is_owner = True
+        self._is_primary = True
         if self._source is None:
             self._link.lead()
 
     def follow(self, primary: PrimaryAddress) -> None:
         """Replicate from the shard's primary, cancelling any import in progress."""
-        self._is_owner, self._source = False, None
+        self._is_primary, self._source = False, None
         self._link.follow(primary)
 
     def stand_by(self) -> None:
         """Wait until the shard's primary is known."""
-        self._is_owner, self._source = False, None
+        self._is_primary, self._source = False, None
         self._link.stand_by()
 
     def table(self) -> Table:
@@ -56,7 +56,7 @@ class OwnersLink:
 
     def replicaof(self, call: Call) -> Answer:
         """``REPLICAOF host port`` starts importing a server's data, and ``REPLICAOF NO ONE`` stops it."""
-        if not self._is_owner:
+        if not self._is_primary:
             raise CommandError("ERR REPLICAOF not allowed in cluster mode.")
         self._source = parse_address(call)
         if self._source is None:

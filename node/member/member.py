@@ -90,7 +90,9 @@ class Copy(Protocol):
     def is_sealed(self) -> bool:
         """Whether the node is fenced, so that it must not replicate from any primary."""
 
-    def handle_entry(self, entry_version: int, owner: RunId | None, sync_set: Sequence[RunId]) -> None:
+    def handle_entry(
+        self, entry_version: int, primary_run_id: RunId | None, sync_set: Sequence[RunId]
+    ) -> None:
         """Apply the primary and the in-sync set from the cluster map."""
 
     def handle_role(self, shard_id: ShardId, *, leads: bool) -> None:
@@ -107,7 +109,7 @@ class Exporting(Protocol):
         """Apply the pending imports of slots that this incarnation owns."""
 
 
-class OwnersPort(Protocol):
+class PrimaryOnlyPort(Protocol):
     """A port on which only the shard's primary serves clients."""
 
     def open(self) -> None:
@@ -141,7 +143,7 @@ class Member:
         replication: Replication,
         copy: Copy,
         keep: Callable[[KnownView], None] = lambda _known: None,
-        plain_port: OwnersPort | None = None,
+        plain_port: PrimaryOnlyPort | None = None,
         export: Exporting | None = None,
     ) -> None:
         self._export = export
@@ -321,9 +323,9 @@ class Member:
         topology, me = self._placed, self._me
         members = self._known.shard(me.shard_id)
         primary = next((node for node in members if node.role is Role.PRIMARY), None)
-        owner = None if primary is None else primary.run_id
+        primary_run_id = None if primary is None else primary.run_id
         # A shard belongs to an incarnation: a restarted process owns nothing until the cluster map names it.
-        leads = me.role is Role.PRIMARY and owner == self._spec.run_id
+        leads = me.role is Role.PRIMARY and primary_run_id == self._spec.run_id
         if me.role is Role.PRIMARY and not leads:
             topology = attrs.evolve(topology, down_reason=topology.down_reason or vacant_reason(me))
         if not self._heard or topology.down_reason != self._topology.down_reason or leads != self._leads:
@@ -331,7 +333,7 @@ class Member:
         self._heard, self._leads = True, leads
         replicas = [node for node in members if node.role is Role.REPLICA] if me.role is Role.PRIMARY else []
         sync_set = [replica.run_id for replica in replicas if replica.counts and replica.run_id is not None]
-        self._copy.handle_entry(me.entry_version, owner, sync_set)
+        self._copy.handle_entry(me.entry_version, primary_run_id, sync_set)
         # Order matters: a demoted node rejects writes before it starts replicating, and a promoted node stops
         # replicating before it accepts writes.
         if leads:

@@ -120,7 +120,7 @@ class ShardCopy:
         self._written_ms = written_ms
         self._is_linked = False
         self._is_loaded = self._leads = False
-        self._owner: RunId | None = None
+        self._primary_run_id: RunId | None = None
         self._entry_version = 0
         self._shard_id = ""
         self._sync_set: tuple[RunId, ...] = ()
@@ -141,7 +141,7 @@ class ShardCopy:
     @property
     def is_settled(self) -> bool:
         """Whether the shard has a primary and no failover or switchover is in progress."""
-        return self._owner is not None and not (self._sealed or self._paused)
+        return self._primary_run_id is not None and not (self._sealed or self._paused)
 
     def data(self) -> RunData | None:
         """Return the replication state to report to the bus, or None while files are loading."""
@@ -160,7 +160,7 @@ class ShardCopy:
             )
         data_version, history, offset, _ = state["place"]
         return RunData(
-            follows=self._owner if state.get("link") == "up" else None,
+            follows=self._primary_run_id if state.get("link") == "up" else None,
             history=history,
             offset=offset,
             data_version=data_version,
@@ -190,8 +190,8 @@ class ShardCopy:
         is_linked = self._engine.replication().get("link") == "up"
         # If the link is to an incarnation other than the cluster map's primary, that incarnation has reported
         # its own data version.
-        is_owners = is_linked and self._link.linked_run in ("", self._owner)
-        if self._is_loaded and (self._leads or is_owners):
+        is_linked_to_primary = is_linked and self._link.linked_run in ("", self._primary_run_id)
+        if self._is_loaded and (self._leads or is_linked_to_primary):
             self._engine.set_data_version(self._entry_version, self._shard_id)
         if is_linked and not self._is_linked:
             self._origin.handle_whole()
@@ -216,14 +216,24 @@ class ShardCopy:
         self._directive = directive
         self._wanted.set()
 
-    def handle_entry(self, entry_version: int, owner: RunId | None, sync_set: Sequence[RunId]) -> None:
+    def handle_entry(
+        self, entry_version: int, primary_run_id: RunId | None, sync_set: Sequence[RunId]
+    ) -> None:
         """Apply the primary, the shard entry's version and the in-sync set from the cluster map."""
-        if (owner, entry_version, tuple(sync_set)) == (self._owner, self._entry_version, self._sync_set):
+        if (primary_run_id, entry_version, tuple(sync_set)) == (
+            self._primary_run_id,
+            self._entry_version,
+            self._sync_set,
+        ):
             return
         if entry_version > self._entry_version:
             self._copies = ()
             self._engine.set_in_sync_replicas(sync_set)
-        self._owner, self._entry_version, self._sync_set = owner, entry_version, tuple(sync_set)
+        self._primary_run_id, self._entry_version, self._sync_set = (
+            primary_run_id,
+            entry_version,
+            tuple(sync_set),
+        )
         if entry_version > self._sealed:
             self._sealed = 0
         # Only report: the link may still be to the previous primary. `handle_role` is called after it is

@@ -21,8 +21,10 @@ def checked_change(
     directory: ClusterDirectory, before: ClusterConfig, up_options: UpOptions
 ) -> ClusterConfig:
     """Return the config with the options applied. Raises `InputError` if the change is not possible now."""
-    owners = {port: each.node_id for port, each in primaries_elsewhere(directory, before, up_options).items()}
-    config = up_options.applied_to(directory, before, owners).in_folder(directory.path)
+    primaries = {
+        port: each.node_id for port, each in primaries_elsewhere(directory, before, up_options).items()
+    }
+    config = up_options.applied_to(directory, before, primaries).in_folder(directory.path)
     if config.makes_certificates and not before.settings.get("tls-cert-file") and has_other_hosts(directory):
         _check_tls_comes_in_steps(config)
     if config.bind != before.bind and adoption.is_up(directory, before):

@@ -48,7 +48,7 @@ def remove_node(*, node: str, force: bool, path: Path, as_json: bool) -> None:
         # moves.
         cluster_map = load_cluster_map(directory)
         plan_departure(config, cluster_map, plan, is_forced=force)
-        if any(shard.slots for shard in cluster_map.shards if shard.owner == plan.node_id):
+        if any(shard.slots for shard in cluster_map.shards if shard.primary_id == plan.node_id):
             change = SlotChange.begin(directory, config)
             if problem := disk_problem(directory.path):
                 raise SupervisorError(f"{problem}; no slots were moved")

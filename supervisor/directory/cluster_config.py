@@ -192,13 +192,15 @@ class ClusterConfig:
             log_format=log_format,
         )
 
-    def with_plain_port(self, plain_port: int, ports: Sequence[int], *, owner: str | None = None) -> Self:
+    def with_plain_port(
+        self, plain_port: int, ports: Sequence[int], *, primary_id: str | None = None
+    ) -> Self:
         """Return a copy with nodes for another plain port. The nodes themselves listen on `ports`.
 
-        They form a new shard, or replicate from `owner`, the shard's primary on another host.
+        They form a new shard, or replicate from `primary_id`, the shard's primary on another host.
         """
         ids = [clock.new_node_id() for _ in ports]
-        primary = owner or ids[0]
+        primary = primary_id or ids[0]
         plans = tuple(
             NodePlan(
                 node_id=node_id,

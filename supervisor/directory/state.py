@@ -225,7 +225,7 @@ def forgotten_nodes(directory: ClusterDirectory, config: ClusterConfig) -> tuple
         NodePlan(
             node_id=member.node_id,
             port=member.port,
-            replica_of=None if shard.owner == member.node_id else shard.owner,
+            replica_of=None if shard.primary_id == member.node_id else shard.primary_id,
             plain_port=shard.plain_port,
         )
         for member in cluster_map.members

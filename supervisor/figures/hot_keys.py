@@ -91,21 +91,21 @@ def keys_of_all(now: Gathered[tuple[HotKey, ...]], *, by_size: bool) -> list[Own
     """Merge the keys that the nodes reported, sorted by descending access rate or size."""
     records = {each.record.node_id: each.record for each in now.bus.nodes} if now.bus else {}
     has_hosts = len({answer.host for answer in now.answers}) > 1
-    owners: dict[str, str] = {}
+    primaries: dict[str, str] = {}
     found: dict[tuple[str, int, str], OwnedKey] = {}
     for answer in now.answers:
         plan, record = answer.plan, records.get(answer.plan.node_id)
         shard = record.shard_id if record else plan.replica_of or plan.node_id
         name = f"{answer.host}:{plan.port}" if has_hosts else plan.name
-        if (record.role is Role.PRIMARY if record else plan.replica_of is None) or shard not in owners:
-            owners[shard] = name
+        if (record.role is Role.PRIMARY if record else plan.replica_of is None) or shard not in primaries:
+            primaries[shard] = name
         for key in answer.figures or ():
             place = shard, key.db, key.name
             # Replicas also serve reads, so a key may be reported by several nodes.
             before = found[place].key if place in found else None
             both = key if before is None else _together(before, key)
             found[place] = OwnedKey(key=both, owner="", plain_port=plan.plain_port)
-    owned = [attrs.evolve(each, owner=owners[shard]) for (shard, *_), each in found.items()]
+    owned = [attrs.evolve(each, owner=primaries[shard]) for (shard, *_), each in found.items()]
 
     def importance(each: OwnedKey) -> tuple[int, str]:
         key = each.key

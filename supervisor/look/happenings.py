@@ -104,12 +104,12 @@ def changes_between(before: ClusterMap, after: ClusterMap, *, unix_ms: int) -> I
         yield happened("vote", f"the voters are now {names}", f"removed {', '.join(gone)}" if gone else "")
 
 
-def new_owners(before: ClusterMap, after: ClusterMap, *, unix_ms: int) -> Iterator[tuple[str, Happening]]:
+def new_primaries(before: ClusterMap, after: ClusterMap, *, unix_ms: int) -> Iterator[tuple[str, Happening]]:
     """Yield the name of each new primary with a fallback event, for use if no failover record arrives."""
     for shard in after.shards:
         old = before.shards_by_id.get(shard.shard_id)
-        if old is not None and old.owner != shard.owner:
-            name, was = after.names[shard.owner], before.names[old.owner]
+        if old is not None and old.primary_id != shard.primary_id:
+            name, was = after.names[shard.primary_id], before.names[old.primary_id]
             yield (
                 name,
                 Happening(
@@ -128,7 +128,7 @@ def _moves(before: ClusterMap, after: ClusterMap) -> Iterator[str]:
             if source.shard_id == shard.shard_id or not (shard.slots and source.slots):
                 continue
             if moved := ranges_of(bits_of(source.slots) & bits_of(shard.slots)):
-                was, now = before.names[source.owner], after.names[shard.owner]
+                was, now = before.names[source.primary_id], after.names[shard.primary_id]
                 yield f"slots {' '.join(map(str, moved))} moved from {was} to {now}"
 
 

@@ -17,7 +17,7 @@ from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.look.happenings import (
     Happening,
     changes_between,
-    new_owners,
+    new_primaries,
     of_hang,
     of_passage,
     of_restart,
@@ -125,6 +125,7 @@ class News:
             return []
         unix_ms, due_ms = clock.unix_ms(), clock.monotonic_ms() + HISTORY_LATE_MS
         self._unexplained |= {
-            name: (due_ms, happening) for name, happening in new_owners(before, cluster_map, unix_ms=unix_ms)
+            name: (due_ms, happening)
+            for name, happening in new_primaries(before, cluster_map, unix_ms=unix_ms)
         }
         return list(changes_between(before, cluster_map, unix_ms=unix_ms))

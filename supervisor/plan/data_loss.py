@@ -129,7 +129,7 @@ def _remote_nodes(config: ClusterConfig, cluster_map: ClusterMap) -> list[_Node]
     local = {plan.node_id for plan in config.nodes}
     nodes = []
     for shard in cluster_map.shards:
-        primary = cluster_map.members_by_id.get(shard.owner)
+        primary = cluster_map.members_by_id.get(shard.primary_id)
         if primary is None or primary.node_id in local or shard.plain_port in config.caches_of_memcached:
             continue
         plan = NodePlan(node_id=primary.node_id, port=primary.port, plain_port=shard.plain_port)

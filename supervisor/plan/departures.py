@@ -46,9 +46,9 @@ def plan_departure(
         # Another command has already removed the node from the cluster map.
         return Departure((plan,))
     members = cluster_map.members_by_shard[shard.shard_id]
-    if shard.owner != plan.node_id:
-        owner = name_of_member(cluster_map.members_by_id[shard.owner], config)
-        _check_replica_count(config, shard, owner, plan, len(members) - 2, is_forced)
+    if shard.primary_id != plan.node_id:
+        primary = name_of_member(cluster_map.members_by_id[shard.primary_id], config)
+        _check_replica_count(config, shard, primary, plan, len(members) - 2, is_forced)
         return Departure((plan,))
     if shard.plain_port:
         raise InputError(
@@ -56,7 +56,7 @@ def plan_departure(
             "cannot be migrated to another shard"
         )
     takers = {
-        cluster_map.members_by_id[each.owner]: len(cluster_map.members_by_shard[each.shard_id]) - 1
+        cluster_map.members_by_id[each.primary_id]: len(cluster_map.members_by_shard[each.shard_id]) - 1
         for each in cluster_map.shards
         if each is not shard and not each.plain_port
     }
@@ -70,7 +70,7 @@ def plan_departure(
     for replica in members:
         if replica.node_id == plan.node_id:
             continue
-        taker = min(takers, key=lambda owner: (takers[owner], owner.name))
+        taker = min(takers, key=lambda primary: (takers[primary], primary.name))
         if takers[taker] < config.replicas or replica.node_id not in here:
             takers[taker] += 1
             moves.append((replica, taker))
@@ -80,19 +80,19 @@ def plan_departure(
 
 
 def _check_replica_count(
-    config: ClusterConfig, shard: ShardRecord, owner: str, plan: NodePlan, left: int, is_forced: bool
+    config: ClusterConfig, shard: ShardRecord, primary: str, plan: NodePlan, left: int, is_forced: bool
 ) -> None:
     """Raise `InputError` if removing this replica would leave too few."""
     wanted = rules_of(config.settings)["ack_replicas"]
     if left < wanted:
         raise InputError(
-            f"writes to {owner} must be acknowledged by {wanted} of its replicas; before removing "
-            f"{plan.name}, add a replacement with `add-node --replica-of {owner}`"
+            f"writes to {primary} must be acknowledged by {wanted} of its replicas; before removing "
+            f"{plan.name}, add a replacement with `add-node --replica-of {primary}`"
         )
     if not left and (shard.slots or shard.plain_port) and not is_forced:
         raise InputError(
-            f"{plan.name} is the only replica of {owner}; add another with `add-node --replica-of "
-            f"{owner}`, or pass --force to remove it anyway"
+            f"{plan.name} is the only replica of {primary}; add another with `add-node --replica-of "
+            f"{primary}`, or pass --force to remove it anyway"
         )
 
 

@@ -160,21 +160,21 @@ class Guest:
 
         If `nodes` is None, there is one replica for each shard that can be replicated.
         """
-        from pycluster.cluster.care.spreading_copies import owners_to_copy, replicable_shard_count
+        from pycluster.cluster.care.spreading_copies import primaries_to_replicate, replicable_shard_count
 
         cluster_map = self.cluster.cluster_map
         count = primaries + replicable_shard_count(cluster_map) if nodes is None else nodes
-        owners = owners_to_copy(cluster_map, self.identity.host_id, count - primaries)
-        plain_ports = {shard.owner: shard.plain_port for shard in cluster_map.shards}
-        roles = [*(None for _ in range(count - len(owners))), *owners]
+        primary_ids = primaries_to_replicate(cluster_map, self.identity.host_id, count - primaries)
+        plain_ports = {shard.primary_id: shard.plain_port for shard in cluster_map.shards}
+        roles = [*(None for _ in range(count - len(primary_ids))), *primary_ids]
         return tuple(
             NodePlan(
                 node_id=clock.new_node_id(),
                 port=port + index,
-                replica_of=owner,
-                plain_port=plain_ports[owner] if owner else 0,
+                replica_of=primary_id,
+                plain_port=plain_ports[primary_id] if primary_id else 0,
             )
-            for index, owner in enumerate(roles)
+            for index, primary_id in enumerate(roles)
         )
 
     @property

@@ -63,7 +63,7 @@ class NewNodes:
                 NodePlan(
                     node_id=clock.new_node_id(),
                     port=port,
-                    replica_of=shard.owner,
+                    replica_of=shard.primary_id,
                     plain_port=shard.plain_port,
                 )
                 for port in self._ports(config, self.count)

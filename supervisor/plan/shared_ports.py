@@ -19,11 +19,13 @@ OPTION = "--memcached-port"
 
 
 def with_plain_ports(
-    config: ClusterConfig, plain_ports: Sequence[int], owners: Mapping[int, str] = MappingProxyType({})
+    config: ClusterConfig,
+    plain_ports: Sequence[int],
+    remote_primaries: Mapping[int, str] = MappingProxyType({}),
 ) -> ClusterConfig:
     """Return `config` with a shard for each of these plain ports, with the configured number of replicas.
 
-    If `owners` has a primary on another host for a port, this host gets a replica of it instead.
+    If `remote_primaries` has a primary on another host for a port, this host gets a replica of it instead.
 
     Raises:
         InputError: a port is already assigned, or the node limit is reached.
@@ -32,7 +34,7 @@ def with_plain_ports(
         if plain_port in config.plain_ports and plain_port not in config.caches_of_memcached:
             continue
         _check_free(config, plain_port, "--plain-port")
-        config = _with_shard(config, plain_port, owners.get(plain_port))
+        config = _with_shard(config, plain_port, remote_primaries.get(plain_port))
     return config
 
 
@@ -55,7 +57,7 @@ def without_plain_ports(config: ClusterConfig, ports: Collection[int]) -> Cluste
 def with_memcached_ports(
     config: ClusterConfig,
     ports: Sequence[MemcachedPort] | None,
-    owners: Mapping[int, str] = MappingProxyType({}),
+    remote_primaries: Mapping[int, str] = MappingProxyType({}),
 ) -> ClusterConfig:
     """Return `config` with these memcached ports added. None leaves it unchanged.
 
@@ -84,7 +86,7 @@ def with_memcached_ports(
         if before is None:
             _check_free(config, given.port, OPTION)
         if given.is_own:
-            config = _with_shard(config, given.port, owners.get(given.port))
+            config = _with_shard(config, given.port, remote_primaries.get(given.port))
         others = (each for each in config.memcached_ports if each != before)
         config = attrs.evolve(config, memcached_ports=(*others, given))
     _check_doors(config)
@@ -139,12 +141,12 @@ def _check_free(config: ClusterConfig, port: int, option: str) -> None:
         raise InputError(f"a cluster can have at most {PORTS_MAX} plain and memcached ports in total")
 
 
-def _with_shard(config: ClusterConfig, plain_port: int, owner: str | None) -> ClusterConfig:
-    """Return `config` with a new shard for a port, or with a replica of its remote primary `owner`."""
-    count = 1 if owner else 1 + config.replicas
+def _with_shard(config: ClusterConfig, plain_port: int, remote_primary: str | None) -> ClusterConfig:
+    """Return `config` with a new shard for a port, or with a replica of its remote primary `remote_primary`."""
+    count = 1 if remote_primary else 1 + config.replicas
     if len(config.nodes) + count > NODE_COUNT_MAX:
         raise InputError(f"a cluster can have at most {NODE_COUNT_MAX} nodes")
     taken = {plain_port, *config.shared_ports}
     after = max(plan.port for plan in config.nodes)
     ports = free_ports(count, config.bind, after=after, taken=taken)
-    return config.with_plain_port(plain_port, ports, owner=owner)
+    return config.with_plain_port(plain_port, ports, primary_id=remote_primary)

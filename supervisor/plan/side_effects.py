@@ -32,9 +32,9 @@ def primaries_elsewhere(
         return {}
     cluster_map = load_cluster_map(directory)
     return {
-        shard.plain_port: cluster_map.members_by_id[shard.owner]
+        shard.plain_port: cluster_map.members_by_id[shard.primary_id]
         for shard in cluster_map.shards
-        if shard.plain_port in ports and shard.owner in cluster_map.members_by_id
+        if shard.plain_port in ports and shard.primary_id in cluster_map.members_by_id
     }
 
 

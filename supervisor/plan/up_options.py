@@ -32,7 +32,7 @@ NODES_DEFAULT = 6
 REPLICAS_DEFAULT = 1
 PORT_DEFAULT = 7000
 ACK_REPLICAS_MAX = 255
-NO_OWNERS: Mapping[int, str] = MappingProxyType({})
+NO_REMOTE_PRIMARIES: Mapping[int, str] = MappingProxyType({})
 LOG_FORMAT_DEFAULT: logs.LogFormat = "text"
 
 
@@ -152,9 +152,12 @@ class UpOptions:
         return with_pages(config, self.metrics_port, self.console)
 
     def applied_to(
-        self, directory: ClusterDirectory, config: ClusterConfig, owners: Mapping[int, str] = NO_OWNERS
+        self,
+        directory: ClusterDirectory,
+        config: ClusterConfig,
+        remote_primaries: Mapping[int, str] = NO_REMOTE_PRIMARIES,
     ) -> ClusterConfig:
-        """Return the directory's config with these options applied. For `owners`, see `with_ports`.
+        """Return the directory's config with these options applied. For `remote_primaries`, see `with_ports`.
 
         Raises:
             InputError: a setting is invalid, or an option differs from a value that was fixed at creation.
@@ -185,17 +188,19 @@ class UpOptions:
         changed = attrs.evolve(changed, log_format=self.log_format or config.log_format)
         if self.bind is not None:
             changed = attrs.evolve(changed, bind=self.bind, host=main_host(self.bind))
-        changed = self.hosts.applied_to(self.with_ports(changed, owners))
+        changed = self.hosts.applied_to(self.with_ports(changed, remote_primaries))
         if self.cache or self.port_settings or self.plain_ports or self.memcached_ports:
             check_share(changed)
         return with_pages(changed, self.metrics_port, self.console)
 
-    def with_ports(self, config: ClusterConfig, owners: Mapping[int, str] = NO_OWNERS) -> ClusterConfig:
-        """Return `config` with these plain and memcached ports. `owners` maps ports to primaries on other
+    def with_ports(
+        self, config: ClusterConfig, remote_primaries: Mapping[int, str] = NO_REMOTE_PRIMARIES
+    ) -> ClusterConfig:
+        """Return `config` with these plain and memcached ports. `remote_primaries` maps ports to primaries on other
         hosts.
         """
-        config = with_plain_ports(config, self.plain_ports, owners)
-        config = with_memcached_ports(config, self.memcached_ports, owners)
+        config = with_plain_ports(config, self.plain_ports, remote_primaries)
+        config = with_memcached_ports(config, self.memcached_ports, remote_primaries)
         return without_plain_ports(config, self.closed_ports)
 
     def with_memory(self, config: ClusterConfig) -> ClusterConfig:

@@ -70,4 +70,4 @@ def meet(directory: ClusterDirectory, config: ClusterConfig, host: str, bus_port
 def _slots_of(cluster_map: ClusterMap) -> Iterator[NodeSlots]:
     for shard in cluster_map.shards:
         if shard.slots:
-            yield NodeSlots(node_id=shard.owner, slots=shard.slots)
+            yield NodeSlots(node_id=shard.primary_id, slots=shard.slots)

@@ -374,8 +374,10 @@ class SupervisorRun:
             after = after.in_folder(self._directory.path)
             await trio.to_thread.run_sync(make_certificate, self._directory, after)
             cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
-            owners = {shard.plain_port: shard.owner for shard in cluster_map.shards if shard.plain_port}
-            wanted = given.with_ports(after, owners)
+            primaries = {
+                shard.plain_port: shard.primary_id for shard in cluster_map.shards if shard.plain_port
+            }
+            wanted = given.with_ports(after, primaries)
             after = attrs.evolve(after, memcached_ports=ports_of_shards(wanted.memcached_ports, after))
             self._tree.open_ports(after)
             self._directory.write(after)

@@ -70,4 +70,6 @@ def _inspect(host: Host) -> None:
 
 def _has_primary(host: Host, asked: Host) -> bool:
     cluster_map = asked.cluster_map
-    return any(cluster_map.members_by_id[shard.owner].host_id == host.host_id for shard in cluster_map.shards)
+    return any(
+        cluster_map.members_by_id[shard.primary_id].host_id == host.host_id for shard in cluster_map.shards
+    )

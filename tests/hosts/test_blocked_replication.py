@@ -23,7 +23,7 @@ def test_blocked_replication_is_reported_everywhere_and_fails_over_when_that_hel
     wait_for_copies(first, 2)
     assert first.set("key", "acknowledged") == ""
     assert first.machine.run(lambda: connect(first.machine.address, PLAIN_PORT)).set("key", "plain")
-    primaries = {shard.owner for shard in first.cluster_map.shards}
+    primaries = {shard.primary_id for shard in first.cluster_map.shards}
 
     with blocked_replication([second, third], first):
         with ExitStack() as stack:
@@ -39,10 +39,11 @@ def test_blocked_replication_is_reported_everywhere_and_fails_over_when_that_hel
             assert status.returncode == 1
             assert f"port {PLAIN_PORT} cannot be written to" in status.stdout
             assert f"allow connections to {first.machine.address}:{PORT}" in status.stdout
-            assert {shard.owner for shard in first.cluster_map.shards} == primaries
+            assert {shard.primary_id for shard in first.cluster_map.shards} == primaries
 
         wait_until(
-            lambda: primaries.isdisjoint(shard.owner for shard in first.cluster_map.shards), "the failovers"
+            lambda: primaries.isdisjoint(shard.primary_id for shard in first.cluster_map.shards),
+            "the failovers",
         )
         wait_until(lambda: second.line.run("status").returncode == 0, "the old primaries replicate")
         assert second.get("key") == "acknowledged"

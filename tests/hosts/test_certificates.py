@@ -118,4 +118,4 @@ def test_a_cluster_that_runs_gets_certificates_host_by_host(
 def _leading_hosts(host: Host) -> set[str]:
     """The hosts that have primaries."""
     cluster_map = host.cluster_map
-    return {cluster_map.members_by_id[shard.owner].host_id for shard in cluster_map.shards}
+    return {cluster_map.members_by_id[shard.primary_id].host_id for shard in cluster_map.shards}

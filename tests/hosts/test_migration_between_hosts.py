@@ -19,7 +19,7 @@ def owner_of(hosts: tuple[Host, ...], slot: int) -> tuple[str, int]:
     """Where the primary of a slot is, as these hosts know it."""
     cluster_map = max((host.cluster_map for host in hosts), key=lambda cluster_map: cluster_map.version)
     shard = next(each for each in cluster_map.shards if any(slot in slots for slots in each.slots))
-    owner = cluster_map.members_by_id[shard.owner]
+    owner = cluster_map.members_by_id[shard.primary_id]
     return owner.host, owner.port
 
 

@@ -54,7 +54,7 @@ def owner_of(spread: tuple[Host, ...], asked: Host) -> Host:
     """The host that has the data, as another one knows it."""
     cluster_map = asked.cluster_map
     [shard] = [shard for shard in cluster_map.shards if shard.plain_port]
-    host_id = cluster_map.members_by_id[shard.owner].host_id
+    host_id = cluster_map.members_by_id[shard.primary_id].host_id
     return next(host for host in spread if host.host_id == host_id)
 
 

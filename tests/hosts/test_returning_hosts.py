@@ -105,7 +105,7 @@ def _is_up(host: Host) -> bool:
 
 def _owner(host: Host) -> str:
     (shard,) = host.cluster_map.shards
-    return host.cluster_map.members_by_id[shard.owner].host_id
+    return host.cluster_map.members_by_id[shard.primary_id].host_id
 
 
 def _is_loading(host: Host) -> bool:

@@ -45,7 +45,7 @@ def new_cluster_map(hosts: int, shards: int, replicas: int, *, has_witness: bool
                 slots=slots[number - 1 : number],
                 config_epoch=number,
                 entry_version=number,
-                owner=members[-replicas - 1].node_id,
+                primary_id=members[-replicas - 1].node_id,
                 is_new=True,
                 plain_port=PLAIN_PORT if number > len(slots) else 0,
             )

@@ -103,7 +103,7 @@ def _believe_oneself(self: Recollection, *_args: object) -> None:
 def _hear_the_owner_alone(
     shard: ShardRecord, members: Iterable[MemberRecord], runs: RunTable, rules: Rules
 ) -> candidates.Candidates:
-    return _look_at(shard, [each for each in members if each.node_id == shard.owner], runs, rules)
+    return _look_at(shard, [each for each in members if each.node_id == shard.primary_id], runs, rules)
 
 
 def _has_paused_lately(self: Process) -> bool:
@@ -206,7 +206,7 @@ MUTANTS = (
     ),
     Mutant(
         name="a restarted process owns what its node did",
-        patches=((Process, "is_named", lambda self, shard: shard.owner == self.run.node_id),),
+        patches=((Process, "is_named", lambda self, shard: shard.primary_id == self.run.node_id),),
         shown_by=attrs.evolve(EVENTUAL, only=("kill_node",)),
     ),
     Mutant(

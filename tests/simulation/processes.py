@@ -160,7 +160,7 @@ class Process:
         if is_new:
             self.sealed = self.paused = 0
             self.copies = ()
-        if self.follows != shard.owner_run:
+        if self.follows != shard.primary_run_id:
             self.let_go()
         if leads:
             self.accepts = shard.plain_port > 0

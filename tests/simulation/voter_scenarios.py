@@ -211,7 +211,7 @@ def _join(world: World, host_id: str) -> None:
     cluster_map = newest_cluster_map(world)
     members = (
         attrs.evolve(
-            cluster_map.members_by_id[shard.owner],
+            cluster_map.members_by_id[shard.primary_id],
             node_id=identifier("e", 100 * int(host_id[-1]) + index),
             host_id=host_id,
         )

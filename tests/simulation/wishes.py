@@ -132,7 +132,7 @@ class UpOptions:
             member.node_id
             for shard in cluster_map.shards
             for member in cluster_map.members_by_shard[shard.shard_id]
-            if member.node_id != shard.owner
+            if member.node_id != shard.primary_id
             and len(cluster_map.members_by_shard[shard.shard_id]) > 2 + self.world.copies
             and (shard_id is None or (shard_id != shard.shard_id and not shard.plain_port))
         ]

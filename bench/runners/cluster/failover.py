@@ -59,7 +59,7 @@ def _harm(work: Failover, client: Cluster[bytes], key: str) -> tuple[float, int]
     """Inject the fault into the primary of ``key``. Return the longest write gap in ms and the lost
     writes.
     """
-    primary, replica = owner_of(client, key)
+    primary, replica = primary_and_replica(client, key)
     confirmed = _write_for(client, key, 0.05)
     last = time.monotonic()
     if work.fault == "handover":
@@ -102,7 +102,7 @@ def client_of(ports: list[int], timeout_s: float = CLIENT_TIMEOUT_S) -> Cluster[
     return Cluster("127.0.0.1", ports[0], seeds=seeds, timeout_s=timeout_s)
 
 
-def owner_of(client: Cluster[bytes], key: str) -> tuple[Address, Address]:
+def primary_and_replica(client: Cluster[bytes], key: str) -> tuple[Address, Address]:
     """Return the addresses of the primary of ``key`` and of its replica."""
     slot = client.execute("CLUSTER", "KEYSLOT", key)
     for start, end, primary, *replicas in client.execute("CLUSTER", "SLOTS"):

@@ -81,9 +81,9 @@ def _run(port: int, requests: int, clients: int, pipeline: int) -> redis_benchma
 @contextlib.contextmanager
 def _relay(port: int, directory: ClusterDirectory) -> Iterator[tuple[int, int]]:
     """Run a relay that forwards to the plain port's primary as if it were remote. Yield its port and pid."""
-    config, owner = directory.load(), info(port, "server")
+    config, primary_info = directory.load(), info(port, "server")
     assert config is not None, "a running cluster must have a configuration"
-    token = relay_token(config.secret, owner["run_id"])
+    token = relay_token(config.secret, primary_info["run_id"])
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)
     with ours, theirs, socket.create_server(("127.0.0.1", 0)) as listener:
         listener.setblocking(False)
@@ -91,7 +91,7 @@ def _relay(port: int, directory: ClusterDirectory) -> Iterator[tuple[int, int]]:
         descriptors = (theirs.fileno(), listener.fileno())
         with subprocess.Popen([PROGRAM, *map(str, descriptors)], pass_fds=descriptors) as process:
             try:
-                ours.send(f"{relayed} away 127.0.0.1 {owner['tcp_port']} {token}\n".encode())
+                ours.send(f"{relayed} away 127.0.0.1 {primary_info['tcp_port']} {token}\n".encode())
                 yield relayed, process.pid
             finally:
                 process.terminate()

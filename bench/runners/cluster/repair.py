@@ -8,7 +8,7 @@ import time
 
 from pycluster.bench.fill import fill
 from pycluster.bench.rows.kinds import LargeValue, RollingRestart
-from pycluster.bench.runners.cluster.failover import PRIMARIES, client_of, cluster_of, owner_of
+from pycluster.bench.runners.cluster.failover import PRIMARIES, client_of, cluster_of, primary_and_replica
 from pycluster.bench.runners.durability import wait_for
 from pycluster.bench.servers import BenchError, ServerKind, info
 from pycluster.bench.wire import Connection, encode
@@ -27,7 +27,7 @@ def large_value(work: LargeValue, kind: ServerKind, *, quick: bool) -> dict[str,
     with cluster_of(kind, NODE_TIMEOUT_MS) as ports, client_of(ports, CLIENT_TIMEOUT_S) as client:
         # Valkey nodes learn about replicas through gossip.
         wait_for(lambda: all(map(_knows_replicas, ports)), what="all nodes to discover the replicas")
-        primary, replica = (node.port for node in owner_of(client, KEY))
+        primary, replica = (node.port for node in primary_and_replica(client, KEY))
         with contextlib.closing(Connection(primary)) as connection:
             reply = connection.ask(encode(("SET", KEY, "x" * size_bytes)))
         if reply != b"OK":

@@ -5,7 +5,7 @@ import pytest
 from unit.cluster.plans import HOST_ID, planned_cluster_map, run_of
 
 from pycluster.cluster.care.caretaker import Controller
-from pycluster.cluster.charter.changes import EnterOwner
+from pycluster.cluster.charter.changes import PromotePrimary
 from pycluster.cluster.messages.peers import HostReport
 from pycluster.cluster.messages.runs import RunData, RunReport
 from pycluster.cluster.rules import Rules
@@ -23,7 +23,7 @@ def test_copies_are_waited_for_as_the_owners_host_wants_it(copies, leader):
     cluster_map = planned_cluster_map(3, 2)
     (shard,) = cluster_map.shards
     owner_run = run_of(0).run_id
-    shard = attrs.evolve(shard, owner_run=owner_run, is_new=False, sync_set=(run_of(1), run_of(2)))
+    shard = attrs.evolve(shard, primary_run_id=owner_run, is_new=False, sync_set=(run_of(1), run_of(2)))
     controller = Controller(EVENTUAL)
     controller.handle_cluster_map(attrs.evolve(cluster_map, shards=(shard,)))
     data = {1: RunData(seal=shard.entry_version, offset=5), 2: None}
@@ -33,6 +33,6 @@ def test_copies_are_waited_for_as_the_owners_host_wants_it(copies, leader):
     controller.handle_report(HOST_ID, report)
     controller.look(now_ms=0)
     changes, _directives = controller.look(now_ms=LATER_MS)
-    assert [change.run for change in changes if isinstance(change, EnterOwner)] == (
+    assert [change.run for change in changes if isinstance(change, PromotePrimary)] == (
         [] if leader is None else [leader]
     )

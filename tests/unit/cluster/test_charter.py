@@ -9,7 +9,7 @@ from pycluster.cluster.charter.changes import (
     ChangeMemberAddress,
     ChangeSyncSet,
     ChangeVoter,
-    EnterOwner,
+    PromotePrimary,
     SetHostOut,
     amend,
 )
@@ -21,11 +21,11 @@ CLUSTER_MAP = planned_cluster_map()
 FIRST = CLUSTER_MAP.shards[0]
 
 
-def enter(cluster_map: ClusterMap, index: int, run: int = 1) -> EnterOwner:
+def enter(cluster_map: ClusterMap, index: int, run: int = 1) -> PromotePrimary:
     """The node at an index becomes the owner of its shard."""
     shard = cluster_map.shard_of(node_id(index))
     assert shard is not None
-    return EnterOwner(shard_id=shard.shard_id, entry_version=shard.entry_version, run=run_of(index, run))
+    return PromotePrimary(shard_id=shard.shard_id, entry_version=shard.entry_version, run=run_of(index, run))
 
 
 def test_a_plan_becomes_shards_with_slots_and_an_epoch_each():
@@ -61,7 +61,7 @@ def test_many_changes_are_one_version():
     cluster_map, refused = amend(CLUSTER_MAP, [enter(CLUSTER_MAP, index) for index in (0, 1, 5)])
     assert not refused
     assert cluster_map.version == CLUSTER_MAP.version + 1
-    assert [shard.owner for shard in cluster_map.shards] == [node_id(0), node_id(1), node_id(5)]
+    assert [shard.primary_id for shard in cluster_map.shards] == [node_id(0), node_id(1), node_id(5)]
     # The owner is another node in the last one alone.
     assert [shard.config_epoch for shard in cluster_map.shards] == [1, 2, cluster_map.version]
 
@@ -76,7 +76,7 @@ def test_a_change_that_was_thought_out_for_an_older_entry_is_refused():
 
 def test_of_two_changes_of_one_shard_the_first_counts():
     cluster_map, refused = amend(CLUSTER_MAP, [enter(CLUSTER_MAP, 3), enter(CLUSTER_MAP, 0)])
-    assert cluster_map.shards[0].owner == node_id(3)
+    assert cluster_map.shards[0].primary_id == node_id(3)
     assert len(refused) == 1
 
 
@@ -90,8 +90,8 @@ def test_an_owner_that_is_entered_anew_has_a_new_entry_and_its_old_epoch():
 @pytest.mark.parametrize(
     ("change", "reason"),
     [
-        (EnterOwner(shard_id="f" * 40, entry_version=1, run=run_of(0)), "no shard"),
-        (EnterOwner(shard_id=FIRST.shard_id, entry_version=1, run=run_of(1)), "no member of shard"),
+        (PromotePrimary(shard_id="f" * 40, entry_version=1, run=run_of(0)), "no shard"),
+        (PromotePrimary(shard_id=FIRST.shard_id, entry_version=1, run=run_of(1)), "no member of shard"),
         (
             ChangeSyncSet(shard_id=FIRST.shard_id, entry_version=1, sync_set=(run_of(4),)),
             "no member of shard",

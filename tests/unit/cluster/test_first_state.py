@@ -50,7 +50,7 @@ def test_a_lost_state_is_made_from_the_newest_view_that_a_node_has(tmp_path):
     (tmp_path / STATE_NAME).unlink()
     assert rebuild_state(tmp_path, CLUSTER_ID, folders) == 9
     shard = cluster_map_in(tmp_path).shard_of(node_id(0))
-    assert (shard.owner, shard.config_epoch) == (node_id(3), 9)
+    assert (shard.primary_id, shard.config_epoch) == (node_id(3), 9)
     # Whose copy was whole is not known, so all have to show what they hold.
     assert (shard.leader, [run.node_id for run in shard.sync_set]) == (None, [node_id(0)])
 
@@ -98,7 +98,7 @@ def test_a_shard_behind_a_plain_port_is_added_once_and_owned_like_any_other(tmp_
     assert cluster_map.version == before.version + 1
     assert cluster_map.shards[:-1] == before.shards
     added = cluster_map.shard_of(node_id(7))
-    assert (added.owner, added.slots, added.plain_port, added.is_new) == (node_id(6), (), 6379, True)
+    assert (added.primary_id, added.slots, added.plain_port, added.is_new) == (node_id(6), (), 6379, True)
     assert added.config_epoch == cluster_map.version
     with pytest.raises(PlanError, match="plain port has two owners"):
         add_members(tmp_path, (*plan(), *behind_port(8)))
@@ -120,4 +120,4 @@ def test_a_state_that_is_rebuilt_knows_the_plain_port(tmp_path):
     save_view(tmp_path, view_of(cluster_map, {}, version=1))
     rebuild_state(tmp_path, CLUSTER_ID, dict.fromkeys(map(node_id, range(8)), tmp_path))
     shard = cluster_map_in(tmp_path).shard_of(node_id(7))
-    assert (shard.owner, shard.plain_port, shard.slots) == (node_id(6), 6379, ())
+    assert (shard.primary_id, shard.plain_port, shard.slots) == (node_id(6), 6379, ())

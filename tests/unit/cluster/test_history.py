@@ -33,12 +33,12 @@ def promoted():
     """A primary dies and its replica leads; returns the change, and the charter."""
     world = OneHost()
     world.serve()
-    world.host.take_owner_changes()
+    world.host.take_primary_changes()
     version = world.shard().entry_version
     world.end(0)
     world.now_ms += 5
     world.say(3, seal=version, offset=12)
-    (change,) = world.host.take_owner_changes()
+    (change,) = world.host.take_primary_changes()
     return change, world.host.cluster_map
 
 
@@ -80,7 +80,7 @@ def test_a_cluster_that_was_stopped_as_a_whole_has_started():
     again = OneHost(cluster_map=world.host.cluster_map)
     for index in range(6):
         again.start(index, run=2, history="first", offset=10)
-    changes = again.host.take_owner_changes()
+    changes = again.host.take_primary_changes()
     assert len(changes) == 3
     for change in changes:
         assert change.before is not None

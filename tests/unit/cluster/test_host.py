@@ -79,7 +79,7 @@ def test_a_replica_that_has_not_got_its_data_yet_does_not_lead():
     world.start(3)
     world.end(0)
     world.pass_time(60_000)
-    assert world.shard().owner == node_id(0)
+    assert world.shard().primary_id == node_id(0)
     assert "files" in world.host.waits[world.shard().shard_id]
 
 

@@ -4,7 +4,7 @@ import pytest
 from unit.cluster.one_host import TIMEOUT_MS, OneHost
 from unit.cluster.plans import node_id, run_of
 
-from pycluster.cluster.care.last_copies import OWNER_TIMEOUTS, REPLICA_SPARE_TIMEOUTS
+from pycluster.cluster.care.last_copies import PRIMARY_SPARE_TIMEOUTS, REPLICA_SPARE_TIMEOUTS
 
 LOOK_MS = 200
 OWNER, COPY = 0, 3
@@ -55,7 +55,7 @@ def test_when_one_goes_on_the_other_is_ended_at_once(world: OneHost, left: int) 
 
 def test_patience_ends_with_the_owner_first_though_the_copy_has_hung_for_longer(world: OneHost) -> None:
     hang(world, COPY, for_ms=TIMEOUT_MS - LOOK_MS)
-    hang(world, OWNER, COPY, for_ms=OWNER_TIMEOUTS * TIMEOUT_MS - LOOK_MS)
+    hang(world, OWNER, COPY, for_ms=PRIMARY_SPARE_TIMEOUTS * TIMEOUT_MS - LOOK_MS)
     assert world.ended == []
     hang(world, OWNER, COPY, for_ms=LOOK_MS)
     assert world.ended == [run_of(OWNER)]

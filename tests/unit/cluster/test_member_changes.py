@@ -37,7 +37,7 @@ def refusal(cluster_map: ClusterMap, change: object) -> str:
 def test_a_node_begins_a_shard_without_slots_and_another_one_replicates_it() -> None:
     cluster_map = amended(CLUSTER_MAP, AddMember(member=newcomer()), AddMember(member=newcomer(7)))
     shard = cluster_map.shards_by_id[NEW_SHARD]
-    assert (shard.owner, shard.slots, shard.plain_port, shard.is_new) == (node_id(6), (), 0, True)
+    assert (shard.primary_id, shard.slots, shard.plain_port, shard.is_new) == (node_id(6), (), 0, True)
     assert shard.config_epoch == shard.entry_version == cluster_map.version == CLUSTER_MAP.version + 1
     assert [member.node_id for member in cluster_map.members_by_shard[NEW_SHARD]] == [node_id(6), node_id(7)]
     assert cluster_map.shards[:-1] == CLUSTER_MAP.shards

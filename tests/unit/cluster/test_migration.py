@@ -291,7 +291,7 @@ def test_slots_do_not_move_while_their_owner_hands_over():
     world = OneHost()
     world.serve()
     for index in range(6):
-        follows = None if index < 3 else world.shard(index).owner_run
+        follows = None if index < 3 else world.shard(index).primary_run_id
         world.say(index, moves_slots=True, history="first", offset=10, follows=follows)
     first, second = world.shard(0).shard_id, world.shard(1).shard_id
     switchover = world.host.begin_handover(first, None, now_ms=world.now_ms)

@@ -27,7 +27,7 @@ def spread_cluster_map() -> ClusterMap:
         for each in cluster_map.members
     )
     shards = tuple(
-        attrs.evolve(shard, owner_run=run_of(index).run_id, sync_set=(run_of(index + 3),), is_new=False)
+        attrs.evolve(shard, primary_run_id=run_of(index).run_id, sync_set=(run_of(index + 3),), is_new=False)
         for index, shard in enumerate(cluster_map.shards)
     )
     hosts = (HostRecord(host_id=HOST_ID), HostRecord(host_id=LOST))
@@ -41,7 +41,7 @@ def test_who_is_left_owns_what_it_has_a_copy_of() -> None:
     memory = without_hosts(first_memory(cluster_map, HOST_ID), {LOST})
     left = memory.known
     assert [shard.slots for shard in lost_shards(cluster_map, {LOST})] == [cluster_map.shards[1].slots]
-    assert [shard.owner for shard in left.shards] == [node_id(3), node_id(2)]
+    assert [shard.primary_id for shard in left.shards] == [node_id(3), node_id(2)]
     # The first has to be decided; the other's owner is there, and goes on.
     assert [shard.leader for shard in left.shards] == [None, run_of(2)]
     one = OneHost(cluster_map=left)
@@ -55,7 +55,9 @@ def test_of_several_copies_that_are_left_the_best_leads_and_not_the_first() -> N
     cluster_map = planned_cluster_map(3, 2)
     first, *others = cluster_map.members
     (shard,) = cluster_map.shards
-    shard = attrs.evolve(shard, owner_run=run_of(0).run_id, sync_set=(run_of(1), run_of(2)), is_new=False)
+    shard = attrs.evolve(
+        shard, primary_run_id=run_of(0).run_id, sync_set=(run_of(1), run_of(2)), is_new=False
+    )
     cluster_map = attrs.evolve(
         cluster_map,
         hosts=(HostRecord(host_id=HOST_ID), HostRecord(host_id=LOST)),
@@ -100,7 +102,7 @@ def test_a_host_does_not_leave_while_it_is_needed() -> None:
     cluster_map = attrs.evolve(cluster_map, voters=(HOST_ID,), voters_before=(HOST_ID,))
     assert refusal(cluster_map, leave) == f"0-5460: what host {LOST:.8} has may be needed"
     taken_over = attrs.evolve(
-        cluster_map.shards[0], owner=node_id(3), owner_run=run_of(3).run_id, sync_set=()
+        cluster_map.shards[0], primary_id=node_id(3), primary_run_id=run_of(3).run_id, sync_set=()
     )
     cluster_map = attrs.evolve(cluster_map, shards=(taken_over, *cluster_map.shards[1:]))
     assert refusal(cluster_map, leave) == "5461-10922: no other host has this data"
@@ -108,7 +110,7 @@ def test_a_host_does_not_leave_while_it_is_needed() -> None:
     cluster_map = attrs.evolve(cluster_map, shards=(cluster_map.shards[0], emptied, cluster_map.shards[2]))
     left, refused = amend(cluster_map, [leave])
     assert not refused
-    assert [shard.owner for shard in left.shards] == [node_id(3), node_id(2)]
+    assert [shard.primary_id for shard in left.shards] == [node_id(3), node_id(2)]
     assert {member.host_id for member in left.members} == {HOST_ID}
 
 

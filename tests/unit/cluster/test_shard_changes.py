@@ -29,7 +29,7 @@ def test_a_replica_begins_a_shard_without_slots_and_gives_it_up_again():
     begun = make(cluster_map, BeginShard(node_id=node_id(3), shard_id=NEW))
     shard = begun.shard_of(node_id(3))
     assert shard is not None
-    assert (shard.shard_id, shard.owner, shard.slots) == (NEW, node_id(3), ())
+    assert (shard.shard_id, shard.primary_id, shard.slots) == (NEW, node_id(3), ())
     assert refusal(begun, BeginShard(node_id=node_id(4), shard_id=NEW)).endswith("already")
     second = cluster_map.shards[1].shard_id
     joined = make(begun, GiveShardUp(node_id=node_id(3), shard_id=second))
@@ -41,8 +41,8 @@ def test_a_replica_begins_a_shard_without_slots_and_gives_it_up_again():
 def test_a_shard_that_holds_something_or_has_replicas_is_not_given_up():
     cluster_map = planned_cluster_map()
     first, second, _ = cluster_map.shards
-    give_up = GiveShardUp(node_id=first.owner, shard_id=second.shard_id)
+    give_up = GiveShardUp(node_id=first.primary_id, shard_id=second.shard_id)
     assert "still holds 0-5460" in refusal(cluster_map, give_up)
     empty = attrs.evolve(cluster_map, shards=(attrs.evolve(first, slots=()), *cluster_map.shards[1:]))
     assert "left without a primary" in refusal(empty, give_up)
-    assert "still counts" in refusal(cluster_map, BeginShard(node_id=first.owner, shard_id=NEW))
+    assert "still counts" in refusal(cluster_map, BeginShard(node_id=first.primary_id, shard_id=NEW))

@@ -12,7 +12,7 @@ from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map, run_of
 
 from pycluster.bus.runner.shared_lease import SETTLE_MS, SharedLease, isolation_text
 from pycluster.cluster.care.health import NodeHealth
-from pycluster.cluster.charter.changes import EnterOwner, amend
+from pycluster.cluster.charter.changes import PromotePrimary, amend
 from pycluster.cluster.charter.charter import ClusterMap, HostRecord, Run
 from pycluster.cluster.host import Host
 from pycluster.cluster.messages.runs import RunData
@@ -66,7 +66,9 @@ def test_a_lease_lasts_no_longer_while_one_may_write_on_that_has_lost_its_shard(
 
     def entered(before: ClusterMap, run: Run) -> ClusterMap:
         shard = before.shards[0]
-        change = EnterOwner(shard_id=shard.shard_id, entry_version=shard.entry_version, run=run, sync_set=())
+        change = PromotePrimary(
+            shard_id=shard.shard_id, entry_version=shard.entry_version, run=run, sync_set=()
+        )
         return amend(before, [change])[0]
 
     def update(cluster_map: ClusterMap, until_ms: int) -> int | None:

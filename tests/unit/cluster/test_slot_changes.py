@@ -5,7 +5,7 @@ import pytest
 from unit.cluster.plans import node_id, planned_cluster_map, run_of
 
 from pycluster.cluster.care.charter_view import missed_data, view_of
-from pycluster.cluster.charter.changes import Change, EnterOwner, amend
+from pycluster.cluster.charter.changes import Change, PromotePrimary, amend
 from pycluster.cluster.charter.charter import ClusterMap, ShardRecord
 from pycluster.cluster.charter.slot_changes import (
     AssignSlots,
@@ -39,11 +39,11 @@ def refusal(cluster_map: ClusterMap, change: Change) -> str:
     return refused[0][1]
 
 
-def entered(index: int, cluster_map: ClusterMap, run: int = 1) -> EnterOwner:
+def entered(index: int, cluster_map: ClusterMap, run: int = 1) -> PromotePrimary:
     """A run of a node owns its shard."""
     shard = cluster_map.shard_of(node_id(index))
     assert shard is not None
-    return EnterOwner(shard_id=shard.shard_id, entry_version=shard.entry_version, run=run_of(index, run))
+    return PromotePrimary(shard_id=shard.shard_id, entry_version=shard.entry_version, run=run_of(index, run))
 
 
 def served() -> ClusterMap:

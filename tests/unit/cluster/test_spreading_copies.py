@@ -3,7 +3,7 @@
 import attrs
 from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map
 
-from pycluster.cluster.care.spreading_copies import owners_to_copy, replicable_shard_count
+from pycluster.cluster.care.spreading_copies import primaries_to_replicate, replicable_shard_count
 from pycluster.cluster.charter.charter import HostRecord
 
 NEW, OTHER = "b" * 40, "c" * 40
@@ -12,8 +12,8 @@ NEW, OTHER = "b" * 40, "c" * 40
 def test_each_shard_is_copied_before_one_is_copied_twice() -> None:
     cluster_map = planned_cluster_map()
     assert replicable_shard_count(cluster_map) == 3
-    assert sorted(owners_to_copy(cluster_map, NEW, 3)) == [node_id(index) for index in range(3)]
-    assert sorted(owners_to_copy(cluster_map, NEW, 4))[:2] == [node_id(0), node_id(0)]
+    assert sorted(primaries_to_replicate(cluster_map, NEW, 3)) == [node_id(index) for index in range(3)]
+    assert sorted(primaries_to_replicate(cluster_map, NEW, 4))[:2] == [node_id(0), node_id(0)]
 
 
 def test_a_shard_that_is_on_one_host_alone_comes_first() -> None:
@@ -24,7 +24,7 @@ def test_a_shard_that_is_on_one_host_alone_comes_first() -> None:
         for member in cluster_map.members
     )
     spread = attrs.evolve(cluster_map, hosts=hosts, members=members)
-    assert owners_to_copy(spread, NEW, 1) == [node_id(2)]
+    assert primaries_to_replicate(spread, NEW, 1) == [node_id(2)]
 
 
 def test_what_is_behind_a_plain_port_is_copied_like_slots() -> None:
@@ -32,7 +32,7 @@ def test_what_is_behind_a_plain_port_is_copied_like_slots() -> None:
     *sharded, last = cluster_map.shards
     plain = attrs.evolve(cluster_map, shards=(*sharded, attrs.evolve(last, slots=(), plain_port=6379)))
     assert replicable_shard_count(plain) == 3
-    assert sorted(owners_to_copy(plain, NEW, 3)) == [node_id(index) for index in range(3)]
+    assert sorted(primaries_to_replicate(plain, NEW, 3)) == [node_id(index) for index in range(3)]
 
 
 def test_no_slots_no_copies() -> None:
@@ -40,4 +40,4 @@ def test_no_slots_no_copies() -> None:
     empty = attrs.evolve(
         cluster_map, shards=tuple(attrs.evolve(each, slots=()) for each in cluster_map.shards)
     )
-    assert owners_to_copy(empty, NEW, 2) == []
+    assert primaries_to_replicate(empty, NEW, 2) == []

@@ -23,7 +23,7 @@ def spread(*sync_set: Run) -> ClusterMap:
         cluster_map,
         hosts=(*cluster_map.hosts, HostRecord(host_id=FAR)),
         members=(owner, beside, attrs.evolve(far, host_id=FAR)),
-        shards=(attrs.evolve(shard, owner_run=run_id(0), sync_set=sync_set, is_new=False),),
+        shards=(attrs.evolve(shard, primary_run_id=run_id(0), sync_set=sync_set, is_new=False),),
     )
 
 

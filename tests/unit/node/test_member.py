@@ -51,8 +51,8 @@ class FakeCopy:
         self.places: list[tuple[str, bool]] = []
         self.sync_sets: list[list[str]] = []
 
-    def handle_entry(self, entry_version: int, owner: str | None, sync_set: Sequence[str]) -> None:
-        self.entries.append((entry_version, owner))
+    def handle_entry(self, entry_version: int, primary_run_id: str | None, sync_set: Sequence[str]) -> None:
+        self.entries.append((entry_version, primary_run_id))
         self.sync_sets.append(list(sync_set))
 
     def handle_role(self, shard_id: str, *, leads: bool) -> None:

@@ -35,11 +35,13 @@ async def test_a_change_of_primary_is_told_though_no_history_has_it(tmp_path, mo
     """Who has made it may have died at once."""
     before = planned_cluster_map()
     shard = before.shards[0]
-    replica = next(each for each in before.members_by_shard[shard.shard_id] if each.node_id != shard.owner)
+    replica = next(
+        each for each in before.members_by_shard[shard.shard_id] if each.node_id != shard.primary_id
+    )
     after = attrs.evolve(
         before,
         version=before.version + 1,
-        shards=(attrs.evolve(shard, owner=replica.node_id, sync_set=()), *before.shards[1:]),
+        shards=(attrs.evolve(shard, primary_id=replica.node_id, sync_set=()), *before.shards[1:]),
     )
     (tmp_path / STATE_NAME).touch()
     monkeypatch.setattr(news, "HISTORY_LATE_MS", 0)
@@ -51,4 +53,4 @@ async def test_a_change_of_primary_is_told_though_no_history_has_it(tmp_path, mo
     monkeypatch.setattr(news, "load_cluster_map", lambda _directory: after)
     (told,) = await following.look()
     names = before.names
-    assert str(told) == f"{names[replica.node_id]} leads {shard.title}: in place of {names[shard.owner]}"
+    assert str(told) == f"{names[replica.node_id]} leads {shard.title}: in place of {names[shard.primary_id]}"

@@ -64,7 +64,7 @@ def test_a_host_has_a_copy_of_what_is_behind_a_plain_port_and_serves_it() -> Non
     )
     config = UpOptions(bind="10.0.0.2").config_of(visitor)
     assert [(plan.replica_of, plan.plain_port) for plan in config.nodes if plan.plain_port] == [
-        (last.owner, 6379)
+        (last.primary_id, 6379)
     ]
     assert (config.plain_ports, config.relayed_ports) == ((6379,), ())
     assert UpOptions(bind="10.0.0.2", nodes=1).config_of(visitor).plain_ports == (6379,)

@@ -62,7 +62,7 @@ def test_a_plain_port_adds_nodes_and_nothing_to_the_file_of_a_cluster_without_on
 
 
 def test_a_host_serves_a_plain_port_without_a_copy_of_its_data(tmp_path: Path) -> None:
-    config = _config().with_plain_port(6379, [7010], owner="f" * 40)
+    config = _config().with_plain_port(6379, [7010], primary_id="f" * 40)
     assert [plan.replica_of for plan in config.nodes[4:]] == ["f" * 40]
     left = config.without_nodes([config.nodes[4].node_id])
     assert (left.plain_ports, left.relayed_ports) == ((6379,), (6379,))

@@ -39,7 +39,7 @@ def _look() -> Look:
         cluster_map,
         hosts=(*cluster_map.hosts, HostRecord(host_id=FAR, bus_host="10.0.0.2", bus_port=17000)),
         members=(mine, attrs.evolve(other, host_id=FAR, host="10.0.0.2")),
-        shards=(attrs.evolve(shard, owner_run=run_id(0), sync_set=(run_of(1),)),),
+        shards=(attrs.evolve(shard, primary_run_id=run_id(0), sync_set=(run_of(1),)),),
     )
     bus = ProcessReport(pid=1, state="serving")
     report = ClusterReport(
