@@ -19,7 +19,7 @@ value.
 
 
 @attrs.frozen(kw_only=True)
-class Place:
+class ReplicationPosition:
     """A position in a shard's replication history.
 
     Attributes:
@@ -33,7 +33,7 @@ class Place:
     history: str
     offset: int
 
-    def has_more_than(self, other: "Place") -> bool:
+    def has_more_than(self, other: "ReplicationPosition") -> bool:
         """Whether this position is ahead of `other`, so that continuing from it loses fewer writes."""
         if self.history == other.history:
             return self.offset > other.offset

@@ -74,7 +74,7 @@ ReplyValue: TypeAlias = (
     | None
 )
 
-DataPlace: TypeAlias = tuple[int, str, int, str]
+ReplicationPosition: TypeAlias = tuple[int, str, int, str]
 """A replication position: shard version, replication id, offset and shard id. The shard id is empty if it is
 unknown or the data is not from a cluster.
 """
@@ -139,7 +139,7 @@ class AofFileReport(TypedDict):
     commands: int
     seconds: tuple[int, int] | None
     """The first and last timestamps recorded in the file, in Unix seconds."""
-    place: DataPlace | None
+    place: ReplicationPosition | None
     """The replication position at ``good_bytes``, if known."""
     damage: str | None
     is_fixed: bool
@@ -150,7 +150,7 @@ class StoredAof(TypedDict):
 
     files: list[Path]
     """The files listed in the manifest. Empty if the manifest is invalid."""
-    place: DataPlace | None
+    place: ReplicationPosition | None
     """The replication position of the data, if known."""
 
 @final
@@ -759,7 +759,7 @@ def check_aof(path: PathLike[str] | str, fix: bool) -> list[AofFileReport]:
         ValueError: the manifest is corrupt.
     """
 
-def rdb_place(path: PathLike[str] | str) -> DataPlace | None:
+def rdb_position(path: PathLike[str] | str) -> ReplicationPosition | None:
     """Return the replication position stored in an RDB file, or None. Releases the GIL. Raises `OSError`."""
 
 def check_rdb(path: PathLike[str] | str) -> RdbReport:

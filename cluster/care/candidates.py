@@ -109,7 +109,7 @@ def with_acknowledged_writes(
 def has_more(data: RunData, than: RunData) -> bool:
     """Whether promoting the node with `data` loses fewer writes than promoting the node with `than`."""
     if data.history == than.history or (data.data_version and than.data_version):
-        return data.place.has_more_than(than.place)
+        return data.position.has_more_than(than.position)
     # Fallback when a position is unknown: one node has no files, or an earlier release wrote its files
     # without a position.
     if not data.keys_count or not than.keys_count:

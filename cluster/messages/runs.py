@@ -3,7 +3,7 @@
 import attrs
 
 from pycluster.cluster.charter.charter import Run, RunId
-from pycluster.cluster.copies import Place
+from pycluster.cluster.copies import ReplicationPosition
 from pycluster.cluster.messages.local import message_class
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import NodeId, ShardId, is_counter, is_hex_id, is_host, is_port
@@ -89,9 +89,9 @@ class RunData:
     probe: ProbeReport | None = attrs.field(default=None, metadata={LATER: True})
 
     @property
-    def place(self) -> Place:
+    def position(self) -> ReplicationPosition:
         """The replication position of the data."""
-        return Place(version=self.data_version, history=self.history, offset=self.offset)
+        return ReplicationPosition(version=self.data_version, history=self.history, offset=self.offset)
 
 
 @attrs.frozen(kw_only=True)

@@ -5,12 +5,12 @@ from collections.abc import Container, Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from pycluster.node._engine import Engine, rdb_place
+from pycluster.node._engine import Engine, rdb_position
 from pycluster.node.file_names import RESTART_NAME
 from pycluster.runtime import clock
 
 if TYPE_CHECKING:
-    from pycluster.node._engine import DataPlace, StoredAof
+    from pycluster.node._engine import ReplicationPosition, StoredAof
 
 log = logging.getLogger(__name__)
 
@@ -39,30 +39,30 @@ class Stored(NamedTuple):
     Attributes:
         name: Its name in log messages.
         path: The RDB file, or None for the append-only file.
-        place: Its replication position. None if the file has none, like those written by other servers.
+        position: Its replication position. None if the file has none, like those written by other servers.
         written_ms: The time of the last modification, in Unix milliseconds.
     """
 
     name: str
     path: Path | None
-    place: "DataPlace | None"
+    position: "ReplicationPosition | None"
     written_ms: int
 
     @property
     def shard_id(self) -> str:
         """The shard that the data belongs to. Empty if it is unknown or the data is not from a cluster."""
-        return "" if self.place is None else self.place[3]
+        return "" if self.position is None else self.position[3]
 
     def has_more_than(self, other: "Stored") -> bool:
         """Return whether this data is known to be newer than `other`."""
-        if self.place is None or other.place is None:
+        if self.position is None or other.position is None:
             return False
         # Imported lazily: a standalone node should start quickly and rarely has anything to compare.
-        from pycluster.cluster.copies import Place
+        from pycluster.cluster.copies import ReplicationPosition
 
         mine, others = (
-            Place(version=version, history=history, offset=offset)
-            for version, history, offset, _ in (self.place, other.place)
+            ReplicationPosition(version=version, history=history, offset=offset)
+            for version, history, offset, _ in (self.position, other.position)
         )
         # Without shard versions, offsets under different replication ids are not comparable.
         is_comparable = mine.history == others.history or bool(mine.version and others.version)
@@ -85,14 +85,14 @@ def find(
     dump = _image(directory / settings["dbfilename"])
     appended, appends = _appended(engine), settings["appendonly"] == "yes"
     last = _image(directory / RESTART_NAME) if is_member else None
-    if not appends and appended is not None and appended.place is None:
+    if not appends and appended is not None and appended.position is None:
         log.info("not loading %s: appendonly is no", APPEND_ONLY)
         appended = None
     in_order = [last, appended, dump] if appends else [last, dump, appended]
     found = [each for each in in_order if each is not None]
     best = newest([each for each in found if each.shard_id not in left] or found)
     if best is appended is not None and dump is not None:
-        if dump.place is None:
+        if dump.position is None:
             log.warning(LOAD_INSTEAD, dump.path, settings["appenddirname"])
         else:
             log.info("not loading %s: it is not newer than %s", dump.path, APPEND_ONLY)
@@ -131,7 +131,7 @@ def begin(engine: Engine, stored: Stored | None) -> None:
 def _image(path: Path) -> Stored | None:
     if not path.is_file():
         return None
-    return Stored(name=path.name, path=path, place=rdb_place(path), written_ms=_written_ms([path]))
+    return Stored(name=path.name, path=path, position=rdb_position(path), written_ms=_written_ms([path]))
 
 
 def _appended(engine: StoringEngine) -> Stored | None:
@@ -139,7 +139,7 @@ def _appended(engine: StoringEngine) -> Stored | None:
     if stored is None:
         return None
     written_ms = _written_ms(stored["files"])
-    return Stored(name=APPEND_ONLY, path=None, place=stored["place"], written_ms=written_ms)
+    return Stored(name=APPEND_ONLY, path=None, position=stored["place"], written_ms=written_ms)
 
 
 def _written_ms(paths: Iterable[Path]) -> int:

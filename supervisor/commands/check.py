@@ -11,13 +11,13 @@ import attrs
 import click
 from rich.table import Table
 
-from pycluster.node._engine import check_aof, check_rdb, rdb_place
+from pycluster.node._engine import check_aof, check_rdb, rdb_position
 from pycluster.runtime.escaping import escape_line
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.terminal import Terminal
 
 if TYPE_CHECKING:
-    from pycluster.node._engine import DataPlace, RdbReport
+    from pycluster.node._engine import RdbReport, ReplicationPosition
 
 Plain = dict[str, object]
 
@@ -82,10 +82,10 @@ def check_rdb_file(path: Path) -> Finding:
         "modules' data": report["module_data"],
     }
     facts += [(f"skipped: {name}", str(count)) for name, count in left_out.items() if count]
-    place = rdb_place(path)
+    position = rdb_position(path)
     tables = [
         _table(("RDB", str(path)), facts),
-        _place_table(place),
+        _position_table(position),
         _table(("says", ""), ((_text(name), _text(value)) for name, value in report["aux"])),
         _table(("type", "keys"), ((name, str(count)) for name, count in report["types"].items() if count)),
         _table(
@@ -98,7 +98,7 @@ def check_rdb_file(path: Path) -> Finding:
         **report,
         "file": str(path),
         "kind": "rdb",
-        "place": _plain_place(place),
+        "place": _position_fields(position),
         "aux": {_text(name): _text(value) for name, value in report["aux"]},
         "damage": None if damage is None else {"offset": damage[0], "reason": damage[1]},
     }
@@ -138,26 +138,26 @@ def check_aof_files(path: Path, *, fix: bool) -> Finding:
         "file": str(path),
         "kind": "aof",
         "files": [
-            {**file, "path": str(file["path"]), "place": _plain_place(file["place"])} for file in files
+            {**file, "path": str(file["path"]), "place": _position_fields(file["place"])} for file in files
         ],
     }
     tables = [
         _table(("file", "bytes", "commands", "written", "state"), rows),
-        _place_table(files[-1]["place"] if files else None),
+        _position_table(files[-1]["place"] if files else None),
     ]
     return Finding([table for table in tables if table.row_count], plain, not bad, verdict)
 
 
-def _plain_place(place: "DataPlace | None") -> Plain | None:
+def _position_fields(position: "ReplicationPosition | None") -> Plain | None:
     """Convert the replication position stored in a file to JSON fields."""
-    if place is None:
+    if position is None:
         return None
-    version, history, offset, shard_id = place
+    version, history, offset, shard_id = position
     return {"version": version, "history": history, "offset": offset, "shard": shard_id}
 
 
-def _place_table(place: "DataPlace | None") -> Table:
-    facts = _plain_place(place) or {}
+def _position_table(position: "ReplicationPosition | None") -> Table:
+    facts = _position_fields(position) or {}
     return _table(("place", ""), ((name, str(value)) for name, value in facts.items() if value != ""))
 
 

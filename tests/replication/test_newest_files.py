@@ -7,7 +7,7 @@ import pytest
 from replication.servers import StartPeer, wait_in_sync
 from support.waiting import wait_until
 
-from pycluster.node._engine import check_aof, rdb_place
+from pycluster.node._engine import check_aof, rdb_position
 
 MANIFEST = "appendonlydir/appendonly.aof.manifest"
 
@@ -93,7 +93,7 @@ def test_a_power_cut_within_the_first_base_after_a_full_sync_leaves_the_old_data
     primary.client.save()
     place, synced = (
         check_aof(after.folder / MANIFEST, False)[-1]["place"],
-        rdb_place(primary.folder / "dump.rdb"),
+        rdb_position(primary.folder / "dump.rdb"),
     )
     assert place is not None
     assert synced is not None

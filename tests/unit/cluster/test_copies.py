@@ -4,12 +4,12 @@ import attrs
 import pytest
 from unit.cluster.plans import run_id, run_of
 
-from pycluster.cluster.copies import Place, counts
+from pycluster.cluster.copies import ReplicationPosition, counts
 from pycluster.cluster.messages.runs import RunData, RunReport
 
 
-def place(version: int, history: str, offset: int) -> Place:
-    return Place(version=version, history=history, offset=offset)
+def place(version: int, history: str, offset: int) -> ReplicationPosition:
+    return ReplicationPosition(version=version, history=history, offset=offset)
 
 
 def test_in_one_history_the_offset_decides() -> None:

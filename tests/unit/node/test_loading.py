@@ -10,7 +10,7 @@ from pycluster.node.file_names import RESTART_NAME
 from pycluster.node.process import loading
 
 if TYPE_CHECKING:
-    from pycluster.node._engine import DataPlace, StoredAof
+    from pycluster.node._engine import ReplicationPosition, StoredAof
 
 HERE, THERE = "5" * 40, "6" * 40
 FIRST, SECOND = "a" * 40, "b" * 40
@@ -31,7 +31,7 @@ class Engine:
         return self.stored
 
 
-def image(path: Path, place: "DataPlace | None") -> None:
+def image(path: Path, place: "ReplicationPosition | None") -> None:
     """An RDB file without keys."""
     text = b"" if place is None else ":".join(map(str, place)).encode()
     field = b"\xfa\x0fpycluster-place\x40%c%b" % (len(text), text) if text else b""
@@ -55,7 +55,11 @@ def image(path: Path, place: "DataPlace | None") -> None:
     ],
 )
 def test_the_latest_data_is_loaded(
-    tmp_path: Path, dump: "DataPlace | None", appended: "DataPlace | None", with_appending: str, without: str
+    tmp_path: Path,
+    dump: "ReplicationPosition | None",
+    appended: "ReplicationPosition | None",
+    with_appending: str,
+    without: str,
 ) -> None:
     image(tmp_path / DUMP, dump)
     for appendonly, expected in {"yes": with_appending, "no": without}.items():

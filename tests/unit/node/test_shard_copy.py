@@ -9,7 +9,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from pycluster.cluster.charter.charter import Run
-from pycluster.cluster.copies import COUNTS_WITHIN_MS, Place
+from pycluster.cluster.copies import COUNTS_WITHIN_MS, ReplicationPosition
 from pycluster.cluster.messages.runs import NodeDirective, RunData
 from pycluster.node import _engine
 from pycluster.node.process.loading import Stored
@@ -211,26 +211,26 @@ def test_a_node_says_whether_it_leads_by_itself(tmp_path: Path) -> None:
 def test_the_place_has_the_version_in_which_the_data_was_the_owners(tmp_path: Path) -> None:
     node = Node(tmp_path, None)
     node.belong(HERE)
-    assert node.say().place == Place(version=0, history="history", offset=7)
+    assert node.say().position == ReplicationPosition(version=0, history="history", offset=7)
     node.sync()
-    assert node.say().place.version == 1
+    assert node.say().position.version == 1
     # The owner goes on under a later version.
     node.copy.handle_entry(2, OWNER, ())
     node.copy.handle_role(HERE, leads=False)
-    assert node.say().place.version == 2
+    assert node.say().position.version == 2
     # Another one owns the data, and the link is still with the first.
     node.copy.handle_entry(3, "e" * 40, ())
     node.copy.handle_role(HERE, leads=False)
-    assert node.say().place.version == 2
+    assert node.say().position.version == 2
     node.copy.handle_role(HERE, leads=True)
-    assert node.say().place.version == 3
+    assert node.say().position.version == 3
 
 
 def test_a_primary_of_an_earlier_version_is_the_one_at_the_owners_address(tmp_path: Path) -> None:
     node = Node(tmp_path, None)
     node.belong(HERE)
     node.sync(run="")
-    assert node.say().place.version == 1
+    assert node.say().position.version == 1
 
 
 async def test_a_copy_whose_link_breaks_in_a_hand_over_goes_on_following_until_it_has_everything(tmp_path):
