@@ -83,7 +83,7 @@ class ClusterDirectory:
         return self.path / "supervisor.lock"
 
     @property
-    def renewal_lock_file(self) -> Path:
+    def rolling_restart_lock_file(self) -> Path:
         """Locked by `restart --rolling` while it restarts this host's processes; contains its pid."""
         return self.path / "rolling.lock"
 

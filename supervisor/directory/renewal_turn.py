@@ -16,7 +16,7 @@ start.
 LOOK_S = 0.05
 
 
-class RenewalTurn:
+class RollingRestartLock:
     """Holds the exclusive right to restart this host's processes."""
 
     def __init__(self, lock: FileLock) -> None:
@@ -36,22 +36,22 @@ class RenewalTurn:
 
 
 @contextlib.contextmanager
-def renewal_turn(directory: ClusterDirectory) -> Iterator[RenewalTurn]:
+def rolling_restart_lock(directory: ClusterDirectory) -> Iterator[RollingRestartLock]:
     """Hold the rolling restart lock in a context. Raises `SupervisorError` if another process holds it."""
-    lock = FileLock(directory.renewal_lock_file)
+    lock = FileLock(directory.rolling_restart_lock_file)
     if not lock.acquire():
         pid = read_record(lock.path).get("pid")
         who = f" (pid {pid})" if pid else ""
         raise SupervisorError(f"another `restart --rolling`{who} is already running on this host")
     try:
         lock.write({"pid": os.getpid()})
-        yield RenewalTurn(lock)
+        yield RollingRestartLock(lock)
     finally:
         lock.release()
 
 
 def wait_for_new_supervisor(directory: ClusterDirectory) -> None:
     """Block while the supervisor is being replaced, for at most `WAIT_S_MAX`."""
-    path, end_s = directory.renewal_lock_file, time.monotonic() + WAIT_S_MAX
+    path, end_s = directory.rolling_restart_lock_file, time.monotonic() + WAIT_S_MAX
     while read_record(path).get("replaces_supervisor") and is_locked(path) and time.monotonic() < end_s:
         time.sleep(LOOK_S)

@@ -6,7 +6,7 @@ from pycluster.runtime.release import VERSION
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.renewal_turn import renewal_turn
+from pycluster.supervisor.directory.renewal_turn import rolling_restart_lock
 from pycluster.supervisor.links import control
 from pycluster.supervisor.look.versions import check_successor
 from pycluster.supervisor.renewal.replacement import look_around, replace_supervisor, replace_witness
@@ -31,7 +31,7 @@ def renew_host(directory: ClusterDirectory, config: ClusterConfig, done: Say, no
         SupervisorError: a process does not come back or cannot read this host's files, or another rolling
             restart is in progress.
     """
-    with renewal_turn(directory) as turn:
+    with rolling_restart_lock(directory) as turn:
         check_successor(directory, config)
         seen = wait_until_whole(lambda: look_around(directory, config), note)
         if config.nodes or adoption.living_supervisor(directory) is not None:
