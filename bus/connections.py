@@ -20,7 +20,7 @@ from pycluster.bus.requests.settings_handler import tell_settings
 from pycluster.bus.runner.runner import HostRunner
 from pycluster.cluster.care.charter_view import missed_data
 from pycluster.cluster.care.replication_report import acknowledgement_waits, replication_stalls
-from pycluster.cluster.charter.charter import HostId, Run
+from pycluster.cluster.charter.charter import HostId, Incarnation
 from pycluster.cluster.host import Host
 from pycluster.cluster.messages.local import (
     BusStatus,
@@ -127,13 +127,13 @@ class Bus:
                     await self._handle_client_message(frames, message)
                 message = await self.conversations.receive_known(frames)
 
-    async def serve_host(self, stream: PeerStream, run: Run | None) -> None:
+    async def serve_host(self, stream: PeerStream, incarnation: Incarnation | None) -> None:
         """Serve requests from another host's node or supervisor until that host's bus disconnects."""
         async with trio.open_nursery() as tasks:
             try:
                 with self.conversations.requests_of(answer_on(stream)) as requests:
                     while (frame := await stream.receive()) is not None:
-                        await self._handle_host_request(stream, run, decode(frame), requests, tasks)
+                        await self._handle_host_request(stream, incarnation, decode(frame), requests, tasks)
             except (PeerError, FrameError, MessageError, trio.BrokenResourceError) as exc:
                 log.warning("closed a request connection from host %.8s: %s", stream.peer.host_id, exc)
             tasks.cancel_scope.cancel()
@@ -141,7 +141,7 @@ class Bus:
     async def _handle_host_request(
         self,
         stream: PeerStream,
-        run: Run | None,
+        incarnation: Incarnation | None,
         message: object,
         requests: Conversation,
         tasks: trio.Nursery,
@@ -149,10 +149,10 @@ class Bus:
         match message:
             case message if isinstance(message, Request):
                 requests.handle(message)
-            case SwitchoverRequest() if run is not None:
-                tasks.start_soon(hand_over, self.runner, stream, run, message)
-            case MoveRequest() if run is not None:
-                tasks.start_soon(move, self.runner, stream, run, message)
+            case SwitchoverRequest() if incarnation is not None:
+                tasks.start_soon(hand_over, self.runner, stream, incarnation, message)
+            case MoveRequest() if incarnation is not None:
+                tasks.start_soon(move, self.runner, stream, incarnation, message)
             case message if isinstance(message, MemberRequest):
                 await self._change_members(stream, message, stream.peer.host_id)
             case message if isinstance(message, HostQuestion):
@@ -180,16 +180,16 @@ class Bus:
             self.runner.published.view.node(message.node_id)
         match message:
             case NodeStarted():
-                run = Run(node_id=message.node_id, run_id=message.run_id)
+                incarnation = Incarnation(node_id=message.node_id, run_id=message.run_id)
                 with self.runner.events() as host:
-                    host.nodes.handle_started(run, message.pid, unix_ms=unix_ms)
+                    host.nodes.handle_started(incarnation, message.pid, unix_ms=unix_ms)
                 if (process := ProcessIdentity.of(message.pid)) is not None:
                     # If the process has already exited, `NodeExited` will follow.
-                    self.runner.watch(run, process)
+                    self.runner.watch(incarnation, process)
             case NodeExited():
-                run = Run(node_id=message.node_id, run_id=message.run_id)
+                incarnation = Incarnation(node_id=message.node_id, run_id=message.run_id)
                 with self.runner.events() as host:
-                    host.nodes.handle_ended(run, unix_ms=unix_ms)
+                    host.nodes.handle_ended(incarnation, unix_ms=unix_ms)
             case message if isinstance(message, MemberRequest):
                 await self._change_members(frames, message, self.runner.host.host_id)
             case GiveWay() if not self._has_supervisor:

@@ -18,7 +18,7 @@ from pycluster.bus.requests.forwarding import AskedFor
 from pycluster.bus.requests.host_handler import HostHandler, HostRequest
 from pycluster.bus.runner.runner import HostRunner
 from pycluster.bus.spec import BusSpec
-from pycluster.cluster.charter.charter import HostId, Run
+from pycluster.cluster.charter.charter import HostId, Incarnation
 from pycluster.cluster.charter.host_changes import ChangeHostAddress
 from pycluster.cluster.messages.local import MessageError, decode, encode
 from pycluster.cluster.messages.peers import (
@@ -60,7 +60,7 @@ class Peers:
         spec: BusSpec,
         runner: HostRunner,
         hub: PubSubHub,
-        answer: Callable[[PeerStream, Run | None], Awaitable[None]],
+        answer: Callable[[PeerStream, Incarnation | None], Awaitable[None]],
     ) -> None:
         host = runner.host
         self._spec = spec
@@ -143,7 +143,7 @@ class Peers:
             elif peer.cluster_id is None:
                 raise PeerError("the peer sent a message that is not allowed before joining the cluster")
             elif isinstance(message, AskedFor):
-                await self._answer(stream, message.run)
+                await self._answer(stream, message.incarnation)
                 return
             elif isinstance(message, PubSubRequest):
                 await self._pubsub.serve(stream, message)

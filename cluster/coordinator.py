@@ -83,7 +83,7 @@ class CoordinatorDuties:
         for change in changes:
             self._coordinator.propose(change)
         for directive in directives:
-            self._outbox.send(cluster_map.members_by_id[directive.run.node_id].host_id, directive)
+            self._outbox.send(cluster_map.members_by_id[directive.incarnation.node_id].host_id, directive)
         if changes:
             self._coordinator.handle_time(cluster_map, now_ms=now_ms)
 

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 import attrs
 
 if TYPE_CHECKING:
-    from pycluster.cluster.charter.charter import Run
-    from pycluster.cluster.messages.runs import RunReport
+    from pycluster.cluster.charter.charter import Incarnation
+    from pycluster.cluster.messages.runs import IncarnationReport
 
 COUNTS_WITHIN_MS = 1_000
 """A replica is up to date if it has everything that the primary had this long ago. The engine uses the same
@@ -41,7 +41,11 @@ class ReplicationPosition:
         return (self.version, self.offset) > (other.version, other.offset)
 
 
-def counts(replica: "RunReport | None", leader: "Run | None", primary_report: "RunReport | None") -> bool:
+def counts(
+    replica: "IncarnationReport | None",
+    leader: "Incarnation | None",
+    primary_report: "IncarnationReport | None",
+) -> bool:
     """Whether a replica is up to date: it replicates from the current primary, which confirms that it keeps
     up.
 
@@ -55,5 +59,7 @@ def counts(replica: "RunReport | None", leader: "Run | None", primary_report: "R
         return False
     if replica.data.follows != leader.run_id:
         return False
-    said = primary_report.data if primary_report is not None and primary_report.run == leader else None
-    return said is None or said.counting is None or replica.run.run_id in said.counting
+    said = (
+        primary_report.data if primary_report is not None and primary_report.incarnation == leader else None
+    )
+    return said is None or said.counting is None or replica.incarnation.run_id in said.counting

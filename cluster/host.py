@@ -231,14 +231,18 @@ class Host:
         hanging = self.nodes.look(awake, now_ms=now_ms, unix_ms=unix_ms)
         has_lease = self.lease_until_ms is not None
         spared = [
-            run
-            for run in hanging
+            incarnation
+            for incarnation in hanging
             if is_spared(
-                self.nodes.lives[run.node_id], self.cluster_map, self.lives, self._rules, has_lease=has_lease
+                self.nodes.lives[incarnation.node_id],
+                self.cluster_map,
+                self.lives,
+                self._rules,
+                has_lease=has_lease,
             )
         ]
         self.nodes.spare(spared)
-        self._agenda.end(run for run in hanging if run not in spared)
+        self._agenda.end(incarnation for incarnation in hanging if incarnation not in spared)
         self._replication.check(self.nodes, self.cluster_map, self.lives, now_ms=now_ms)
         self.handle_time(now_ms=now_ms)
 

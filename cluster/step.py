@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 
 import attrs
 
-from pycluster.cluster.charter.charter import HostId, Run
+from pycluster.cluster.charter.charter import HostId, Incarnation
 from pycluster.cluster.messages.runs import ExportDirective, NodeDirective
 from pycluster.cluster.votes.memory import Memory
 from pycluster.cluster.votes.outbox import Envelope, Outbox
@@ -28,7 +28,7 @@ class Step:
     save: Memory | None = None
     then_send: tuple[Envelope, ...] = ()
     directives: tuple[NodeDirective | ExportDirective, ...] = ()
-    end: tuple[Run, ...] = ()
+    end: tuple[Incarnation, ...] = ()
 
 
 class Agenda:
@@ -44,15 +44,15 @@ class Agenda:
         self._outbox = outbox
         self._saving: list[Envelope] | None = None
         self._directives: list[NodeDirective | ExportDirective] = []
-        self._hanging: list[Run] = []
+        self._hanging: list[Incarnation] = []
 
     def add_directive(self, directive: NodeDirective | ExportDirective) -> None:
         """Queue a directive for a local incarnation."""
         self._directives.append(directive)
 
-    def end(self, runs: Iterable[Run]) -> None:
+    def end(self, incarnations: Iterable[Incarnation]) -> None:
         """Queue these incarnations to be killed."""
-        self._hanging += runs
+        self._hanging += incarnations
 
     def next_step(self, memory: Callable[[], Memory]) -> Step | None:
         """Return the next step, or None if nothing is pending. `memory` is called only if a save is

@@ -51,7 +51,7 @@ def _subject(message: object) -> object:
     """Return the coalescing key: a message supersedes an earlier one with the same key."""
     match message:
         case NodeDirective() | ExportDirective():
-            return type(message), message.run
+            return type(message), message.incarnation
         case News():
             # Gossip updates are incremental, so none supersedes another.
             return News, message.host_id, message.number

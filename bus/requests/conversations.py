@@ -8,7 +8,7 @@ from pycluster.bus.pubsub.hub import Frames
 from pycluster.bus.requests.forwarding import Call, Forwarding
 from pycluster.bus.requests.request_handler import Conversation, Request, RequestHandler
 from pycluster.bus.runner.runner import HostRunner
-from pycluster.cluster.charter.charter import Run
+from pycluster.cluster.charter.charter import Incarnation
 from pycluster.cluster.messages.local import UnknownMessageError, decode, encode
 from pycluster.cluster.messages.requests import RequestEnded
 from pycluster.runtime.frames import FrameStream
@@ -56,14 +56,18 @@ class Conversations:
         return closing(self.handler.open(answer))
 
     @contextmanager
-    def open(self, answer: Answer, run: Run | None = None) -> Iterator[Callable[[object], bool]]:
+    def open(
+        self, answer: Answer, incarnation: Incarnation | None = None
+    ) -> Iterator[Callable[[object], bool]]:
         """Open a session with a node incarnation, or with a process acting for the host.
 
         Yields a function that handles a message if it is a request, and returns whether it did. Pending
         requests are cancelled when the session closes.
         """
         runner = self._runner
-        forwarding = Forwarding(runner.host, self._call(), self.handler.tasks, run, answer, runner.until)
+        forwarding = Forwarding(
+            runner.host, self._call(), self.handler.tasks, incarnation, answer, runner.until
+        )
         with self.requests_of(answer) as requests, closing(forwarding) as elsewhere:
 
             def takes(message: object) -> bool:

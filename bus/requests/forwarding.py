@@ -9,12 +9,13 @@ from pycluster.bus.peers.handshake import PeerError
 from pycluster.bus.peers.stream import PeerStream
 from pycluster.bus.requests.request_handler import Request
 from pycluster.bus.runner.runner import DECISION_S, UNDECIDED
-from pycluster.cluster.charter.charter import HostId, Run
+from pycluster.cluster.charter.charter import HostId, Incarnation
 from pycluster.cluster.host import Host
 from pycluster.cluster.messages.local import MessageError, decode, encode, message_class
 from pycluster.cluster.messages.members import MemberRequest, MembersChanged
 from pycluster.cluster.messages.requests import CancelTransfer, RequestEnded
 from pycluster.cluster.messages.runs import MoveRequest, SwitchoverReply, SwitchoverRequest
+from pycluster.cluster.wire import wire_names
 from pycluster.runtime.frames import FrameError
 
 Asked = Request | MemberRequest | SwitchoverRequest | MoveRequest
@@ -26,6 +27,7 @@ Ended = RequestEnded | MembersChanged | SwitchoverReply
 
 
 @message_class
+@wire_names(incarnation="run")
 @attrs.frozen(kw_only=True)
 class AskedFor:
     """Identifies the origin of the following requests on this connection: a node incarnation on the sending
@@ -34,7 +36,7 @@ class AskedFor:
 
     wire_name = "AskedFor"
 
-    run: Run | None = None
+    incarnation: Incarnation | None = None
 
 
 class Forwarding:
@@ -44,7 +46,7 @@ class Forwarding:
         host: The state machine, which tracks the current coordinator.
         call: Connects to another host. None if there are no other hosts.
         tasks: A nursery that outlives the session.
-        run: The requesting incarnation, or None for the supervisor or the CLI.
+        incarnation: The requesting incarnation, or None for the supervisor or the CLI.
         send: Sends replies to the requester.
         until: Waits until a condition on the host's state is true.
     """
@@ -54,7 +56,7 @@ class Forwarding:
         host: Host,
         call: Call | None,
         tasks: trio.Nursery,
-        run: Run | None,
+        incarnation: Incarnation | None,
         send: Callable[[object], Awaitable[None]],
         until: Callable[[Callable[[], bool]], Awaitable[None]],
     ) -> None:
@@ -62,7 +64,7 @@ class Forwarding:
         self._until = until
         self._call = call
         self._tasks = tasks
-        self._run = run
+        self._incarnation = incarnation
         self._send = send
         self._scopes: dict[int, trio.CancelScope] = {}
 
@@ -109,7 +111,7 @@ class Forwarding:
                     return
                 try:
                     async with await call(self._host.coordinator) as stream:
-                        await stream.send(encode(AskedFor(run=self._run)))
+                        await stream.send(encode(AskedFor(incarnation=self._incarnation)))
                         await stream.send(encode(message))
                         while (frame := await stream.receive()) is not None:
                             answer = decode(frame)

@@ -13,7 +13,7 @@ from pycluster.bus.requests.run_requests import hand_over, move
 from pycluster.bus.requests.user_news import TriedChanges
 from pycluster.bus.runner.runner import DECISION_S, HostRunner
 from pycluster.cluster.care.health import HelloRefusedError
-from pycluster.cluster.charter.charter import Run
+from pycluster.cluster.charter.charter import Incarnation
 from pycluster.cluster.charter.common_settings import ClusterSettings
 from pycluster.cluster.messages.local import HelloRefused, MessageError, NodeHello, NodeStatus, encode
 from pycluster.cluster.messages.pubsub import FromNode
@@ -39,8 +39,8 @@ log = logging.getLogger(__name__)
 class NodeLink:
     """The outbox of one connected node, for everything except views."""
 
-    def __init__(self, run: Run, scope: trio.CancelScope) -> None:
-        self.run = run
+    def __init__(self, incarnation: Incarnation, scope: trio.CancelScope) -> None:
+        self.incarnation = incarnation
         self.scope = scope
         self.directives: dict[type, NodeDirective | ExportDirective] = {}
         """The latest directive of each type. A new directive replaces the previous one."""
@@ -81,41 +81,41 @@ class NodeLinks:
             log.error("the lease file %s was deleted; exiting so that a new bus recreates it", PAGE_NAME)
             self._page_lost.set()
             return
-        run = Run(node_id=hello.node_id, run_id=hello.run_id)
+        incarnation = Incarnation(node_id=hello.node_id, run_id=hello.run_id)
         try:
             # The process may have exited while its hello was waiting in the socket buffer.
             process = ProcessIdentity.of(hello.pid)
             if process is None:
                 raise HelloRefusedError(f"process {hello.pid} has exited")
-            self._hear_hello(run, hello)
+            self._hear_hello(incarnation, hello)
         except HelloRefusedError as exc:
             log.warning("rejected a node's hello: %s", exc)
             await frames.send(encode(HelloRefused(reason=str(exc))))
             return
-        self._runner.watch(run, process, _open_life_page(hello))
+        self._runner.watch(incarnation, process, _open_life_page(hello))
         if (older := self._links.get(hello.node_id)) is not None:
             older.scope.cancel()
         with trio.CancelScope() as scope:
-            self._links[hello.node_id] = link = NodeLink(run, scope)
+            self._links[hello.node_id] = link = NodeLink(incarnation, scope)
             try:
                 await self._talk_with_node(frames, link, since_version=self._runner.published.view.version)
             finally:
                 if self._links.get(hello.node_id) is link:
                     del self._links[hello.node_id]
                     with self._runner.events() as host:
-                        host.nodes.handle_link_lost(run, unix_ms=clock.unix_ms())
+                        host.nodes.handle_link_lost(incarnation, unix_ms=clock.unix_ms())
 
-    def _hear_hello(self, run: Run, hello: NodeHello) -> None:
+    def _hear_hello(self, incarnation: Incarnation, hello: NodeHello) -> None:
         """Pass a node's hello to the state machine. Raises `HelloRefusedError` if it is rejected."""
         with self._runner.events() as host:
             host.nodes.handle_hello(
-                run, hello.pid, hello.host, hello.port, hello.announced, unix_ms=clock.unix_ms()
+                incarnation, hello.pid, hello.host, hello.port, hello.announced, unix_ms=clock.unix_ms()
             )
 
     def send_directive(self, directive: NodeDirective | ExportDirective) -> None:
         """Queue a directive for its target incarnation, if that is connected."""
-        link = self._links.get(directive.run.node_id)
-        if link is not None and link.run == directive.run:
+        link = self._links.get(directive.incarnation.node_id)
+        if link is not None and link.incarnation == directive.incarnation:
             link.directives[type(directive)] = directive
             self._runner.wake_links()
 
@@ -131,7 +131,7 @@ class NodeLinks:
                 errors.append(exc)
             tasks.cancel_scope.cancel()
 
-        node_id = link.run.node_id
+        node_id = link.incarnation.node_id
         me = self._runner.published.view.node(node_id)
         welcomed = trio.Event()
         async with trio.open_nursery() as tasks:
@@ -154,34 +154,34 @@ class NodeLinks:
             else:
                 await frames.send(encode(message))
 
-        run = link.run
-        with self._conversations.open(answer, run) as takes:
+        incarnation = link.incarnation
+        with self._conversations.open(answer, incarnation) as takes:
             while (message := await self._conversations.receive_known(frames)) is not None:
                 if not takes(message):
-                    self._handle_node_message(frames, run, message, tasks)
+                    self._handle_node_message(frames, incarnation, message, tasks)
 
     def _handle_node_message(
-        self, frames: FrameStream, run: Run, message: object, tasks: trio.Nursery
+        self, frames: FrameStream, incarnation: Incarnation, message: object, tasks: trio.Nursery
     ) -> None:
         match message:
             case NodeData(data=data):
                 with self._runner.events() as host:
-                    host.nodes.handle_data(run, data)
+                    host.nodes.handle_data(incarnation, data)
             case EndsInOrder() as message:
                 with self._runner.events() as host:
-                    host.nodes.handle_order(run, message)
+                    host.nodes.handle_order(incarnation, message)
             case SwitchoverRequest() as message:
-                tasks.start_soon(hand_over, self._runner, frames, run, message)
+                tasks.start_soon(hand_over, self._runner, frames, incarnation, message)
             case MoveRequest() as message:
-                tasks.start_soon(move, self._runner, frames, run, message)
+                tasks.start_soon(move, self._runner, frames, incarnation, message)
             case NodeStatus() as message:
                 # A node that has left the cluster keeps reporting until its process exits.
-                if (life := self._runner.host.nodes.lives.get(run.node_id)) is not None:
+                if (life := self._runner.host.nodes.lives.get(incarnation.node_id)) is not None:
                     life.status = message
-            case NodeHello(node_id=node_id) as hello if node_id == run.node_id:
-                self._hear_hello(run, hello)
+            case NodeHello(node_id=node_id) as hello if node_id == incarnation.node_id:
+                self._hear_hello(incarnation, hello)
             case message if isinstance(message, FromNode):
-                self._pubsub.handle(run.node_id, message)
+                self._pubsub.handle(incarnation.node_id, message)
             case message:
                 raise MessageError(f"unexpected {type(message).__name__} from a node after its hello")
 
@@ -195,7 +195,9 @@ class NodeLinks:
             # Send users first: after a view, the node may receive data that revoked passwords must not
             # unlock.
             if (cluster_map := self._runner.host.cluster_map).common is not told:
-                news = self._tried.news(told, cluster_map, link.run.node_id, now_ms=clock.boottime_ms())
+                news = self._tried.news(
+                    told, cluster_map, link.incarnation.node_id, now_ms=clock.boottime_ms()
+                )
                 told = cluster_map.common
                 if news is not None:
                     await frames.send(encode(news))
@@ -206,12 +208,14 @@ class NodeLinks:
             else:
                 # Directives and replies depend on the view, so send the view first.
                 has_more = bool(link.directives or link.answers)
-                is_due = published.view is not sent and (has_more or self._runner.may_hear(link.run.node_id))
+                is_due = published.view is not sent and (
+                    has_more or self._runner.may_hear(link.incarnation.node_id)
+                )
             if is_due:
                 await frames.send_encoded(published.welcome if sent is None else published.since(sent))
                 sent = published.view
                 welcomed.set()
-                if sent.get(link.run.node_id) is None:
+                if sent.get(link.incarnation.node_id) is None:
                     # The node now knows that it has left the cluster, so there is nothing more to send.
                     return
             elif link.directives:

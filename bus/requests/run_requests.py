@@ -7,15 +7,17 @@ import trio
 from pycluster.bus.pubsub.hub import Frames
 from pycluster.bus.runner.runner import HostRunner
 from pycluster.cluster.care.handover import Outcome
-from pycluster.cluster.charter.charter import Run
+from pycluster.cluster.charter.charter import Incarnation
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.runs import MoveRequest, SwitchoverReply, SwitchoverRequest
 from pycluster.runtime import clock
 
 
-async def hand_over(runner: HostRunner, frames: Frames, run: Run, request: SwitchoverRequest) -> None:
+async def hand_over(
+    runner: HostRunner, frames: Frames, incarnation: Incarnation, request: SwitchoverRequest
+) -> None:
     """Perform a switchover in the node's shard and send the result."""
-    shard = runner.host.cluster_map.shard_of(run.node_id)
+    shard = runner.host.cluster_map.shard_of(incarnation.node_id)
     if shard is None:
         # The node has left the cluster but does not know it yet.
         return
@@ -23,7 +25,7 @@ async def hand_over(runner: HostRunner, frames: Frames, run: Run, request: Switc
     with runner.events() as host:
         switchover = host.begin_handover(
             shard.shard_id,
-            run.node_id if request.to_me else None,
+            incarnation.node_id if request.to_me else None,
             is_forced=request.is_forced,
             now_ms=clock.boottime_ms(),
         )
@@ -32,21 +34,21 @@ async def hand_over(runner: HostRunner, frames: Frames, run: Run, request: Switc
         problem = (
             "" if switchover.outcome is Outcome.DONE else str(switchover.outcome and switchover.outcome.value)
         )
-        shard = runner.host.cluster_map.shard_of(run.node_id)
-        if not problem and request.to_me and shard is not None and shard.primary_id != run.node_id:
+        shard = runner.host.cluster_map.shard_of(incarnation.node_id)
+        if not problem and request.to_me and shard is not None and shard.primary_id != incarnation.node_id:
             # This request joined a switchover that was already in progress.
             problem = "another replica was promoted"
     await _answer(frames, request.number, problem)
 
 
-async def move(runner: HostRunner, frames: Frames, run: Run, request: MoveRequest) -> None:
+async def move(runner: HostRunner, frames: Frames, incarnation: Incarnation, request: MoveRequest) -> None:
     """Move a replica to another shard and send the result."""
     problem, cluster_map = "no such shard", runner.host.cluster_map
     is_there = request.shard_id in cluster_map.shards_by_id
-    if is_there is not request.begins and run.node_id in cluster_map.members_by_id:
+    if is_there is not request.begins and incarnation.node_id in cluster_map.members_by_id:
         problem = "the bus has just started"
         with runner.events() as host:
-            move = host.begin_move(run.node_id, request.shard_id, now_ms=clock.boottime_ms())
+            move = host.begin_move(incarnation.node_id, request.shard_id, now_ms=clock.boottime_ms())
         if move is not None:
             await runner.until(lambda: move.is_over)
             problem = move.problem

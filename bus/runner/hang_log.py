@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from pycluster.cluster.care.health import NodeLife
-from pycluster.cluster.charter.charter import ClusterMap, Run
+from pycluster.cluster.charter.charter import ClusterMap, Incarnation
 from pycluster.cluster.view import Health, NodeId
 from pycluster.files.history import HistoryFile
 from pycluster.files.restarts import KILLED, RESTARTS_NAME, RESUMED, SPARED, Hang
@@ -16,7 +16,7 @@ class HangLog:
 
     def __init__(self, directory: Path) -> None:
         self._file = HistoryFile(directory / RESTARTS_NAME)
-        self._spared: dict[NodeId, Run | None] = {}
+        self._spared: dict[NodeId, Incarnation | None] = {}
 
     def record_kill(self, node_id: NodeId, cluster_map: ClusterMap, *, unix_ms: int) -> None:
         """Record that the bus killed a hung node at `unix_ms`."""
@@ -26,11 +26,11 @@ class HangLog:
         """Record the hung nodes that were left running or have resumed since the previous call."""
         for life in lives:
             if life.is_spared and life.node_id not in self._spared:
-                self._spared[life.node_id] = life.run
+                self._spared[life.node_id] = life.incarnation
                 self._append(life.node_id, cluster_map, SPARED, clock.unix_ms())
             elif not life.is_spared and life.node_id in self._spared:
-                run = self._spared.pop(life.node_id)
-                if life.run == run and life.health is Health.ONLINE:
+                incarnation = self._spared.pop(life.node_id)
+                if life.incarnation == incarnation and life.health is Health.ONLINE:
                     self._append(life.node_id, cluster_map, RESUMED, clock.unix_ms())
 
     def _append(self, node_id: NodeId, cluster_map: ClusterMap, outcome: str, unix_ms: int) -> None:

@@ -16,7 +16,7 @@ from pycluster.bus.runner.watched import ProcessEnd, WatchedProcess
 from pycluster.cluster.care.charter_view import Records, view_of
 from pycluster.cluster.care.health import LOOKS_PER_TIMEOUT
 from pycluster.cluster.care.shard_care import PrimaryChange
-from pycluster.cluster.charter.charter import ClusterMap, Run
+from pycluster.cluster.charter.charter import ClusterMap, Incarnation
 from pycluster.cluster.host import NUMBERS_PER_INCARNATION, Host
 from pycluster.cluster.messages.published import Published, changes, handed_over_in, moved_between
 from pycluster.cluster.messages.runs import ExportDirective, NodeDirective
@@ -77,7 +77,7 @@ class HostRunner:
         self._send_directive = send_directive
         self._history = history
         self._hangs = HangLog(history.path.parent)
-        self._processes: dict[Run, WatchedProcess] = {}
+        self._processes: dict[Incarnation, WatchedProcess] = {}
         self._ends: dict[NodeId, ProcessEnd] = {}
         self._unsaved: Memory | None = None
         self._then_send: tuple[Envelope, ...] = ()
@@ -183,28 +183,28 @@ class HostRunner:
             with self.events():
                 pass
 
-    def watch(self, run: Run, process: ProcessIdentity, page: LifePage | None = None) -> None:
+    def watch(self, incarnation: Incarnation, process: ProcessIdentity, page: LifePage | None = None) -> None:
         """Watch an incarnation's process and report its exit to the state machine."""
-        if (known := self._processes.get(run)) is not None:
+        if (known := self._processes.get(incarnation)) is not None:
             if known.page is None:
                 known.page = page
             elif page is not None:
                 page.close()
             return
-        self._processes[run] = watched = WatchedProcess(process, page)
-        self._tasks.start_soon(self._wait_ended, run, watched)
+        self._processes[incarnation] = watched = WatchedProcess(process, page)
+        self._tasks.start_soon(self._wait_ended, incarnation, watched)
 
-    async def _wait_ended(self, run: Run, watched: WatchedProcess) -> None:
+    async def _wait_ended(self, incarnation: Incarnation, watched: WatchedProcess) -> None:
         try:
             await watched.process.wait_ended()
             signs = watched.last_signs()
-            self._ends[run.node_id] = ProcessEnd(run, signs, watched.is_hung)
+            self._ends[incarnation.node_id] = ProcessEnd(incarnation, signs, watched.is_hung)
             if signs is not None and signs.command:
-                log.warning("%s exited while executing %s", self._name(run), signs.command.upper())
+                log.warning("%s exited while executing %s", self._name(incarnation), signs.command.upper())
             with self.events() as host:
-                host.nodes.handle_ended(run, watched.end_of(run), unix_ms=clock.unix_ms())
+                host.nodes.handle_ended(incarnation, watched.end_of(incarnation), unix_ms=clock.unix_ms())
         finally:
-            del self._processes[run]
+            del self._processes[incarnation]
             watched.close()
 
     async def _record(self, change: PrimaryChange) -> None:
@@ -212,7 +212,7 @@ class HostRunner:
         counted_ms, unix_ms = clock.boottime_ms() - change.began_ms, clock.unix_ms()
         cluster_map = self.host.cluster_map
         end = self._ends.get(change.before.node_id) if change.before is not None else None
-        if end is None or end.run != change.before:
+        if end is None or end.incarnation != change.before:
             end = None
         offset = change.offsets.get(change.run.node_id)
         lost = None if end is None or end.signs is None or offset is None else end.signs.stream_end - offset
@@ -254,14 +254,14 @@ class HostRunner:
                 self.send(envelope)
             for directive in step.directives:
                 self._send_directive(directive)
-            for run in step.end:
-                self._end(run)
+            for incarnation in step.end:
+                self._end(incarnation)
             if step.save is not None:
                 self._unsaved, self._then_send = step.save, step.then_send
                 self._to_save.set()
 
-    def _end(self, run: Run) -> None:
-        watched, name = self._processes.get(run), self._name(run)
+    def _end(self, incarnation: Incarnation) -> None:
+        watched, name = self._processes.get(incarnation), self._name(incarnation)
         if watched is None:
             log.warning("%s is unresponsive, but its process is unknown to this bus", name)
             return
@@ -271,11 +271,11 @@ class HostRunner:
         was_killed, watched.is_hung = watched.is_hung, True
         watched.process.send_signal(signal.SIGKILL)
         if not was_killed:
-            self._hangs.record_kill(run.node_id, self.host.cluster_map, unix_ms=unix_ms)
+            self._hangs.record_kill(incarnation.node_id, self.host.cluster_map, unix_ms=unix_ms)
 
-    def _name(self, run: Run) -> str:
+    def _name(self, incarnation: Incarnation) -> str:
         """Return the display name of an incarnation's node, even if the node has left the cluster."""
-        return self.host.cluster_map.names.get(run.node_id, run.node_id[:8])
+        return self.host.cluster_map.names.get(incarnation.node_id, incarnation.node_id[:8])
 
     async def _keep_time(self) -> None:
         while True:

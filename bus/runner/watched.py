@@ -4,7 +4,7 @@ from collections import deque
 
 import attrs
 
-from pycluster.cluster.charter.charter import Run
+from pycluster.cluster.charter.charter import Incarnation
 from pycluster.cluster.copies import COUNTS_WITHIN_MS
 from pycluster.cluster.messages.runs import RunEnd
 from pycluster.files.life_page import LifePage, Signs
@@ -16,7 +16,7 @@ from pycluster.runtime.processes import ProcessIdentity
 class ProcessEnd:
     """Details of an incarnation's exit."""
 
-    run: Run
+    incarnation: Incarnation
     signs: Signs | None
     is_hung: bool
 
@@ -73,13 +73,15 @@ class WatchedProcess:
         """Return the latest heartbeat. It remains readable after the process exits, until :meth:`close`."""
         return None if self.page is None else self.page.read()
 
-    def end_of(self, run: Run) -> RunEnd | None:
-        """Return the final replication offset. The process must have exited and must belong to `run`."""
+    def end_of(self, incarnation: Incarnation) -> RunEnd | None:
+        """Return the final replication offset. The process must have exited and must belong to `incarnation`."""
         signs = self.last_signs()
         if signs is None:
             return None
         self._past.note(signs.stream_end, now_ms=clock.boottime_ms())
-        return RunEnd(run=run, offset=signs.stream_end, counted_offset=self._past.counted_offset)
+        return RunEnd(
+            incarnation=incarnation, offset=signs.stream_end, counted_offset=self._past.counted_offset
+        )
 
     def close(self) -> None:
         """Release the heartbeat page."""

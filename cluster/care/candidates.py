@@ -9,9 +9,9 @@ from collections.abc import Iterable, Mapping
 
 import attrs
 
-from pycluster.cluster.care.run_table import RunTable
-from pycluster.cluster.charter.charter import MemberRecord, Run, ShardRecord
-from pycluster.cluster.messages.runs import RunData, RunReport
+from pycluster.cluster.care.run_table import IncarnationTable
+from pycluster.cluster.charter.charter import Incarnation, MemberRecord, ShardRecord
+from pycluster.cluster.messages.runs import IncarnationReport, RunData
 from pycluster.cluster.rules import Rules
 
 FILE_SLACK_MS = 2_000
@@ -31,65 +31,75 @@ class Candidates:
         barred: Replicas that `cluster-replica-no-failover` excludes from automatic promotion.
     """
 
-    shown: Mapping[Run, RunData]
-    unasked: tuple[RunReport, ...]
-    whole: frozenset[Run]
-    barred: frozenset[Run] = frozenset()
+    shown: Mapping[Incarnation, RunData]
+    unasked: tuple[IncarnationReport, ...]
+    whole: frozenset[Incarnation]
+    barred: frozenset[Incarnation] = frozenset()
 
-    def best(self, shard: ShardRecord) -> Run:
+    def best(self, shard: ShardRecord) -> Incarnation:
         """Return the incarnation to promote: the most advanced one in the first non-empty group.
 
         The groups are eligible candidates that accept writes, all eligible candidates, and all candidates. At
         least one candidate must not be barred.
         """
         whole = self.whole - self.barred
-        able = [run for run in whole if not self.shown[run].refuses]
+        able = [incarnation for incarnation in whole if not self.shown[incarnation].refuses]
         # On a tie, prefer the previous primary's node.
         those = able or whole or self.shown.keys() - self.barred
-        candidates = sorted(those, key=lambda run: (run.node_id != shard.primary_id, run))
+        candidates = sorted(
+            those, key=lambda incarnation: (incarnation.node_id != shard.primary_id, incarnation)
+        )
         best = candidates[0]
-        for run in candidates[1:]:
-            if has_more(self.shown[run], self.shown[best]):
-                best = run
+        for incarnation in candidates[1:]:
+            if has_more(self.shown[incarnation], self.shown[best]):
+                best = incarnation
         return best
 
-    def beside(self, best: Run, rules: Rules) -> tuple[Run, ...]:
+    def beside(self, best: Incarnation, rules: Rules) -> tuple[Incarnation, ...]:
         """Return the initial in-sync set for the case that `best` is promoted."""
         most = self.shown[best]
         # In acknowledged mode, a replica that lacks acknowledged writes must catch up before it joins the
         # set.
         return tuple(
-            run
-            for run, data in self.shown.items()
-            if run != best
+            incarnation
+            for incarnation, data in self.shown.items()
+            if incarnation != best
             and data.history == most.history
-            and (data.offset == most.offset or (not rules.ack_replicas and run in self.whole))
+            and (data.offset == most.offset or (not rules.ack_replicas and incarnation in self.whole))
         )
 
 
-def look_at(shard: ShardRecord, members: Iterable[MemberRecord], runs: RunTable, rules: Rules) -> Candidates:
+def look_at(
+    shard: ShardRecord, members: Iterable[MemberRecord], incarnations: IncarnationTable, rules: Rules
+) -> Candidates:
     """Classify the current incarnations of `members` by the replication state that they have reported."""
-    shown: dict[Run, RunData] = {}
+    shown: dict[Incarnation, RunData] = {}
     unasked = []
     for member in members:
-        report = runs.get(member.node_id)
+        report = incarnations.get(member.node_id)
         if report is None or not report.is_connected:
             continue
-        data, was_copy = report.data, report.run in shard.sync_set
+        data, was_copy = report.data, report.incarnation in shard.sync_set
         # An incarnation that started after the primary failed never replicated from it and needs no fencing.
         may_take = was_copy or (data is not None and data.follows == shard.primary_run_id is not None)
         if may_take and (data is None or data.seal != shard.entry_version):
             unasked.append(report)
         elif data is not None:
-            shown[report.run] = data
+            shown[report.incarnation] = data
     if rules.accepts_loss:
         whole = frozenset(shown)
     elif rules.ack_replicas:
-        whole = _confirmed(shard, shown, runs, rules)
+        whole = _confirmed(shard, shown, incarnations, rules)
     else:
-        whole = frozenset(run for run, data in shown.items() if _counted(run, data, shard, runs, rules))
+        whole = frozenset(
+            incarnation
+            for incarnation, data in shown.items()
+            if _counted(incarnation, data, shard, incarnations, rules)
+        )
     barred = frozenset(
-        run for run, data in shown.items() if data.no_failover and run.node_id != shard.primary_id
+        incarnation
+        for incarnation, data in shown.items()
+        if data.no_failover and incarnation.node_id != shard.primary_id
     )
     return Candidates(
         shown=shown,
@@ -100,10 +110,10 @@ def look_at(shard: ShardRecord, members: Iterable[MemberRecord], runs: RunTable,
 
 
 def with_acknowledged_writes(
-    shard: ShardRecord, replicas: Mapping[Run, RunData], runs: RunTable, rules: Rules
-) -> frozenset[Run]:
+    shard: ShardRecord, replicas: Mapping[Incarnation, RunData], incarnations: IncarnationTable, rules: Rules
+) -> frozenset[Incarnation]:
     """Return the `replicas` that would have every acknowledged write if fenced at their reported offsets."""
-    return _confirmed(shard, replicas, runs, rules)
+    return _confirmed(shard, replicas, incarnations, rules)
 
 
 def has_more(data: RunData, than: RunData) -> bool:
@@ -122,46 +132,54 @@ def copies_needed(shard: ShardRecord, rules: Rules) -> int:
     return len(shard.sync_set) - rules.ack_replicas + 1
 
 
-def _counted(run: Run, data: RunData, shard: ShardRecord, runs: RunTable, rules: Rules) -> bool:
+def _counted(
+    incarnation: Incarnation, data: RunData, shard: ShardRecord, incarnations: IncarnationTable, rules: Rules
+) -> bool:
     """Whether a replica was up to date when the last primary failed."""
     if shard.leader is None:
         return False
-    end = runs.end_of(shard.leader)
+    end = incarnations.end_of(shard.leader)
     if end is None or not end.history:
         # The primary's final offset was lost with its host or bus, so use its last report.
-        return run in shard.sync_set and not rules.files_first and runs.counted_last(run, shard.leader)
+        return (
+            incarnation in shard.sync_set
+            and not rules.files_first
+            and incarnations.counted_last(incarnation, shard.leader)
+        )
     needed = end.offset if rules.files_first or end.is_kept else end.counted_offset
     return data.history == end.history and data.offset >= needed
 
 
 def _confirmed(
-    shard: ShardRecord, shown: Mapping[Run, RunData], runs: RunTable, rules: Rules
-) -> frozenset[Run]:
+    shard: ShardRecord, shown: Mapping[Incarnation, RunData], incarnations: IncarnationTable, rules: Rules
+) -> frozenset[Incarnation]:
     """Return the incarnations that are guaranteed to have every acknowledged write."""
-    end = None if shard.leader is None else runs.end_of(shard.leader)
-    back: dict[Run, RunData] = {}
+    end = None if shard.leader is None else incarnations.end_of(shard.leader)
+    back: dict[Incarnation, RunData] = {}
     if end is not None and end.history:
-        back = {run: data for run, data in shown.items() if data.history == end.history}
-    whole = {run for run, data in back.items() if end is not None and data.offset >= end.offset}
-    copies = {run: shown[run] for run in shard.sync_set if run in shown}
+        back = {incarnation: data for incarnation, data in shown.items() if data.history == end.history}
+    whole = {
+        incarnation for incarnation, data in back.items() if end is not None and data.offset >= end.offset
+    }
+    copies = {incarnation: shown[incarnation] for incarnation in shard.sync_set if incarnation in shown}
     if rules.files_first:
         # Every write is fsynced before its reply, so a restarted node has lost nothing, and the old primary's
         # files hold every write.
-        nodes = {run.node_id for run in shard.sync_set}
-        copies |= {run: data for run, data in back.items() if run.node_id in nodes}
-        whole |= {run for run in back if run.node_id == shard.primary_id}
+        nodes = {incarnation.node_id for incarnation in shard.sync_set}
+        copies |= {incarnation: data for incarnation, data in back.items() if incarnation.node_id in nodes}
+        whole |= {incarnation for incarnation in back if incarnation.node_id == shard.primary_id}
     if copies and len(copies) >= copies_needed(shard, rules):
         # Quorum intersection: each acknowledged write is on at least this many of the replicas that reported.
         holders = min(rules.ack_replicas - len(shard.sync_set) + len(copies), len(copies))
         offsets = sorted((data.offset for data in copies.values()), reverse=True)
-        whole |= {run for run, data in copies.items() if data.offset >= offsets[holders - 1]}
+        whole |= {incarnation for incarnation, data in copies.items() if data.offset >= offsets[holders - 1]}
     # A node that is further along the same replication stream has all these writes too, and possibly
     # unacknowledged ones.
     least: dict[str, int] = {}
-    for data in (shown[run] for run in whole):
+    for data in (shown[incarnation] for incarnation in whole):
         least[data.history] = min(data.offset, least.get(data.history, data.offset))
     return frozenset(whole) | {
-        run
-        for run, data in shown.items()
+        incarnation
+        for incarnation, data in shown.items()
         if data.history and data.offset >= least.get(data.history, data.offset + 1)
     }

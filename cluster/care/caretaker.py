@@ -8,7 +8,7 @@ from pycluster.cluster.care.handover import Switchover
 from pycluster.cluster.care.migration import Migration
 from pycluster.cluster.care.migrations import Migrations
 from pycluster.cluster.care.replica_move import ReplicaMove
-from pycluster.cluster.care.run_table import RunTable
+from pycluster.cluster.care.run_table import IncarnationTable
 from pycluster.cluster.care.shard_care import PrimaryChange, ShardCare
 from pycluster.cluster.care.spare_replicas import SpareReplicas
 from pycluster.cluster.charter.changes import Change, ChangeMemberAddress
@@ -34,7 +34,7 @@ class Controller:
         self._cluster_map: ClusterMap | None = None
         self._spare = SpareReplicas()
         self._migrations = Migrations()
-        self.runs = RunTable()
+        self.incarnations = IncarnationTable()
         self.entered: list[PrimaryChange] = []
         """Committed primary changes that the caller has not yet taken for logging."""
 
@@ -54,17 +54,17 @@ class Controller:
         """Record a host's report on its incarnations. Return the highest sequence number seen from that
         host.
         """
-        changed = self.runs.handle_report(host_id, report)
+        changed = self.incarnations.handle_report(host_id, report)
         self._moved |= changed
         self._touch(changed)
-        return self.runs.newest_report(host_id)
+        return self.incarnations.newest_report(host_id)
 
     def handle_hosts(self, *, silent: frozenset[HostId], over: frozenset[HostId]) -> None:
         """Record the quorum's verdict: which hosts are unreachable, and which fenced hosts' leases have
         expired.
         """
-        changed = (silent ^ self.runs.silent) | (over ^ self.runs.over)
-        self.runs.silent, self.runs.over = silent, over
+        changed = (silent ^ self.incarnations.silent) | (over ^ self.incarnations.over)
+        self.incarnations.silent, self.incarnations.over = silent, over
         if changed and self._cluster_map is not None:
             self._touch(each.node_id for each in self._cluster_map.members if each.host_id in changed)
 
@@ -117,18 +117,20 @@ class Controller:
             if shard is None:
                 continue
             care = self._cares[shard_id]
-            wanted, asked = care.look(shard, self._cluster_map, self.runs, self._rules, now_ms=now_ms)
+            wanted, asked = care.look(shard, self._cluster_map, self.incarnations, self._rules, now_ms=now_ms)
             changes += wanted
             directives += asked
         has_news = bool(self._restless or due)
         self._restless.clear()
         if has_news or _is_due(self._migrations.next_deadline_ms(), now_ms):
-            moves, exports = self._migrations.look(self._cluster_map, self.runs, self._is_calm, now_ms=now_ms)
+            moves, exports = self._migrations.look(
+                self._cluster_map, self.incarnations, self._is_calm, now_ms=now_ms
+            )
             changes += moves
             directives += exports
         if has_news or _is_due(self._spare.next_deadline_ms(), now_ms):
             gift = self._spare.decide(
-                self._cluster_map, self.runs, kept=self._rules.min_replicas_kept, now_ms=now_ms
+                self._cluster_map, self.incarnations, kept=self._rules.min_replicas_kept, now_ms=now_ms
             )
             if gift is not None:
                 self.begin_move(gift.node_id, gift.shard_id, now_ms=now_ms)
@@ -145,7 +147,7 @@ class Controller:
     def _update_addresses(self, cluster_map: ClusterMap) -> Iterator[Change]:
         """Yield a change for each member whose reported address differs from the one in the cluster map."""
         for node_id in sorted(self._moved):
-            member, report = cluster_map.members_by_id.get(node_id), self.runs.get(node_id)
+            member, report = cluster_map.members_by_id.get(node_id), self.incarnations.get(node_id)
             if member is None or report is None or not report.port:
                 continue
             if (member.host, member.port) != (report.host, report.port):

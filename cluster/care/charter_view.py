@@ -119,5 +119,8 @@ def _record(
         plain_port=shard.plain_port,
         imports=shard.imports if is_primary else (),
         open_slots=shard.open_slots if is_primary else (),
-        counts=any((run.node_id, run.run_id) == (member.node_id, life.run_id) for run in shard.sync_set),
+        counts=any(
+            (incarnation.node_id, incarnation.run_id) == (member.node_id, life.run_id)
+            for incarnation in shard.sync_set
+        ),
     )

@@ -5,7 +5,7 @@ still believe they are primary.
 from typing import Protocol
 
 from pycluster.cluster.care.health import NodeHealth, NodeLife
-from pycluster.cluster.charter.charter import ClusterMap, Run
+from pycluster.cluster.charter.charter import ClusterMap, Incarnation
 from pycluster.cluster.view import LinkState, NodeId
 
 
@@ -27,7 +27,7 @@ class Deposed:
 
     def __init__(self) -> None:
         self._cluster_map: ClusterMap | None = None
-        self._heard_from: dict[Run, int] = {}
+        self._heard_from: dict[Incarnation, int] = {}
         """For each deposed incarnation, the first shard entry version in which it is no longer the
         primary.
         """
@@ -43,9 +43,9 @@ class Deposed:
             self._note(before, host)
         if self._heard_from:
             self._heard_from = {
-                run: version
-                for run, version in self._heard_from.items()
-                if not _knows(run, version, host.nodes)
+                incarnation: version
+                for incarnation, version in self._heard_from.items()
+                if not _knows(incarnation, version, host.nodes)
             }
         return bool(self._heard_from) or (bool(self._unheard) and self._may_one_be_behind(host))
 
@@ -68,10 +68,10 @@ class Deposed:
                 self._heard_from.setdefault(leader, present.entry_version)
 
 
-def _knows(run: Run, version: int, nodes: NodeHealth) -> bool:
+def _knows(incarnation: Incarnation, version: int, nodes: NodeHealth) -> bool:
     """Whether a deposed incarnation is guaranteed to accept no more writes, even with a valid lease."""
-    life = nodes.lives.get(run.node_id)
-    if life is None or life.run != run:
+    life = nodes.lives.get(incarnation.node_id)
+    if life is None or life.incarnation != incarnation:
         # The incarnation has exited: the supervisor reports every live one.
         return True
     if life.data is None:

@@ -11,13 +11,13 @@ from collections.abc import Collection, Container, Iterable, Mapping
 
 import attrs
 
-from pycluster.cluster.charter.charter import Run
+from pycluster.cluster.charter.charter import Incarnation
 from pycluster.cluster.messages.local import NodeStatus
 from pycluster.cluster.messages.peers import ReplicationFault
-from pycluster.cluster.messages.runs import EndsInOrder, RunData, RunEnd, RunReport
+from pycluster.cluster.messages.runs import EndsInOrder, IncarnationReport, RunData, RunEnd
 from pycluster.cluster.view import NOTHING_ANNOUNCED, Announced, Health, LinkState, NodeId
 
-ENDED_RUNS_MAX = 16
+EXITED_INCARNATIONS_MAX = 16
 """How many exited incarnations are remembered per node. An old process can linger for at most a few
 restarts.
 """
@@ -63,14 +63,14 @@ class NodeLife:
     changed_unix_ms: int = 0
     history: str = ""
     order: EndsInOrder | None = None
-    ended_runs: deque[str] = attrs.field(factory=lambda: deque(maxlen=ENDED_RUNS_MAX))
-    ends: deque[RunEnd] = attrs.field(factory=lambda: deque(maxlen=ENDED_RUNS_MAX))
-    _reported: tuple[object, RunReport | None] = attrs.field(default=(None, None), init=False)
+    ended_runs: deque[str] = attrs.field(factory=lambda: deque(maxlen=EXITED_INCARNATIONS_MAX))
+    ends: deque[RunEnd] = attrs.field(factory=lambda: deque(maxlen=EXITED_INCARNATIONS_MAX))
+    _reported: tuple[object, IncarnationReport | None] = attrs.field(default=(None, None), init=False)
 
     @property
-    def run(self) -> Run | None:
+    def incarnation(self) -> Incarnation | None:
         """The current incarnation, or None if the node has no process."""
-        return None if self.run_id is None else Run(node_id=self.node_id, run_id=self.run_id)
+        return None if self.run_id is None else Incarnation(node_id=self.node_id, run_id=self.run_id)
 
     @property
     def is_silent(self) -> bool:
@@ -83,7 +83,7 @@ class NodeLife:
         return self.link is LinkState.CONNECTED and (self.data is None or self.data.is_syncing)
 
     @property
-    def report(self) -> RunReport | None:
+    def report(self) -> IncarnationReport | None:
         """The report on the current incarnation for the coordinator.
 
         It is cached until the state changes, because a change to any node resends the reports of all nodes.
@@ -91,12 +91,12 @@ class NodeLife:
         is_connected = self.link is LinkState.CONNECTED
         state = (self.run_id, self.host, self.port, is_connected, self.is_silent, self.is_spared, self.data)
         if state != self._reported[0]:
-            run = self.run
+            incarnation = self.incarnation
             report = (
                 None
-                if run is None
-                else RunReport(
-                    run=run,
+                if incarnation is None
+                else IncarnationReport(
+                    incarnation=incarnation,
                     host=self.host,
                     port=self.port,
                     is_connected=is_connected,
@@ -133,7 +133,7 @@ class NodeHealth:
 
     def handle_hello(
         self,
-        run: Run,
+        incarnation: Incarnation,
         pid: int,
         host: str,
         port: int,
@@ -144,69 +144,73 @@ class NodeHealth:
         """Register a node process's first message. Raises `HelloRefusedError` if the process is not
         accepted.
         """
-        life = self.lives.get(run.node_id)
+        life = self.lives.get(incarnation.node_id)
         if life is None:
-            raise HelloRefusedError(f"node {run.node_id} is not a member of this cluster on this host")
-        if run.run_id in life.ended_runs:
-            raise HelloRefusedError(f"incarnation {run.run_id} of node {run.node_id} has already exited")
-        self._begin(life, run.run_id, pid)
+            raise HelloRefusedError(
+                f"node {incarnation.node_id} is not a member of this cluster on this host"
+            )
+        if incarnation.run_id in life.ended_runs:
+            raise HelloRefusedError(
+                f"incarnation {incarnation.run_id} of node {incarnation.node_id} has already exited"
+            )
+        self._begin(life, incarnation.run_id, pid)
         if (life.host, life.port, life.announced) != (host, port, announced):
             life.host, life.port, life.announced = host, port, announced
             self.changes += 1
         self._change(life, Health.ONLINE, LinkState.CONNECTED, unix_ms)
 
-    def handle_started(self, run: Run, pid: int, *, unix_ms: int) -> None:
+    def handle_started(self, incarnation: Incarnation, pid: int, *, unix_ms: int) -> None:
         """Record that the supervisor has started or adopted an incarnation, which has not sent its
         hello yet.
         """
-        life = self.lives.get(run.node_id)
+        life = self.lives.get(incarnation.node_id)
         # This notice may arrive late; an incarnation that has sent its hello takes precedence.
-        if life is None or run.run_id in life.ended_runs or life.link is LinkState.CONNECTED:
+        if life is None or incarnation.run_id in life.ended_runs or life.link is LinkState.CONNECTED:
             return
-        self._begin(life, run.run_id, pid)
+        self._begin(life, incarnation.run_id, pid)
         # A failed node stays FAIL until its new incarnation sends a hello, so that clients are not routed to
         # it too early.
         health = Health.FAIL if life.health is Health.FAIL else Health.LOADING
         self._change(life, health, LinkState.DISCONNECTED, unix_ms)
 
-    def handle_ended(self, run: Run, end: RunEnd | None = None, *, unix_ms: int) -> None:
+    def handle_ended(self, incarnation: Incarnation, end: RunEnd | None = None, *, unix_ms: int) -> None:
         """Record that an incarnation has exited. `end` is the final stream position that it left behind."""
-        life = self.lives.get(run.node_id)
+        life = self.lives.get(incarnation.node_id)
         if life is None:
             return
-        if life.run_id == run.run_id and (end := _in_order(run, end, life.order)) is not None:
+        if life.run_id == incarnation.run_id and (end := _in_order(incarnation, end, life.order)) is not None:
             life.ends.append(attrs.evolve(end, history=life.history))
-        if run.run_id not in life.ended_runs:
-            life.ended_runs.append(run.run_id)
+        if incarnation.run_id not in life.ended_runs:
+            life.ended_runs.append(incarnation.run_id)
             self.changes += 1
-        if life.run_id in (None, run.run_id):
+        if life.run_id in (None, incarnation.run_id):
             life.run_id, life.pid, life.status, life.data = None, None, None, None
             self._change(life, Health.FAIL, LinkState.DISCONNECTED, unix_ms)
 
-    def handle_link_lost(self, run: Run, *, unix_ms: int) -> None:
+    def handle_link_lost(self, incarnation: Incarnation, *, unix_ms: int) -> None:
         """Record that an incarnation's connection to the bus was lost. Its process may still be alive."""
-        life = self.lives.get(run.node_id)
-        if life is not None and life.run_id == run.run_id:
+        life = self.lives.get(incarnation.node_id)
+        if life is not None and life.run_id == incarnation.run_id:
             life.data = None
             self._change(life, life.health, LinkState.DISCONNECTED, unix_ms)
 
-    def handle_data(self, run: Run, data: RunData) -> None:
+    def handle_data(self, incarnation: Incarnation, data: RunData) -> None:
         """Record the replication state that a connected incarnation reports."""
-        life = self.lives.get(run.node_id)
-        if life is not None and life.run_id == run.run_id and life.data != data:
+        life = self.lives.get(incarnation.node_id)
+        if life is not None and life.run_id == incarnation.run_id and life.data != data:
             life.data = data
             # Keep the replication id separately: the connection closes, which clears `data`, before the exit
             # is detected.
             life.history = data.history or life.history
             self.changes += 1
 
-    def handle_order(self, run: Run, order: EndsInOrder) -> None:
+    def handle_order(self, incarnation: Incarnation, order: EndsInOrder) -> None:
         """Record a connected incarnation's notice that it is shutting down cleanly."""
-        life = self.lives.get(run.node_id)
-        if life is not None and life.run_id == run.run_id:
+        life = self.lives.get(incarnation.node_id)
+        if life is not None and life.run_id == incarnation.run_id:
             life.order = order
 
-    def look(self, awake: Container[NodeId], *, now_ms: int, unix_ms: int) -> list[Run]:
+    def look(self, awake: Container[NodeId], *, now_ms: int, unix_ms: int) -> list[Incarnation]:
         """Run one health check on all nodes. Must be called ten times per node timeout.
 
         Args:
@@ -221,7 +225,7 @@ class NodeHealth:
         # nodes.
         passed_ms = min(now_ms - self._looked_ms, 2 * self._node_timeout_ms // LOOKS_PER_TIMEOUT)
         self._looked_ms = now_ms
-        hanging: list[Run] = []
+        hanging: list[Incarnation] = []
         for life in self.lives.values():
             if life.health is Health.FAIL:
                 continue
@@ -237,13 +241,13 @@ class NodeHealth:
             life.silent_ms += passed_ms
             if life.silent_ms >= self._node_timeout_ms:
                 self._change(life, Health.PFAIL, life.link, unix_ms)
-                if life.run is not None and not is_awake:
-                    hanging.append(life.run)
+                if life.incarnation is not None and not is_awake:
+                    hanging.append(life.incarnation)
         return hanging
 
-    def spare(self, runs: Collection[Run]) -> None:
+    def spare(self, incarnations: Collection[Incarnation]) -> None:
         """Set which hung incarnations are kept alive."""
-        nodes = {run.node_id for run in runs}
+        nodes = {incarnation.node_id for incarnation in incarnations}
         for life in self.lives.values():
             if life.is_spared != (life.node_id in nodes):
                 life.is_spared = not life.is_spared
@@ -256,24 +260,28 @@ class NodeHealth:
                 life.replication_fault = faults.get(life.node_id)
                 self.changes += 1
 
-    def is_over(self, run: Run) -> bool:
+    def is_over(self, incarnation: Incarnation) -> bool:
         """Whether a local incarnation is known to have exited.
 
         An incarnation that predates this bus has exited once another process of the same node has started.
         """
-        life = self.lives.get(run.node_id)
+        life = self.lives.get(incarnation.node_id)
         if life is None:
             return False
-        return run.run_id in life.ended_runs or (life.has_begun and run.run_id != life.run_id)
+        return incarnation.run_id in life.ended_runs or (life.has_begun and incarnation.run_id != life.run_id)
 
-    def end_of(self, run: Run) -> RunEnd | None:
+    def end_of(self, incarnation: Incarnation) -> RunEnd | None:
         """Return a local incarnation's final stream position, or None if it is alive or the position is
         unknown.
         """
-        life = self.lives.get(run.node_id)
-        return None if life is None else next((each for each in life.ends if each.run == run), None)
+        life = self.lives.get(incarnation.node_id)
+        return (
+            None
+            if life is None
+            else next((each for each in life.ends if each.incarnation == incarnation), None)
+        )
 
-    def reports(self) -> tuple[RunReport, ...]:
+    def reports(self) -> tuple[IncarnationReport, ...]:
         """Return the reports on all current incarnations."""
         return tuple(report for life in self.lives.values() if (report := life.report) is not None)
 
@@ -293,14 +301,14 @@ class NodeHealth:
             self.changes += 1
 
 
-def _in_order(run: Run, end: RunEnd | None, order: EndsInOrder | None) -> RunEnd | None:
+def _in_order(incarnation: Incarnation, end: RunEnd | None, order: EndsInOrder | None) -> RunEnd | None:
     """Return an incarnation's final position, using the offset in its clean-shutdown notice if it sent
     one.
     """
     if order is None:
         return end
     return RunEnd(
-        run=run,
+        incarnation=incarnation,
         offset=order.offset,
         counted_offset=order.offset if end is None else min(end.counted_offset, order.offset),
         is_kept=order.is_kept,

@@ -9,8 +9,8 @@ before it has exited.
 from collections.abc import Mapping, Sequence
 
 from pycluster.cluster.care.health import NodeLife
-from pycluster.cluster.care.run_table import RunTable
-from pycluster.cluster.charter.charter import ClusterMap, MemberRecord, Run, ShardRecord, names_of
+from pycluster.cluster.care.run_table import IncarnationTable
+from pycluster.cluster.charter.charter import ClusterMap, Incarnation, MemberRecord, ShardRecord, names_of
 from pycluster.cluster.messages.peers import NodeNews
 from pycluster.cluster.rules import Rules
 from pycluster.cluster.view import Health, LinkState, NodeId
@@ -45,17 +45,23 @@ def is_spared(
     if has_lease and life.link is not LinkState.CONNECTED:
         # Until this node reports its entry version, it blocks the lease of the whole host; see `Deposed`.
         return False
-    if life.run == shard.leader:
+    if life.incarnation == shard.leader:
         is_in_time = life.silent_ms < PRIMARY_SPARE_TIMEOUTS * rules.node_timeout_ms
         return is_in_time and _is_primary_needed(life, shard, lives, rules)
     is_in_time = life.silent_ms < REPLICA_SPARE_TIMEOUTS * rules.node_timeout_ms
-    return is_in_time and life.run in shard.sync_set and not _responds(shard.leader, lives)
+    return is_in_time and life.incarnation in shard.sync_set and not _responds(shard.leader, lives)
 
 
-def waits_for_spared(shard: ShardRecord, members: Sequence[MemberRecord], runs: RunTable) -> str:
+def waits_for_spared(
+    shard: ShardRecord, members: Sequence[MemberRecord], incarnations: IncarnationTable
+) -> str:
     """Describe the spared nodes that a shard is waiting for, with the remedy. Empty if there are none."""
-    reports = (runs.get(run.node_id) for run in (shard.leader, *shard.sync_set) if run is not None)
-    spared = [report.run.node_id for report in reports if report is not None and report.is_spared]
+    reports = (
+        incarnations.get(incarnation.node_id)
+        for incarnation in (shard.leader, *shard.sync_set)
+        if incarnation is not None
+    )
+    spared = [report.incarnation.node_id for report in reports if report is not None and report.is_spared]
     if not spared:
         return ""
     names = names_of(members)
@@ -69,21 +75,23 @@ def waits_for_spared(shard: ShardRecord, members: Sequence[MemberRecord], runs: 
 
 def _is_primary_needed(primary: NodeLife, shard: ShardRecord, lives: Lives, rules: Rules) -> bool:
     """Whether no replica could be promoted now, and at least one in-sync replica is hung as well."""
-    responding = [run for run in shard.sync_set if _responds(run, lives)]
+    responding = [incarnation for incarnation in shard.sync_set if _responds(incarnation, lives)]
     # In acknowledged mode, the in-sync set has the acknowledged writes however far it lags otherwise.
     counting = None if rules.ack_replicas or primary.data is None else primary.data.counting
-    if any(counting is None or run.run_id in counting for run in responding):
+    if any(counting is None or incarnation.run_id in counting for incarnation in responding):
         return False
     # Once the primary is spared, it stays spared even if the hung replica exits.
-    return primary.is_spared or any(_may_live(run, lives) for run in shard.sync_set if run not in responding)
+    return primary.is_spared or any(
+        _may_live(incarnation, lives) for incarnation in shard.sync_set if incarnation not in responding
+    )
 
 
-def _may_live(run: Run, lives: Lives) -> bool:
-    return run.node_id in lives and lives[run.node_id].run_id == run.run_id
+def _may_live(incarnation: Incarnation, lives: Lives) -> bool:
+    return incarnation.node_id in lives and lives[incarnation.node_id].run_id == incarnation.run_id
 
 
-def _responds(run: Run, lives: Lives) -> bool:
-    if not _may_live(run, lives):
+def _responds(incarnation: Incarnation, lives: Lives) -> bool:
+    if not _may_live(incarnation, lives):
         return False
-    life = lives[run.node_id]
+    life = lives[incarnation.node_id]
     return life.health is Health.ONLINE and not life.is_silent

@@ -8,7 +8,7 @@ discards what it received when the import is removed from the map.
 
 import attrs
 
-from pycluster.cluster.care.run_table import RunTable
+from pycluster.cluster.care.run_table import IncarnationTable
 from pycluster.cluster.charter.changes import Change, amend
 from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.charter.slot_changes import BeginImport, DropImport, EndPause, MoveSlots
@@ -97,13 +97,19 @@ class Migration:
         self._is_cancelled = True
 
     def decide(
-        self, cluster_map: ClusterMap, runs: RunTable, *, is_calm: bool, has_replica: bool, now_ms: int
+        self,
+        cluster_map: ClusterMap,
+        incarnations: IncarnationTable,
+        *,
+        is_calm: bool,
+        has_replica: bool,
+        now_ms: int,
     ) -> Progress:
         """Advance the migration by one step.
 
         Args:
             cluster_map: The latest committed cluster map.
-            runs: The reported state of all incarnations.
+            incarnations: The reported state of all incarnations.
             is_calm: Neither shard has a failover or switchover in progress.
             has_replica: The target has an in-sync replica, or cannot get one. Otherwise the cutover waits: the
                 source deletes its keys afterwards, which would leave the data in a single process.
@@ -139,16 +145,20 @@ class Migration:
             is_ready = is_calm and has_replica
             if is_calm and not has_replica:
                 self._last_problem = NO_TARGET_REPLICA
-            return self._go_on(begun, cluster_map, runs, is_ready=is_ready, now_ms=now_ms)
+            return self._go_on(begun, cluster_map, incarnations, is_ready=is_ready, now_ms=now_ms)
         self.report = self._sent_ms = self._paused_ms = None
         if now_ms < self._not_before_ms:
             return Progress(wake_ms=now_ms + REPEAT_MS)
-        return self._begin(cluster_map, runs, now_ms) if is_calm else Progress(wake_ms=now_ms + REPEAT_MS)
+        return (
+            self._begin(cluster_map, incarnations, now_ms)
+            if is_calm
+            else Progress(wake_ms=now_ms + REPEAT_MS)
+        )
 
-    def _begin(self, cluster_map: ClusterMap, runs: RunTable, now_ms: int) -> Progress:
+    def _begin(self, cluster_map: ClusterMap, incarnations: IncarnationTable, now_ms: int) -> Progress:
         source, target = cluster_map.shards_by_id[self.source], cluster_map.shards_by_id[self.target]
         for shard, what in ((source, "source"), (target, "target")):
-            report = None if shard.leader is None else runs.live(shard.leader)
+            report = None if shard.leader is None else incarnations.live(shard.leader)
             if report is None or report.data is None:
                 self._last_problem = f"the primary of the {what} shard is down"
                 return Progress(wake_ms=now_ms + REPEAT_MS)
@@ -167,7 +177,7 @@ class Migration:
         self,
         begun: SlotImport,
         cluster_map: ClusterMap,
-        runs: RunTable,
+        incarnations: IncarnationTable,
         *,
         is_ready: bool,
         now_ms: int,
@@ -176,9 +186,9 @@ class Migration:
         source, target = cluster_map.shards_by_id[self.source], cluster_map.shards_by_id[self.target]
         assert source.leader is not None, "an import is removed when its source loses its primary"
         wanted = ExportDirective(
-            run=source.leader, number=begun.number, slots=begun.slots, target=target.primary_id
+            incarnation=source.leader, number=begun.number, slots=begun.slots, target=target.primary_id
         )
-        run = runs.live(source.leader)
+        run = incarnations.live(source.leader)
         report = None if run is None or run.data is None else run.data.export
         if report is None or report.number != begun.number:
             return Progress(directive=wanted, wake_ms=now_ms + REPEAT_MS)

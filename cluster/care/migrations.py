@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 
 from pycluster.cluster.care.migration import REPEAT_MS, Migration
-from pycluster.cluster.care.run_table import RunTable
+from pycluster.cluster.care.run_table import IncarnationTable
 from pycluster.cluster.care.spare_replicas import ALONE_MS, has_replicas
 from pycluster.cluster.charter.changes import Change
 from pycluster.cluster.charter.charter import ClusterMap
@@ -33,20 +33,25 @@ class Migrations:
         return migration
 
     def look(
-        self, cluster_map: ClusterMap, runs: RunTable, is_calm: Callable[[ShardId], bool], *, now_ms: int
+        self,
+        cluster_map: ClusterMap,
+        incarnations: IncarnationTable,
+        is_calm: Callable[[ShardId], bool],
+        *,
+        now_ms: int,
     ) -> tuple[list[Change], list[ExportDirective]]:
         """Advance all migrations. Return the map changes to propose and the directives to send.
 
         Args:
             cluster_map: The latest committed cluster map.
-            runs: The reported state of all incarnations.
+            incarnations: The reported state of all incarnations.
             is_calm: Returns whether a shard has a primary and no failover or switchover in progress.
             now_ms: The monotonic time.
         """
         wanted: list[Change | ExportDirective] = []
         deadlines: list[int] = []
         sources: set[ShardId] = set()
-        self._note_alone(cluster_map, runs, now_ms)
+        self._note_alone(cluster_map, incarnations, now_ms)
         for migration in self._migrations:
             if migration.source in sources:
                 # Time spent queued behind an earlier migration does not count towards the stall timeout.
@@ -55,7 +60,7 @@ class Migrations:
             is_ready = is_calm(migration.source) and is_calm(migration.target)
             has_replica = self._has_replica(cluster_map, migration.target, now_ms)
             progress = migration.decide(
-                cluster_map, runs, is_calm=is_ready, has_replica=has_replica, now_ms=now_ms
+                cluster_map, incarnations, is_calm=is_ready, has_replica=has_replica, now_ms=now_ms
             )
             if migration.is_over:
                 deadlines.append(now_ms)
@@ -85,10 +90,12 @@ class Migrations:
         directives = [each for each in fresh if isinstance(each, ExportDirective)]
         return [each for each in fresh if not isinstance(each, ExportDirective)], directives
 
-    def _note_alone(self, cluster_map: ClusterMap, runs: RunTable, now_ms: int) -> None:
+    def _note_alone(self, cluster_map: ClusterMap, incarnations: IncarnationTable, now_ms: int) -> None:
         targets = {migration.target for migration in self._migrations} & cluster_map.shards_by_id.keys()
         alone = [
-            each for each in targets if not has_replicas(cluster_map, cluster_map.shards_by_id[each], runs)
+            each
+            for each in targets
+            if not has_replicas(cluster_map, cluster_map.shards_by_id[each], incarnations)
         ]
         self._alone_since_ms = {each: self._alone_since_ms.get(each, now_ms) for each in alone}
 

@@ -16,10 +16,10 @@ from collections.abc import Mapping, Sequence
 import attrs
 
 from pycluster.cluster.care.candidates import look_at, with_acknowledged_writes
-from pycluster.cluster.care.run_table import RunTable
+from pycluster.cluster.care.run_table import IncarnationTable
 from pycluster.cluster.care.succession import Decision
 from pycluster.cluster.charter.changes import PromotePrimary
-from pycluster.cluster.charter.charter import MemberRecord, Run, ShardRecord
+from pycluster.cluster.charter.charter import Incarnation, MemberRecord, ShardRecord
 from pycluster.cluster.messages.runs import NodeDirective, ProbeReport, RunData
 from pycluster.cluster.rules import Rules
 
@@ -40,7 +40,7 @@ class _Attempt:
     """A failover in progress. It ends with any later version of the shard's entry."""
 
     entry_version: int
-    targets: frozenset[Run]
+    targets: frozenset[Incarnation]
     began_ms: int
 
 
@@ -50,7 +50,7 @@ class PartitionFailover:
     def __init__(self) -> None:
         self._attempt: _Attempt | None = None
         self._probe_ms: int | None = None
-        self._partitioned_since: tuple[Run | None, int] | None = None
+        self._partitioned_since: tuple[Incarnation | None, int] | None = None
         self._not_before_ms = 0
         self._backoff_ms = BACKOFF_FIRST_MS
 
@@ -63,20 +63,20 @@ class PartitionFailover:
         self,
         shard: ShardRecord,
         members: Sequence[MemberRecord],
-        runs: RunTable,
+        incarnations: IncarnationTable,
         rules: Rules,
         *,
         now_ms: int,
     ) -> tuple[NodeDirective, ...]:
         """Evaluate the probes and begin a failover if one is due. Returns the probes to send now."""
-        nodes = _responsive(members, runs)
-        in_sync = {report.run for report in runs.up_to_date_replicas(shard, members)}
+        nodes = _responsive(members, incarnations)
+        in_sync = {report.incarnation for report in incarnations.up_to_date_replicas(shard, members)}
         if not _lacks_replicas(shard, members, nodes, in_sync, rules):
             self._probe_ms = self._partitioned_since = None
             return ()
         if self._probe_ms is None:
             self._probe_ms = now_ms + PROBE_INTERVAL_MS
-        targets = _targets(shard, nodes, in_sync, runs, rules, now_ms)
+        targets = _targets(shard, nodes, in_sync, incarnations, rules, now_ms)
         if not targets:
             self._partitioned_since = None
         elif self._partitioned_since is None or self._partitioned_since[0] != shard.leader:
@@ -87,7 +87,7 @@ class PartitionFailover:
         if now_ms < self._probe_ms:
             return ()
         self._probe_ms = now_ms + PROBE_INTERVAL_MS
-        return tuple(NodeDirective(run=run, probe=now_ms) for run in nodes)
+        return tuple(NodeDirective(incarnation=incarnation, probe=now_ms) for incarnation in nodes)
 
     def next_deadline_ms(self) -> int | None:
         """Return when :meth:`watch` must next be called."""
@@ -97,7 +97,7 @@ class PartitionFailover:
         self,
         shard: ShardRecord,
         members: Sequence[MemberRecord],
-        runs: RunTable,
+        incarnations: IncarnationTable,
         rules: Rules,
         *,
         now_ms: int,
@@ -108,26 +108,30 @@ class PartitionFailover:
         assert leader is not None, "the shard's entry is unchanged since the failover began"
         deadline_ms = attempt.began_ms + ATTEMPT_MS
         replicas = [member for member in members if member.node_id != shard.primary_id]
-        candidates = look_at(shard, replicas, runs, rules)
+        candidates = look_at(shard, replicas, incarnations, rules)
         candidates = attrs.evolve(candidates, whole=(candidates.whole & attempt.targets) - candidates.barred)
         if now_ms >= deadline_ms or not (candidates.whole or candidates.unasked):
             # A later version of the entry releases the fenced replicas and resumes the primary.
             return Decision(change=_enter(shard, leader, shard.sync_set))
-        directives = tuple(NodeDirective(run=report.run, seal=version) for report in candidates.unasked)
+        directives = tuple(
+            NodeDirective(incarnation=report.incarnation, seal=version) for report in candidates.unasked
+        )
         if not candidates.whole:
             return Decision(directives=directives, wake_ms=deadline_ms)
-        if not _is_fenced(leader, version, runs):
+        if not _is_fenced(leader, version, incarnations):
             return Decision(
-                directives=(*directives, NodeDirective(run=leader, pause=version)), wake_ms=deadline_ms
+                directives=(*directives, NodeDirective(incarnation=leader, pause=version)),
+                wake_ms=deadline_ms,
             )
         best = candidates.best(shard)
         # The old primary is left out of the in-sync set: its history may have diverged.
         change = _enter(shard, best, candidates.beside(best, rules))
         return Decision(
-            change=change, offsets={run.node_id: data.offset for run, data in candidates.shown.items()}
+            change=change,
+            offsets={incarnation.node_id: data.offset for incarnation, data in candidates.shown.items()},
         )
 
-    def _begin(self, shard: ShardRecord, targets: frozenset[Run], now_ms: int) -> None:
+    def _begin(self, shard: ShardRecord, targets: frozenset[Incarnation], now_ms: int) -> None:
         if now_ms >= self._not_before_ms + BACKOFF_MAX_MS:
             self._backoff_ms = BACKOFF_FIRST_MS
         self._attempt = _Attempt(entry_version=shard.entry_version, targets=targets, began_ms=now_ms)
@@ -136,11 +140,13 @@ class PartitionFailover:
         self._probe_ms = self._partitioned_since = None
 
 
-def _responsive(members: Sequence[MemberRecord], runs: RunTable) -> dict[Run, RunData]:
+def _responsive(
+    members: Sequence[MemberRecord], incarnations: IncarnationTable
+) -> dict[Incarnation, RunData]:
     """The incarnations of `members` that have loaded their files and do not hang."""
-    reports = (runs.get(member.node_id) for member in members)
+    reports = (incarnations.get(member.node_id) for member in members)
     return {
-        each.run: each.data
+        each.incarnation: each.data
         for each in reports
         if each is not None and each.is_connected and not each.is_silent and each.data is not None
     }
@@ -149,8 +155,8 @@ def _responsive(members: Sequence[MemberRecord], runs: RunTable) -> dict[Run, Ru
 def _lacks_replicas(
     shard: ShardRecord,
     members: Sequence[MemberRecord],
-    nodes: Mapping[Run, RunData],
-    in_sync: set[Run],
+    nodes: Mapping[Incarnation, RunData],
+    in_sync: set[Incarnation],
     rules: Rules,
 ) -> bool:
     """Whether a responsive primary cannot acknowledge writes while a replica on another host is out of
@@ -158,51 +164,57 @@ def _lacks_replicas(
     if len(in_sync) >= rules.ack_replicas or shard.leader not in nodes or not shard.holds_data:
         return False
     hosts = {member.node_id: member.host_id for member in members}
-    return any(hosts[run.node_id] != hosts[shard.primary_id] for run in nodes.keys() - in_sync)
+    return any(
+        hosts[incarnation.node_id] != hosts[shard.primary_id] for incarnation in nodes.keys() - in_sync
+    )
 
 
 def _targets(
     shard: ShardRecord,
-    nodes: Mapping[Run, RunData],
-    in_sync: set[Run],
-    runs: RunTable,
+    nodes: Mapping[Incarnation, RunData],
+    in_sync: set[Incarnation],
+    incarnations: IncarnationTable,
     rules: Rules,
     now_ms: int,
-) -> frozenset[Run]:
+) -> frozenset[Incarnation]:
     """The replicas whose promotion would restore writes; empty unless the primary is unreachable."""
     probes = {
-        run: data.probe
-        for run, data in nodes.items()
+        incarnation: data.probe
+        for incarnation, data in nodes.items()
         if data.probe is not None and 0 <= now_ms - data.probe.number <= PROBE_AGE_MS_MAX
     }
     if not _is_partitioned(shard, probes, in_sync, rules):
         return frozenset()
-    replicas = {run: data for run, data in nodes.items() if run != shard.leader}
+    replicas = {incarnation: data for incarnation, data in nodes.items() if incarnation != shard.leader}
     # Only a forecast, as the replicas are not fenced yet. It avoids attempts that cannot succeed.
-    complete = with_acknowledged_writes(shard, replicas, runs, rules)
+    complete = with_acknowledged_writes(shard, replicas, incarnations, rules)
     return frozenset(
-        run
-        for run in complete
-        if not (replicas[run].refuses or replicas[run].no_failover)
-        and sum(run.node_id in probe.reachable for probe in probes.values()) >= rules.ack_replicas
+        incarnation
+        for incarnation in complete
+        if not (replicas[incarnation].refuses or replicas[incarnation].no_failover)
+        and sum(incarnation.node_id in probe.reachable for probe in probes.values()) >= rules.ack_replicas
     )
 
 
 def _is_partitioned(
-    shard: ShardRecord, probes: Mapping[Run, ProbeReport], in_sync: set[Run], rules: Rules
+    shard: ShardRecord, probes: Mapping[Incarnation, ProbeReport], in_sync: set[Incarnation], rules: Rules
 ) -> bool:
     """Whether a replica has failed to connect to the primary, and too few replicas can connect."""
-    connected = in_sync | {run for run, probe in probes.items() if shard.primary_id in probe.reachable}
-    has_failed = any(shard.primary_id in probes[run].unreachable for run in probes.keys() - connected)
+    connected = in_sync | {
+        incarnation for incarnation, probe in probes.items() if shard.primary_id in probe.reachable
+    }
+    has_failed = any(
+        shard.primary_id in probes[incarnation].unreachable for incarnation in probes.keys() - connected
+    )
     return has_failed and len(connected) < rules.ack_replicas
 
 
-def _is_fenced(primary: Run, entry_version: int, runs: RunTable) -> bool:
-    report = runs.live(primary)
+def _is_fenced(primary: Incarnation, entry_version: int, incarnations: IncarnationTable) -> bool:
+    report = incarnations.live(primary)
     return report is not None and report.data is not None and report.data.pause == entry_version
 
 
-def _enter(shard: ShardRecord, run: Run, sync_set: tuple[Run, ...]) -> PromotePrimary:
+def _enter(shard: ShardRecord, incarnation: Incarnation, sync_set: tuple[Incarnation, ...]) -> PromotePrimary:
     return PromotePrimary(
-        shard_id=shard.shard_id, entry_version=shard.entry_version, run=run, sync_set=sync_set
+        shard_id=shard.shard_id, entry_version=shard.entry_version, incarnation=incarnation, sync_set=sync_set
     )

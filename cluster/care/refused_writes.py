@@ -6,9 +6,9 @@ from collections.abc import Iterable
 
 import attrs
 
-from pycluster.cluster.care.run_table import RunTable
-from pycluster.cluster.charter.charter import MemberRecord, Run, ShardRecord
-from pycluster.cluster.messages.runs import RunReport
+from pycluster.cluster.care.run_table import IncarnationTable
+from pycluster.cluster.charter.charter import Incarnation, MemberRecord, ShardRecord
+from pycluster.cluster.messages.runs import IncarnationReport
 
 SETTLE_MS = 2_000
 """How long the primary must refuse writes first. This gives nodes on the same disk time to detect the fault
@@ -23,19 +23,24 @@ RETRY_MS = 30_000
 class RefusedWrites:
     """Decides when a shard should switch over because its primary refuses writes."""
 
-    _refusing: Run | None = None
+    _refusing: Incarnation | None = None
     _due_ms: int | None = None
     _not_before_ms: int = 0
 
     def is_due(
-        self, shard: ShardRecord, members: Iterable[MemberRecord], runs: RunTable, *, now_ms: int
+        self,
+        shard: ShardRecord,
+        members: Iterable[MemberRecord],
+        incarnations: IncarnationTable,
+        *,
+        now_ms: int,
     ) -> bool:
         """Whether a switchover should start now. If True, the caller must start it."""
-        primary_report = None if shard.leader is None else runs.live(shard.leader)
+        primary_report = None if shard.leader is None else incarnations.live(shard.leader)
         able = (
             primary_report is not None
             and _refuses(primary_report)
-            and any(map(_may_lead, runs.up_to_date_replicas(shard, members)))
+            and any(map(_may_lead, incarnations.up_to_date_replicas(shard, members)))
         )
         if not able:
             self._refusing = self._due_ms = None
@@ -53,9 +58,9 @@ class RefusedWrites:
         return self._due_ms
 
 
-def _refuses(report: RunReport) -> bool:
+def _refuses(report: IncarnationReport) -> bool:
     return report.data is not None and bool(report.data.refuses)
 
 
-def _may_lead(replica: RunReport) -> bool:
+def _may_lead(replica: IncarnationReport) -> bool:
     return replica.data is not None and not (replica.data.refuses or replica.data.no_failover)

@@ -6,7 +6,7 @@ The result only informs people and monitoring: no change of the cluster map depe
 from collections.abc import Iterator, Mapping
 
 from pycluster.cluster.care.health import NodeHealth, NodeLife
-from pycluster.cluster.charter.charter import ClusterMap, Run, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, Incarnation, ShardRecord
 from pycluster.cluster.messages.peers import NodeNews, ReplicationFault
 from pycluster.cluster.view import Health, NodeId
 
@@ -14,7 +14,7 @@ GRACE_MS = 2_000
 """How long a condition has to last before it is reported: replicas need a moment after every failover."""
 
 Lives = Mapping[NodeId, NodeLife | NodeNews]
-_Condition = tuple[Run, NodeId | None]
+_Condition = tuple[Incarnation, NodeId | None]
 """A primary with one of its stalled replicas, or with None if it cannot acknowledge writes."""
 
 
@@ -62,7 +62,7 @@ class ReplicationHealth:
         in_sync = life.data.counting
         for node_id in _stalled(shard, in_sync, cluster_map, lives):
             yield shard.leader, node_id
-        if sum(run.run_id in in_sync for run in shard.sync_set) < self._ack_replicas:
+        if sum(incarnation.run_id in in_sync for incarnation in shard.sync_set) < self._ack_replicas:
             yield shard.leader, None
 
 

@@ -52,15 +52,20 @@ class Reporter:
         if self._heard >= self._number or now_ms < self._repeat_ms:
             return
         self._repeat_ms = now_ms + REPEAT_MS
-        named = [run for shard in cluster_map.shards for run in (shard.leader, *shard.sync_set) if run]
-        ended = tuple(run for run in named if nodes.is_over(run))
+        named = [
+            incarnation
+            for shard in cluster_map.shards
+            for incarnation in (shard.leader, *shard.sync_set)
+            if incarnation
+        ]
+        ended = tuple(incarnation for incarnation in named if nodes.is_over(incarnation))
         report = HostReport(
             number=self._number,
-            runs=nodes.reports(),
+            incarnations=nodes.reports(),
             ended=ended,
             ack_replicas=self._rules.ack_replicas,
             files_first=self._rules.files_first,
-            ends=tuple(end for run in ended if (end := nodes.end_of(run)) is not None),
+            ends=tuple(end for incarnation in ended if (end := nodes.end_of(incarnation)) is not None),
         )
         self._outbox.send(ballot.host_id, report)
 

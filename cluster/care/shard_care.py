@@ -9,11 +9,11 @@ from pycluster.cluster.care.last_copies import waits_for_spared
 from pycluster.cluster.care.partition_failover import PartitionFailover
 from pycluster.cluster.care.refused_writes import RefusedWrites
 from pycluster.cluster.care.replica_move import MOVE_MS, ReplicaMove
-from pycluster.cluster.care.run_table import RunTable
+from pycluster.cluster.care.run_table import IncarnationTable
 from pycluster.cluster.care.succession import Decision, Succession
 from pycluster.cluster.care.sync_set import SyncSet
 from pycluster.cluster.charter.changes import Change, PromotePrimary
-from pycluster.cluster.charter.charter import ClusterMap, Run, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, Incarnation, ShardRecord
 from pycluster.cluster.messages.runs import NodeDirective
 from pycluster.cluster.rules import Rules
 from pycluster.cluster.view import NodeId, ShardId
@@ -36,8 +36,8 @@ class PrimaryChange:
     """
 
     shard_id: ShardId
-    before: Run | None
-    run: Run
+    before: Incarnation | None
+    run: Incarnation
     is_planned: bool
     offsets: Mapping[NodeId, int]
     began_ms: int
@@ -68,7 +68,7 @@ class ShardCare:
     waits_for: str = ""
     vacant_since_ms: int | None = None
     entering: PrimaryChange | None = None
-    seen: Run | None = None
+    seen: Incarnation | None = None
 
     @property
     def is_calm(self) -> bool:
@@ -105,34 +105,45 @@ class ShardCare:
         if self.move is not None:
             self.move.problem = NOT_DECIDED
 
-    def handle_new_primary(self, leader: Run | None) -> PrimaryChange | None:
+    def handle_new_primary(self, leader: Incarnation | None) -> PrimaryChange | None:
         """Handle a committed change of primary. Return its record if this controller proposed it."""
         entered, self.entering, self.vacant_since_ms = self.entering, None, None
         return entered if entered is not None and entered.run == leader else None
 
     def look(
-        self, shard: ShardRecord, cluster_map: ClusterMap, runs: RunTable, rules: Rules, *, now_ms: int
+        self,
+        shard: ShardRecord,
+        cluster_map: ClusterMap,
+        incarnations: IncarnationTable,
+        rules: Rules,
+        *,
+        now_ms: int,
     ) -> tuple[list[Change], tuple[NodeDirective, ...]]:
         """Reconcile the shard. Return the map changes to propose and the directives to send."""
         changes: list[Change] = []
         probes: tuple[NodeDirective, ...] = ()
         leader = shard.leader
         primary_host = cluster_map.members_by_id[shard.primary_id].host_id
-        rules = runs.rules_of(primary_host, rules)
-        if leader is None or not runs.can_write(leader, primary_host):
-            decision = self._find_owner(shard, cluster_map, runs, rules, now_ms)
+        rules = incarnations.rules_of(primary_host, rules)
+        if leader is None or not incarnations.can_write(leader, primary_host):
+            decision = self._find_owner(shard, cluster_map, incarnations, rules, now_ms)
         else:
             self.succession.handle_primary_alive(shard, now_ms=now_ms)
-            self.seen = leader if runs.live(leader) else self.seen
-            members, primary_report = cluster_map.members_by_shard[shard.shard_id], runs.get(leader.node_id)
+            self.seen = leader if incarnations.live(leader) else self.seen
+            members, primary_report = (
+                cluster_map.members_by_shard[shard.shard_id],
+                incarnations.get(leader.node_id),
+            )
             is_spared = primary_report is not None and primary_report.is_spared
-            self.waits_for = waits_for_spared(shard, members, runs) if is_spared else ""
+            self.waits_for = waits_for_spared(shard, members, incarnations) if is_spared else ""
             if self.switchover is None and self.partition.began_ms(shard) is None:
-                probes = self.partition.watch(shard, members, runs, rules, now_ms=now_ms)
-            decision = self._look_after_owned(shard, leader, cluster_map, runs, rules, changes, now_ms)
+                probes = self.partition.watch(shard, members, incarnations, rules, now_ms=now_ms)
+            decision = self._look_after_owned(
+                shard, leader, cluster_map, incarnations, rules, changes, now_ms
+            )
         if decision.change is not None:
             changes.append(decision.change)
-            self.entering = self._primary_change(shard, decision.change, decision, runs, now_ms)
+            self.entering = self._primary_change(shard, decision.change, decision, incarnations, now_ms)
         self.wake_ms = decision.wake_ms
         if decision.directives:
             self.wake_ms = min(now_ms + REPEAT_MS, decision.wake_ms or now_ms + REPEAT_MS)
@@ -140,11 +151,16 @@ class ShardCare:
             # The in-sync set and the probes were not maintained during the switchover.
             self.switchover, self.wake_ms = None, now_ms + REPEAT_MS
         # Only the latest directive for an incarnation is delivered, and a probe has the lowest priority.
-        busy = {directive.run for directive in decision.directives}
-        return changes, (*decision.directives, *(probe for probe in probes if probe.run not in busy))
+        busy = {directive.incarnation for directive in decision.directives}
+        return changes, (*decision.directives, *(probe for probe in probes if probe.incarnation not in busy))
 
     def _primary_change(
-        self, shard: ShardRecord, change: PromotePrimary, decision: Decision, runs: RunTable, now_ms: int
+        self,
+        shard: ShardRecord,
+        change: PromotePrimary,
+        decision: Decision,
+        incarnations: IncarnationTable,
+        now_ms: int,
     ) -> PrimaryChange:
         began_ms = now_ms if self.switchover is None else self.switchover.deadline_ms - SWITCHOVER_TIMEOUT_MS
         partition_ms = self.partition.began_ms(shard) if self.vacant_since_ms is None else None
@@ -152,23 +168,30 @@ class ShardCare:
         return PrimaryChange(
             shard_id=shard.shard_id,
             before=shard.leader,
-            run=change.run,
+            run=change.incarnation,
             is_planned=self.vacant_since_ms is None and partition_ms is None,
             offsets=decision.offsets,
             began_ms=began_ms if self.vacant_since_ms is None else self.vacant_since_ms,
             decided_ms=now_ms,
-            is_start=self.seen != shard.leader and not any(map(runs.live, shard.sync_set)),
+            is_start=self.seen != shard.leader and not any(map(incarnations.live, shard.sync_set)),
             is_partitioned=partition_ms is not None,
         )
 
     def _find_owner(
-        self, shard: ShardRecord, cluster_map: ClusterMap, runs: RunTable, rules: Rules, now_ms: int
+        self,
+        shard: ShardRecord,
+        cluster_map: ClusterMap,
+        incarnations: IncarnationTable,
+        rules: Rules,
+        now_ms: int,
     ) -> Decision:
         """Advance the failover of a shard whose primary can no longer accept writes."""
         rules = self._rules_without_owner(rules)
         members = cluster_map.members_by_shard[shard.shard_id]
-        decision = self.succession.decide(shard, members, runs, rules, now_ms=now_ms)
-        self.waits_for = waits_for_spared(shard, members, runs) or decision.waits_for or "a new primary"
+        decision = self.succession.decide(shard, members, incarnations, rules, now_ms=now_ms)
+        self.waits_for = (
+            waits_for_spared(shard, members, incarnations) or decision.waits_for or "a new primary"
+        )
         if self.move is not None:
             self.move.problem, self.move = Outcome.PRIMARY_DOWN.value, None
         self.vacant_since_ms = now_ms if self.vacant_since_ms is None else self.vacant_since_ms
@@ -190,9 +213,9 @@ class ShardCare:
     def _look_after_owned(
         self,
         shard: ShardRecord,
-        leader: Run,
+        leader: Incarnation,
         cluster_map: ClusterMap,
-        runs: RunTable,
+        incarnations: IncarnationTable,
         rules: Rules,
         changes: list[Change],
         now_ms: int,
@@ -201,28 +224,30 @@ class ShardCare:
         members = cluster_map.members_by_shard[shard.shard_id]
         if self.partition.began_ms(shard) is not None:
             self.waits_for = "a failover, as the replicas cannot reach the primary"
-            return self.partition.decide(shard, members, runs, rules, now_ms=now_ms)
-        if self.switchover is None and self.refused_writes.is_due(shard, members, runs, now_ms=now_ms):
+            return self.partition.decide(shard, members, incarnations, rules, now_ms=now_ms)
+        if self.switchover is None and self.refused_writes.is_due(
+            shard, members, incarnations, now_ms=now_ms
+        ):
             self.begin_handover(shard, None, is_forced=False, now_ms=now_ms)
         if self.switchover is not None:
-            return self.switchover.decide(shard, members, runs, now_ms=now_ms)
-        if _is_interrupted(shard, cluster_map, runs):
+            return self.switchover.decide(shard, members, incarnations, now_ms=now_ms)
+        if _is_interrupted(shard, cluster_map, incarnations):
             # A switchover or failover was abandoned. Commit the same primary again to release the fenced
             # nodes.
             return Decision(
                 change=PromotePrimary(
                     shard_id=shard.shard_id,
                     entry_version=shard.entry_version,
-                    run=leader,
+                    incarnation=leader,
                     sync_set=shard.sync_set,
                 )
             )
         leaving = None
         if self.move is not None:
-            if (change := self.move.decide(shard, cluster_map, runs, now_ms=now_ms)) is not None:
+            if (change := self.move.decide(shard, cluster_map, incarnations, now_ms=now_ms)) is not None:
                 changes.append(change)
                 return Decision(wake_ms=now_ms + REPEAT_MS)
-            leaving = self.move.node_id if self.move.can_go(shard, cluster_map, runs) else None
+            leaving = self.move.node_id if self.move.can_go(shard, cluster_map, incarnations) else None
             if self.move.is_over:
                 self.move = leaving = None
         # Longer than it takes to detect that the primary's host is unreachable, which also breaks replication
@@ -230,7 +255,7 @@ class ShardCare:
         absent_ms = rules.node_timeout_ms * 3 // 2
         wanted = self.sync_set.decide(
             shard,
-            runs,
+            incarnations,
             members,
             ack_replicas=rules.ack_replicas,
             absent_ms=absent_ms,
@@ -254,9 +279,9 @@ class ShardCare:
         return Decision(wake_ms=wake_ms)
 
 
-def _is_interrupted(shard: ShardRecord, cluster_map: ClusterMap, runs: RunTable) -> bool:
+def _is_interrupted(shard: ShardRecord, cluster_map: ClusterMap, incarnations: IncarnationTable) -> bool:
     """Whether any node is paused or fenced at the current version of this shard's entry."""
-    reports = (runs.get(member.node_id) for member in cluster_map.members_by_shard[shard.shard_id])
+    reports = (incarnations.get(member.node_id) for member in cluster_map.members_by_shard[shard.shard_id])
     return any(
         report is not None
         and report.is_connected

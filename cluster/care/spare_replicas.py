@@ -8,7 +8,7 @@ from collections.abc import Mapping
 
 import attrs
 
-from pycluster.cluster.care.run_table import RunTable
+from pycluster.cluster.care.run_table import IncarnationTable
 from pycluster.cluster.charter.charter import ClusterMap, ShardRecord
 from pycluster.cluster.view import NodeId, ShardId
 
@@ -33,19 +33,24 @@ class SpareReplicas:
         self._alone_since_ms: dict[ShardId, int] = {}
         self._wake_ms: int | None = None
 
-    def decide(self, cluster_map: ClusterMap, runs: RunTable, *, kept: int, now_ms: int) -> Gift | None:
+    def decide(
+        self, cluster_map: ClusterMap, incarnations: IncarnationTable, *, kept: int, now_ms: int
+    ) -> Gift | None:
         """Choose a replica to move to an orphaned shard, or return None if no move is due.
 
         Args:
             cluster_map: The latest committed cluster map.
-            runs: The reported state of all incarnations.
+            incarnations: The reported state of all incarnations.
             kept: The number of up-to-date replicas that the donor shard must keep.
             now_ms: The monotonic time.
         """
         shards = {shard.shard_id: shard for shard in cluster_map.shards if not shard.plain_port}
         members = cluster_map.members_by_shard
         replicas = {
-            shard_id: [report.run.node_id for report in runs.up_to_date_replicas(shard, members[shard_id])]
+            shard_id: [
+                report.incarnation.node_id
+                for report in incarnations.up_to_date_replicas(shard, members[shard_id])
+            ]
             for shard_id, shard in shards.items()
         }
         best = max(replicas, key=lambda shard_id: (len(replicas[shard_id]), shard_id), default="")
@@ -56,7 +61,7 @@ class SpareReplicas:
             if can_give
             and shard.slots
             and shard.leader is not None
-            and not has_replicas(cluster_map, shard, runs)
+            and not has_replicas(cluster_map, shard, incarnations)
         ]
         self._alone_since_ms = {each: self._alone_since_ms.get(each, now_ms) for each in alone}
         due = [each for each in alone if now_ms - self._alone_since_ms[each] >= ALONE_MS]
@@ -76,10 +81,10 @@ class SpareReplicas:
         return self._wake_ms
 
 
-def has_replicas(cluster_map: ClusterMap, shard: ShardRecord, runs: RunTable) -> bool:
+def has_replicas(cluster_map: ClusterMap, shard: ShardRecord, incarnations: IncarnationTable) -> bool:
     """Whether a shard has running replicas, even if they have not synced yet."""
     members = cluster_map.members_by_shard[shard.shard_id]
-    reports = (runs.get(member.node_id) for member in members if member.node_id != shard.primary_id)
+    reports = (incarnations.get(member.node_id) for member in members if member.node_id != shard.primary_id)
     return any(report is not None and report.is_connected for report in reports)
 
 

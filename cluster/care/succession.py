@@ -11,9 +11,9 @@ import attrs
 
 from pycluster.cluster.care.candidates import Candidates, has_more, look_at
 from pycluster.cluster.care.last_copies import REPLICA_SPARE_TIMEOUTS
-from pycluster.cluster.care.run_table import RunTable
+from pycluster.cluster.care.run_table import IncarnationTable
 from pycluster.cluster.charter.changes import PromotePrimary
-from pycluster.cluster.charter.charter import MemberRecord, Run, ShardRecord, names_of
+from pycluster.cluster.charter.charter import Incarnation, MemberRecord, ShardRecord, names_of
 from pycluster.cluster.messages.runs import NodeDirective
 from pycluster.cluster.rules import Rules
 from pycluster.cluster.view import NodeId
@@ -59,16 +59,16 @@ class Succession:
     """The failover state machine of one shard."""
 
     def __init__(self) -> None:
-        self._leader: Run | None = None
+        self._leader: Incarnation | None = None
         self._leads_since_ms = 0
         self._is_vacant = False
         self._vacant_since_ms = 0
         self._asked_ms: int | None = None
         self._looked_ms: int | None = None
         """When the wait for candidates began, which is after any promotion backoff."""
-        self._begun_ms: dict[Run, int] = {}
+        self._begun_ms: dict[Incarnation, int] = {}
         """When each incarnation that may hold data was first seen."""
-        self._hung: frozenset[Run] = frozenset()
+        self._hung: frozenset[Incarnation] = frozenset()
         """Live in-sync replicas that have been unresponsive since the primary failed, and have not reported
         yet.
         """
@@ -91,7 +91,7 @@ class Succession:
         self,
         shard: ShardRecord,
         members: Sequence[MemberRecord],
-        runs: RunTable,
+        incarnations: IncarnationTable,
         rules: Rules,
         *,
         now_ms: int,
@@ -102,7 +102,7 @@ class Succession:
             if self._leader is not None and now_ms - self._leads_since_ms < SERVED_SHORTLY_MS:
                 self._short_lives += 1
         not_before_ms = self._vacant_since_ms + _delay_ms(self._short_lives)
-        if now_ms < not_before_ms and _are_others_there(shard, members, runs):
+        if now_ms < not_before_ms and _are_others_there(shard, members, incarnations):
             return Decision(
                 wake_ms=not_before_ms,
                 waits_for="a failover backoff, because the last primary died soon after its promotion",
@@ -112,24 +112,29 @@ class Succession:
         if shard.is_new:
             # A new shard has no data, so only its designated primary needs to be considered.
             members = [member for member in members if member.node_id == shard.primary_id]
-        candidates = look_at(shard, members, runs, rules)
+        candidates = look_at(shard, members, incarnations, rules)
         directives = tuple(
-            NodeDirective(run=report.run, seal=shard.entry_version) for report in candidates.unasked
+            NodeDirective(incarnation=report.incarnation, seal=shard.entry_version)
+            for report in candidates.unasked
         )
         if directives and self._asked_ms is None:
             self._asked_ms = now_ms
         if candidates.whole - candidates.barred:
             gather_ms = now_ms if self._asked_ms is None else self._asked_ms + GATHER_MS
-            if now_ms < gather_ms and any(report.run in shard.sync_set for report in candidates.unasked):
+            if now_ms < gather_ms and any(
+                report.incarnation in shard.sync_set for report in candidates.unasked
+            ):
                 return Decision(directives=directives, wake_ms=gather_ms)
             return _enter(shard, candidates, rules)
-        hung_before, self._hung = self._hung, _hung_replicas(shard, candidates, runs, self._hung)
+        hung_before, self._hung = self._hung, _hung_replicas(shard, candidates, incarnations, self._hung)
         if hung_before - self._hung - candidates.shown.keys():
             # A hung replica was killed. Give its next incarnation as much time to start as the primary had.
             self._looked_ms = now_ms
         awaited = [
             each
-            for each in self._awaited(shard, members, candidates, runs, rules, now_ms, self._looked_ms)
+            for each in self._awaited(
+                shard, members, candidates, incarnations, rules, now_ms, self._looked_ms
+            )
             if each.until_ms is None or now_ms < each.until_ms
         ]
         # A node outside the in-sync set is promoted only if it has more data than a member of the set or the
@@ -149,7 +154,7 @@ class Succession:
         shard: ShardRecord,
         members: Sequence[MemberRecord],
         candidates: Candidates,
-        runs: RunTable,
+        incarnations: IncarnationTable,
         rules: Rules,
         now_ms: int,
         looked_ms: int,
@@ -157,60 +162,72 @@ class Succession:
         """Yield the nodes that may have more data than those that have reported."""
         end_ms = looked_ms + rules.node_timeout_ms
         named = _named(shard)
-        end = None if shard.leader is None else runs.end_of(shard.leader)
+        end = None if shard.leader is None else incarnations.end_of(shard.leader)
         # The acknowledged writes are on the disks of the nodes that had them. (The other reason to wait for
         # files is that the primary saved all its data on shutdown.)
         is_synced = end is not None and rules.ack_replicas > 0 and rules.files_first
         for member in members:
-            node_id, report = member.node_id, runs.get(member.node_id)
-            if report is not None and report.run in candidates.shown:
+            node_id, report = member.node_id, incarnations.get(member.node_id)
+            if report is not None and report.incarnation in candidates.shown:
                 continue
-            if rules.ack_replicas and _may_live_with_more(member, named, candidates, runs):
+            if rules.ack_replicas and _may_live_with_more(member, named, candidates, incarnations):
                 yield _Awaited(node_id)
             elif report is not None:
-                began_ms = self._begun_ms.setdefault(report.run, now_ms)
+                began_ms = self._begun_ms.setdefault(report.incarnation, now_ms)
                 is_loading = report.is_connected and report not in candidates.unasked
-                if report.run in self._hung:
+                if report.incarnation in self._hung:
                     # Its host kills it before this deadline, unless it is running and has only lost its bus
                     # connection.
                     yield _Awaited(node_id, began_ms + (REPLICA_SPARE_TIMEOUTS + 2) * rules.node_timeout_ms)
                 elif began_ms <= end_ms:
                     yield _Awaited(node_id, None if is_loading else began_ms + rules.node_timeout_ms)
             elif node_id in named and (
-                is_synced or (end is not None and end.is_kept and node_id == end.run.node_id)
+                is_synced or (end is not None and end.is_kept and node_id == end.incarnation.node_id)
             ):
                 yield _Awaited(node_id)
-            elif node_id in named or not runs.is_gone(member.host_id):
+            elif node_id in named or not incarnations.is_gone(member.host_id):
                 yield _Awaited(node_id, end_ms)
 
 
-def _are_others_there(shard: ShardRecord, members: Sequence[MemberRecord], runs: RunTable) -> bool:
+def _are_others_there(
+    shard: ShardRecord, members: Sequence[MemberRecord], incarnations: IncarnationTable
+) -> bool:
     """Whether the shard has a running replica, up to date or not, that a crashing command could reach
     next.
     """
-    reports = (runs.get(member.node_id) for member in members if member.node_id != shard.primary_id)
+    reports = (incarnations.get(member.node_id) for member in members if member.node_id != shard.primary_id)
     return any(report is not None and report.is_connected for report in reports)
 
 
 def _hung_replicas(
-    shard: ShardRecord, candidates: Candidates, runs: RunTable, known: Container[Run]
-) -> frozenset[Run]:
+    shard: ShardRecord, candidates: Candidates, incarnations: IncarnationTable, known: Container[Incarnation]
+) -> frozenset[Incarnation]:
     """Return the unresponsive members of the in-sync set.
 
     A member in `known` stays in the result until it has reported its offset, because its heartbeat may resume
     before the report arrives.
     """
-    reports = (runs.get(run.node_id) for run in shard.sync_set if run not in candidates.shown)
+    reports = (
+        incarnations.get(incarnation.node_id)
+        for incarnation in shard.sync_set
+        if incarnation not in candidates.shown
+    )
     return frozenset(
-        each.run
+        each.incarnation
         for each in reports
-        if each is not None and each.run in shard.sync_set and (each.is_silent or each.run in known)
+        if each is not None
+        and each.incarnation in shard.sync_set
+        and (each.is_silent or each.incarnation in known)
     )
 
 
-def _named(shard: ShardRecord) -> dict[NodeId, Run]:
+def _named(shard: ShardRecord) -> dict[NodeId, Incarnation]:
     """Return the primary and the members of the in-sync set, by node id."""
-    return {run.node_id: run for run in (shard.leader, *shard.sync_set) if run is not None}
+    return {
+        incarnation.node_id: incarnation
+        for incarnation in (shard.leader, *shard.sync_set)
+        if incarnation is not None
+    }
 
 
 def _is_somebody_named(shard: ShardRecord, candidates: Candidates) -> bool:
@@ -218,10 +235,10 @@ def _is_somebody_named(shard: ShardRecord, candidates: Candidates) -> bool:
     names no primary incarnation.
     """
     named = _named(shard)
-    return any(shard.leader is None or run.node_id in named for run in candidates.shown)
+    return any(shard.leader is None or incarnation.node_id in named for incarnation in candidates.shown)
 
 
-def _barred_with_more(shard: ShardRecord, candidates: Candidates, rules: Rules) -> frozenset[Run]:
+def _barred_with_more(shard: ShardRecord, candidates: Candidates, rules: Rules) -> frozenset[Incarnation]:
     """Return the barred replicas that block the failover because they have more data than every other
     candidate.
 
@@ -231,20 +248,25 @@ def _barred_with_more(shard: ShardRecord, candidates: Candidates, rules: Rules) 
         return candidates.barred
     best = candidates.shown[candidates.best(shard)]
     return frozenset(
-        run for run in candidates.barred if rules.ack_replicas and has_more(candidates.shown[run], best)
+        incarnation
+        for incarnation in candidates.barred
+        if rules.ack_replicas and has_more(candidates.shown[incarnation], best)
     )
 
 
 def _may_live_with_more(
-    member: MemberRecord, named: Mapping[NodeId, Run], candidates: Candidates, runs: RunTable
+    member: MemberRecord,
+    named: Mapping[NodeId, Incarnation],
+    candidates: Candidates,
+    incarnations: IncarnationTable,
 ) -> bool:
     """Whether this node may be alive and hold acknowledged writes that no other node has."""
-    if (run := named.get(member.node_id)) is not None:
-        return runs.may_live(run, member.host_id)
+    if (incarnation := named.get(member.node_id)) is not None:
+        return incarnations.may_live(incarnation, member.host_id)
     # If the whole in-sync set is gone, a former member may have on disk the writes that the set had in
     # memory.
-    is_copy_there = any(named.get(run.node_id) == run for run in candidates.shown)
-    return not is_copy_there and not runs.is_heard(member.host_id)
+    is_copy_there = any(named.get(incarnation.node_id) == incarnation for incarnation in candidates.shown)
+    return not is_copy_there and not incarnations.is_heard(member.host_id)
 
 
 def _what_for(
@@ -252,7 +274,9 @@ def _what_for(
 ) -> str:
     """Describe what the failover is waiting for, for display."""
     names = names_of(members)
-    unasked = [report.run.node_id for report in candidates.unasked if report.run.node_id in awaited]
+    unasked = [
+        report.incarnation.node_id for report in candidates.unasked if report.incarnation.node_id in awaited
+    ]
     if unasked:
         return f"the replication offsets of {', '.join(names[node_id] for node_id in unasked)}"
     missing = [name for node_id, name in names.items() if node_id in awaited]
@@ -261,10 +285,10 @@ def _what_for(
     )
 
 
-def _what_else_for(shard: ShardRecord, members: Sequence[MemberRecord], barred: Iterable[Run]) -> str:
+def _what_else_for(shard: ShardRecord, members: Sequence[MemberRecord], barred: Iterable[Incarnation]) -> str:
     """Describe the wait of a shard whose most advanced replicas are barred from automatic promotion."""
     names = names_of(members)
-    those = ", ".join(sorted(names[run.node_id] for run in barred))
+    those = ", ".join(sorted(names[incarnation.node_id] for incarnation in barred))
     return (
         f"{names.get(shard.primary_id, 'its primary')}, because cluster-replica-no-failover prevents promoting "
         f"{those}"
@@ -276,11 +300,12 @@ def _enter(shard: ShardRecord, candidates: Candidates, rules: Rules) -> Decision
     change = PromotePrimary(
         shard_id=shard.shard_id,
         entry_version=shard.entry_version,
-        run=best,
+        incarnation=best,
         sync_set=candidates.beside(best, rules),
     )
     return Decision(
-        change=change, offsets={run.node_id: data.offset for run, data in candidates.shown.items()}
+        change=change,
+        offsets={incarnation.node_id: data.offset for incarnation, data in candidates.shown.items()},
     )
 
 

@@ -14,9 +14,9 @@ from collections.abc import Mapping, Sequence
 
 import attrs
 
-from pycluster.cluster.care.run_table import RunTable
+from pycluster.cluster.care.run_table import IncarnationTable
 from pycluster.cluster.charter.changes import ChangeSyncSet
-from pycluster.cluster.charter.charter import ClusterMap, HostId, MemberRecord, Run, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostId, Incarnation, MemberRecord, ShardRecord
 from pycluster.cluster.messages.runs import NodeDirective
 from pycluster.cluster.view import NodeId
 
@@ -25,12 +25,12 @@ class SyncSet:
     """Tracks which replicas of one shard are lagging, and computes changes to its in-sync set."""
 
     def __init__(self) -> None:
-        self._absent_since_ms: dict[Run, int] = {}
+        self._absent_since_ms: dict[Incarnation, int] = {}
 
     def decide(
         self,
         shard: ShardRecord,
-        runs: RunTable,
+        incarnations: IncarnationTable,
         members: Sequence[MemberRecord],
         *,
         ack_replicas: int,
@@ -42,7 +42,7 @@ class SyncSet:
 
         Args:
             shard: The shard's entry in the latest cluster map. Its primary must be alive.
-            runs: The reported state of all incarnations.
+            incarnations: The reported state of all incarnations.
             members: The nodes of the shard.
             ack_replicas: The number of replicas that must acknowledge a write; 0 in eventual mode.
             absent_ms: How long a replica may lag or be disconnected before it is removed.
@@ -50,30 +50,39 @@ class SyncSet:
             leaving: A node to remove from the set as soon as that is safe.
         """
         present = {
-            report.run for report in runs.up_to_date_replicas(shard, members) if report.run.node_id != leaving
+            report.incarnation
+            for report in incarnations.up_to_date_replicas(shard, members)
+            if report.incarnation.node_id != leaving
         }
-        absent = [run for run in shard.sync_set if run not in present]
+        absent = [incarnation for incarnation in shard.sync_set if incarnation not in present]
         hosts = {member.node_id: member.host_id for member in members}
-        primary_report = None if shard.leader is None else runs.live(shard.leader)
+        primary_report = None if shard.leader is None else incarnations.live(shard.leader)
         if primary_report is None or primary_report.is_silent:
             self._absent_since_ms.clear()
-        self._absent_since_ms = {run: self._absent_since_ms.get(run, now_ms) for run in absent}
-        replaced = {run.node_id for run in present}
+        self._absent_since_ms = {
+            incarnation: self._absent_since_ms.get(incarnation, now_ms) for incarnation in absent
+        }
+        replaced = {incarnation.node_id for incarnation in present}
         kept = {
-            run
-            for run in absent
-            if run.node_id not in (*replaced, leaving) and now_ms - self._absent_since_ms[run] < absent_ms
+            incarnation
+            for incarnation in absent
+            if incarnation.node_id not in (*replaced, leaving)
+            and now_ms - self._absent_since_ms[incarnation] < absent_ms
         }
         if ack_replicas and len(present) >= ack_replicas:
             # An exited incarnation cannot acknowledge writes, and enough other replicas remain.
-            kept = {run for run in kept if runs.may_live(run, hosts[run.node_id])}
+            kept = {
+                incarnation
+                for incarnation in kept
+                if incarnations.may_live(incarnation, hosts[incarnation.node_id])
+            }
         wanted = tuple(sorted(_abroad(present | kept, hosts, shard, ack_replicas)))
         if wanted == shard.sync_set:
             return None
         change = ChangeSyncSet(shard_id=shard.shard_id, entry_version=shard.entry_version, sync_set=wanted)
         if leaving is not None and not shard.holds_data:
             # The shard has no acknowledged write to protect, so the set may shrink below `ack_replicas`.
-            staying = tuple(run for run in shard.sync_set if run.node_id != leaving)
+            staying = tuple(incarnation for incarnation in shard.sync_set if incarnation.node_id != leaving)
             return None if staying == shard.sync_set else attrs.evolve(change, sync_set=staying)
         # A set too small to acknowledge writes may belong to a new primary that holds the only copy of
         # earlier acknowledged writes. A replica must receive those writes before it joins.
@@ -82,12 +91,12 @@ class SyncSet:
             return change
         if len(wanted) < ack_replicas or shard.leader is None:
             return None
-        asked = tuple(run.run_id for run in wanted)
+        asked = tuple(incarnation.run_id for incarnation in wanted)
         said = None if primary_report is None else primary_report.data
         # Earlier releases do not report which entry version their reply refers to (it is 0).
         if said is not None and said.copies == asked and said.entry_version in (0, shard.entry_version):
             return change
-        return NodeDirective(run=shard.leader, copies=asked)
+        return NodeDirective(incarnation=shard.leader, copies=asked)
 
     def next_deadline_ms(self, absent_ms: int) -> int | None:
         """Return when the first lagging replica becomes due for removal."""
@@ -100,16 +109,18 @@ def stands_back(cluster_map: ClusterMap, member: MemberRecord) -> bool:
     host and replicas on other hosts acknowledge the writes.
     """
     shard = cluster_map.shards_by_id[member.shard_id]
-    hosts = {cluster_map.members_by_id[run.node_id].host_id for run in shard.sync_set}
+    hosts = {cluster_map.members_by_id[incarnation.node_id].host_id for incarnation in shard.sync_set}
     primary_host = cluster_map.members_by_id[shard.primary_id].host_id
     return bool(hosts) and member.host_id == primary_host not in hosts
 
 
 def _abroad(
-    runs: set[Run], hosts: Mapping[NodeId, HostId], shard: ShardRecord, ack_replicas: int
-) -> set[Run]:
+    incarnations: set[Incarnation], hosts: Mapping[NodeId, HostId], shard: ShardRecord, ack_replicas: int
+) -> set[Incarnation]:
     """Return the incarnations that should acknowledge writes: those not on the primary's host, if there are
     enough.
     """
-    others = {run for run in runs if hosts[run.node_id] != hosts[shard.primary_id]}
-    return others if ack_replicas and len(others) >= ack_replicas else runs
+    others = {
+        incarnation for incarnation in incarnations if hosts[incarnation.node_id] != hosts[shard.primary_id]
+    }
+    return others if ack_replicas and len(others) >= ack_replicas else incarnations

@@ -8,7 +8,14 @@ from typing import Protocol
 
 import attrs
 
-from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord, MemberRecord, Run, ShardRecord
+from pycluster.cluster.charter.charter import (
+    ClusterMap,
+    HostId,
+    HostRecord,
+    Incarnation,
+    MemberRecord,
+    ShardRecord,
+)
 from pycluster.cluster.view import NodeId, ShardId
 
 
@@ -65,21 +72,23 @@ class PromotePrimary:
 
     shard_id: ShardId
     entry_version: int
-    run: Run
-    sync_set: tuple[Run, ...] = ()
+    incarnation: Incarnation
+    sync_set: tuple[Incarnation, ...] = ()
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
         shard = _current(draft, self.shard_id, self.entry_version)
-        _check_members(draft, shard, (self.run, *self.sync_set))
+        _check_members(draft, shard, (self.incarnation, *self.sync_set))
         entered = attrs.evolve(
             shard,
-            config_epoch=shard.config_epoch if shard.primary_id == self.run.node_id else draft.version,
-            primary_id=self.run.node_id,
-            primary_run_id=self.run.run_id,
+            config_epoch=shard.config_epoch
+            if shard.primary_id == self.incarnation.node_id
+            else draft.version,
+            primary_id=self.incarnation.node_id,
+            primary_run_id=self.incarnation.run_id,
             sync_set=tuple(sorted(self.sync_set)),
             is_new=False,
         )
-        if shard.leader != self.run:
+        if shard.leader != self.incarnation:
             # A migration runs between two specific primaries, so it cannot survive the replacement of either.
             draft, entered = _without_imports(draft, entered)
         # Bump the entry version even if the primary is unchanged: that releases paused and fenced nodes.
@@ -92,7 +101,7 @@ class ChangeSyncSet:
 
     shard_id: ShardId
     entry_version: int
-    sync_set: tuple[Run, ...]
+    sync_set: tuple[Incarnation, ...]
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
         shard = _current(draft, self.shard_id, self.entry_version)
@@ -129,7 +138,7 @@ class MoveMember:
             raise ChangeRefusedError(f"node {self.node_id} or shard {self.shard_id} does not exist")
         if left is joined:
             raise ChangeRefusedError(f"node {self.node_id} is already in shard {self.shard_id}")
-        if self.node_id in (left.primary_id, *(run.node_id for run in left.sync_set)):
+        if self.node_id in (left.primary_id, *(incarnation.node_id for incarnation in left.sync_set)):
             raise ChangeRefusedError(
                 f"node {self.node_id} is still the primary or an in-sync replica of shard {left.shard_id}"
             )
@@ -217,11 +226,11 @@ def _current(draft: ClusterMap, shard_id: ShardId, entry_version: int) -> ShardR
     return shard
 
 
-def _check_members(draft: ClusterMap, shard: ShardRecord, runs: Iterable[Run]) -> None:
-    for run in runs:
-        member = draft.members_by_id.get(run.node_id)
+def _check_members(draft: ClusterMap, shard: ShardRecord, incarnations: Iterable[Incarnation]) -> None:
+    for incarnation in incarnations:
+        member = draft.members_by_id.get(incarnation.node_id)
         if member is None or member.shard_id != shard.shard_id:
-            raise ChangeRefusedError(f"node {run.node_id} is not a member of shard {shard.shard_id}")
+            raise ChangeRefusedError(f"node {incarnation.node_id} is not a member of shard {shard.shard_id}")
 
 
 def with_shard(draft: ClusterMap, shard: ShardRecord) -> ClusterMap:

@@ -38,7 +38,7 @@ RunId = str
 
 
 @attrs.frozen(kw_only=True, order=True)
-class Run:
+class Incarnation:
     """One incarnation of a node's process. Slots belong to an incarnation, so a restarted process owns
     nothing.
     """
@@ -118,7 +118,7 @@ class ShardRecord(_Entry):
     entry_version: int = attrs.field(validator=is_counter)
     primary_id: NodeId = attrs.field(validator=is_hex_id)
     primary_run_id: RunId | None = attrs.field(default=None, validator=optional(is_hex_id))
-    sync_set: tuple[Run, ...] = ()
+    sync_set: tuple[Incarnation, ...] = ()
     is_new: bool = False
     plain_port: int = attrs.field(default=0, validator=is_port, metadata={LATER: True})
     imports: tuple[SlotImport, ...] = attrs.field(default=(), metadata={LATER: True})
@@ -131,17 +131,19 @@ class ShardRecord(_Entry):
             raise ValueError(f"slot ranges of shard {self.shard_id} overlap, are adjacent or are not sorted")
         if any(left.slot >= right.slot for left, right in pairwise(self.open_slots)):
             raise ValueError(f"open slots of shard {self.shard_id} are not in strictly ascending order")
-        nodes = [self.primary_id, *(run.node_id for run in self.sync_set)]
+        nodes = [self.primary_id, *(incarnation.node_id for incarnation in self.sync_set)]
         if len(set(nodes)) != len(nodes):
             raise ValueError(
                 f"a node is listed twice among the primary and in-sync set of shard {self.shard_id}"
             )
 
     @cached_property
-    def leader(self) -> Run | None:
+    def leader(self) -> Incarnation | None:
         """The incarnation that may accept writes, or None if there is none."""
         return (
-            None if self.primary_run_id is None else Run(node_id=self.primary_id, run_id=self.primary_run_id)
+            None
+            if self.primary_run_id is None
+            else Incarnation(node_id=self.primary_id, run_id=self.primary_run_id)
         )
 
     @property
@@ -212,7 +214,7 @@ class ClusterMap:
             raise ValueError(
                 f"shard {shard.shard_id} has a version newer than cluster map version {self.version}"
             )
-        for node_id in (shard.primary_id, *(run.node_id for run in shard.sync_set)):
+        for node_id in (shard.primary_id, *(incarnation.node_id for incarnation in shard.sync_set)):
             member = self.members_by_id.get(node_id)
             if member is None or member.shard_id != shard.shard_id:
                 raise ValueError(f"node {node_id} is not a member of shard {shard.shard_id}")

@@ -46,7 +46,9 @@ class RemoveHost:
                 if shard.slots or shard.plain_port:
                     raise ChangeRefusedError(f"{shard.title}: no other host has this data")
                 continue
-            if leaving.intersection((shard.primary_id, *(run.node_id for run in shard.sync_set))):
+            if leaving.intersection(
+                (shard.primary_id, *(incarnation.node_id for incarnation in shard.sync_set))
+            ):
                 raise ChangeRefusedError(
                     f"{shard.title}: host {self.host_id:.8} still has the primary or an in-sync "
                     "replica, whose data may be needed"

@@ -6,9 +6,9 @@ from functools import cached_property
 import attrs
 
 from pycluster.cluster.charter.amendment import Amendment
-from pycluster.cluster.charter.charter import ClusterMap, HostId, Run, RunId
+from pycluster.cluster.charter.charter import ClusterMap, HostId, Incarnation, RunId
 from pycluster.cluster.messages.local import PROTOCOL_VERSION, VERSION_WITH_SETTINGS, message_class
-from pycluster.cluster.messages.runs import RunEnd, RunReport
+from pycluster.cluster.messages.runs import IncarnationReport, RunEnd
 from pycluster.cluster.view import Announced, Health, LinkState, NodeId, is_counter, is_hex_id
 from pycluster.cluster.wire import LATER, wire_names
 
@@ -239,7 +239,7 @@ class LeaseAnswer:
 
 
 @message_class
-@wire_names(ack_replicas="copies")
+@wire_names(incarnations="runs", ack_replicas="copies")
 @attrs.frozen(kw_only=True)
 class HostReport:
     """A host's report to the coordinator on all its incarnations. It is resent until it is acknowledged.
@@ -254,8 +254,8 @@ class HostReport:
     wire_name = "HostReport"
 
     number: int = attrs.field(validator=is_counter)
-    runs: tuple[RunReport, ...]
-    ended: tuple[Run, ...]
+    incarnations: tuple[IncarnationReport, ...]
+    ended: tuple[Incarnation, ...]
     ack_replicas: int | None = attrs.field(default=None, metadata={LATER: True})
     files_first: bool | None = attrs.field(default=None, metadata={LATER: True})
     ends: tuple[RunEnd, ...] = attrs.field(default=(), metadata={LATER: True})

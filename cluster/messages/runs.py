@@ -2,12 +2,12 @@
 
 import attrs
 
-from pycluster.cluster.charter.charter import Run, RunId
+from pycluster.cluster.charter.charter import Incarnation, RunId
 from pycluster.cluster.copies import ReplicationPosition
 from pycluster.cluster.messages.local import message_class
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import NodeId, ShardId, is_counter, is_hex_id, is_host, is_port
-from pycluster.cluster.wire import LATER
+from pycluster.cluster.wire import LATER, wire_names
 
 
 @attrs.frozen(kw_only=True)
@@ -94,6 +94,7 @@ class RunData:
         return ReplicationPosition(version=self.data_version, history=self.history, offset=self.offset)
 
 
+@wire_names(incarnation="run")
 @attrs.frozen(kw_only=True)
 class RunEnd:
     """The final position of the replication stream of an incarnation that has exited.
@@ -105,15 +106,16 @@ class RunEnd:
         is_kept: It shut down cleanly and saved all its data to a file that the next incarnation loads.
     """
 
-    run: Run
+    incarnation: Incarnation
     history: str = ""
     offset: int = attrs.field(validator=is_counter)
     counted_offset: int = attrs.field(validator=is_counter)
     is_kept: bool = False
 
 
+@wire_names(incarnation="run")
 @attrs.frozen(kw_only=True)
-class RunReport:
+class IncarnationReport:
     """A bus's report on the current incarnation of a node, including its address for clients.
 
     Attributes:
@@ -122,7 +124,7 @@ class RunReport:
         data: Its replication state; None until it has loaded its files.
     """
 
-    run: Run
+    incarnation: Incarnation
     host: str = attrs.field(default="", validator=is_host)
     port: int = attrs.field(default=0, validator=is_port)
     is_connected: bool
@@ -194,6 +196,7 @@ class SwitchoverReply:
 
 
 @message_class
+@wire_names(incarnation="run")
 @attrs.frozen(kw_only=True)
 class NodeDirective:
     """A directive from the coordinator to an incarnation. The node replies every time, even to a duplicate.
@@ -211,7 +214,7 @@ class NodeDirective:
 
     wire_name = "Errand"
 
-    run: Run
+    incarnation: Incarnation
     seal: int = attrs.field(default=0, validator=is_counter)
     reach: int = attrs.field(default=0, validator=is_counter)
     pause: int = attrs.field(default=0, validator=is_counter)
@@ -220,6 +223,7 @@ class NodeDirective:
 
 
 @message_class
+@wire_names(incarnation="run")
 @attrs.frozen(kw_only=True)
 class ExportDirective:
     """A directive from the coordinator to a primary to send slots to another shard.
@@ -235,7 +239,7 @@ class ExportDirective:
 
     wire_name = "ExportErrand"
 
-    run: Run
+    incarnation: Incarnation
     number: int = attrs.field(validator=is_counter)
     slots: tuple[SlotRange, ...]
     target: NodeId = attrs.field(validator=is_hex_id)

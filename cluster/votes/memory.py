@@ -8,7 +8,14 @@ import attrs
 from attrs.validators import instance_of
 
 from pycluster.cluster.charter.changes import amend
-from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord, MemberRecord, Run, ShardRecord
+from pycluster.cluster.charter.charter import (
+    ClusterMap,
+    HostId,
+    HostRecord,
+    Incarnation,
+    MemberRecord,
+    ShardRecord,
+)
 from pycluster.cluster.charter.member_changes import AddMember
 from pycluster.cluster.messages.peers import Ballot
 from pycluster.cluster.plan import PlanError, PlannedNode
@@ -167,7 +174,8 @@ def cluster_map_from_view(view: ClusterView, host_id: HostId) -> ClusterMap:
             entry_version=max(primary.config_epoch, 1),
             primary_id=primary.node_id,
             sync_set=tuple(
-                Run(node_id=replica.node_id, run_id=UNKNOWN_RUN) for replica in view.replicas_of(primary)
+                Incarnation(node_id=replica.node_id, run_id=UNKNOWN_RUN)
+                for replica in view.replicas_of(primary)
             ),
             plain_port=primary.plain_port,
         )

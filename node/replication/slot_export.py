@@ -215,7 +215,7 @@ class SlotExport:
 
 def _has(node: NodeRecord, directive: ExportDirective) -> bool:
     """Return whether `node` is another node that owns the exported slots."""
-    return node.node_id != directive.run.node_id and are_within(directive.slots, node.slots)
+    return node.node_id != directive.incarnation.node_id and are_within(directive.slots, node.slots)
 
 
 def _text(directive: ExportDirective) -> str:

@@ -108,7 +108,7 @@ def look_around(directory: ClusterDirectory, config: ClusterConfig) -> Look:
     return Look(
         report=report,
         cluster_map=memory.known if isinstance(memory, Memory) else None,
-        runs={node_id: node.run_id for node_id, node in alive.items()},
+        incarnations={node_id: node.run_id for node_id, node in alive.items()},
         is_led=versions is None or versions.is_led,
     )
 

@@ -20,13 +20,13 @@ class Look:
         report: The state of this host's nodes.
         cluster_map: The cluster map, with the in-sync sets of all hosts; None if the bus is from the first
             release, which does not report it.
-        runs: The current incarnation of each local node, by node id.
+        incarnations: The current incarnation of each local node, by node id.
         is_led: Whether there is a coordinator.
     """
 
     report: ClusterReport
     cluster_map: ClusterMap | None = None
-    runs: Mapping[str, str] = attrs.field(factory=dict)
+    incarnations: Mapping[str, str] = attrs.field(factory=dict)
     is_led: bool = True
 
 
@@ -94,14 +94,14 @@ def _uncounted(look: Look, cluster_map: ClusterMap) -> Iterator[str]:
 
 
 def _counts(look: Look, cluster_map: ClusterMap, member: MemberRecord) -> bool:
-    run_id = _counted_run(cluster_map, member)
+    run_id = _in_sync_incarnation(cluster_map, member)
     if run_id is None:
         # For a node that need not be in the in-sync set, its own host checks the replication link.
         return stands_back(cluster_map, member)
-    return look.runs.get(member.node_id, run_id) == run_id
+    return look.incarnations.get(member.node_id, run_id) == run_id
 
 
-def _counted_run(cluster_map: ClusterMap, member: MemberRecord) -> str | None:
+def _in_sync_incarnation(cluster_map: ClusterMap, member: MemberRecord) -> str | None:
     shard = cluster_map.shards_by_id[member.shard_id]
     if shard.primary_id == member.node_id:
         return shard.primary_run_id

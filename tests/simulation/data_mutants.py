@@ -27,17 +27,17 @@ from pycluster.cluster.care.candidates import FILE_SLACK_MS
 from pycluster.cluster.care.health import NodeHealth
 from pycluster.cluster.care.migrations import Migrations
 from pycluster.cluster.care.reporter import Reporter
-from pycluster.cluster.charter.charter import Run, ShardRecord
+from pycluster.cluster.charter.charter import Incarnation, ShardRecord
 from pycluster.cluster.copies import counts
 from pycluster.cluster.messages.peers import Ballot
-from pycluster.cluster.messages.runs import RunData, RunReport
+from pycluster.cluster.messages.runs import IncarnationReport, RunData
 
 
-def _is_linked(copy: RunReport | None, leader: Run | None, _owner: object) -> bool:
+def _is_linked(copy: IncarnationReport | None, leader: Incarnation | None, _owner: object) -> bool:
     return counts(copy, leader, None)
 
 
-def _was_named(run: Run, _data: object, shard: ShardRecord, *_args: object) -> bool:
+def _was_named(run: Incarnation, _data: object, shard: ShardRecord, *_args: object) -> bool:
     return run in shard.sync_set
 
 
@@ -65,7 +65,7 @@ def _believe_all_heard(self: Reporter, number: int) -> None:
     self._heard = max(self._heard, number)
 
 
-def _best_of_all(self: candidates.Candidates, _shard: ShardRecord) -> Run:
+def _best_of_all(self: candidates.Candidates, _shard: ShardRecord) -> Incarnation:
     return max(self.shown, key=lambda run: (self.shown[run].offset, run))
 
 

@@ -9,7 +9,7 @@ from simulation.processes import Process
 
 from pycluster.cluster.care.deposed import Deposed
 from pycluster.cluster.care.health import LOOKS_PER_TIMEOUT, HelloRefusedError
-from pycluster.cluster.charter.charter import HostId, Run
+from pycluster.cluster.charter.charter import HostId, Incarnation
 from pycluster.cluster.host import Host
 from pycluster.cluster.messages.peers import LeaseRequest
 from pycluster.cluster.messages.runs import ExportDirective, NodeDirective, RunEnd
@@ -125,7 +125,7 @@ class SimulatedHost:
             self.tell(process)
             self.act()
 
-    def see_end(self, run: Run) -> None:
+    def see_end(self, run: Incarnation) -> None:
         """A process of this machine has ended."""
         if self.is_stopped:
             self.world.timeline.after(100, partial(self.see_end, run))
@@ -133,13 +133,13 @@ class SimulatedHost:
             self.core.nodes.handle_ended(run, self._end_of(run), unix_ms=0)
             self.act()
 
-    def _end_of(self, run: Run) -> RunEnd | None:
+    def _end_of(self, run: Incarnation) -> RunEnd | None:
         """What the page of a process says that has ended; hosts of an earlier release don't look."""
         process = self.world.process(run)
         if process is None or self.host_id in self.world.older:
             return None
         process.past.note(len(process.log), now_ms=int(self.world.timeline.now))
-        return RunEnd(run=run, offset=len(process.log), counted_offset=process.past.counted_offset)
+        return RunEnd(incarnation=run, offset=len(process.log), counted_offset=process.past.counted_offset)
 
     def act(self) -> None:
         """Do what the core wants."""
@@ -198,12 +198,12 @@ class SimulatedHost:
                 message = attrs.evolve(message, ballot=0)
         self.world.send(self, envelope.to, message)
 
-    def end(self, run: Run) -> None:
+    def end(self, run: Incarnation) -> None:
         """A process shows no sign of life: it must not come back."""
         self.world.kill(run)
 
     def _deliver(self, directive: NodeDirective | ExportDirective) -> None:
-        process = self.world.process(directive.run)
+        process = self.world.process(directive.incarnation)
         if process is not None and process.is_running and self.core is not None:
             process.handle_directive(directive)
             self.tell(process)

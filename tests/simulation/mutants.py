@@ -32,11 +32,11 @@ from simulation.voter_scenarios import (
 from pycluster.cluster.care import candidates, succession
 from pycluster.cluster.care.deposed import Deposed
 from pycluster.cluster.care.gossip import Gossip
-from pycluster.cluster.care.run_table import RunTable
+from pycluster.cluster.care.run_table import IncarnationTable
 from pycluster.cluster.care.sync_set import SyncSet
 from pycluster.cluster.charter import amendment
 from pycluster.cluster.charter.changes import ChangeSyncSet
-from pycluster.cluster.charter.charter import ClusterMap, MemberRecord, Run, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, Incarnation, MemberRecord, ShardRecord
 from pycluster.cluster.host import Host
 from pycluster.cluster.messages import peers
 from pycluster.cluster.messages.peers import LeaseRequest, Promise
@@ -91,7 +91,7 @@ def _half_is_enough(self: ClusterMap, hosts: set[str]) -> bool:
     return all(2 * len(hosts.intersection(each)) >= len(each) for each in (self.voters, self.voters_before))
 
 
-def _call_it_ended(self: SimulatedHost, run: Run) -> None:
+def _call_it_ended(self: SimulatedHost, run: Incarnation) -> None:
     assert self.core is not None
     self.core.nodes.handle_ended(run, unix_ms=0)
 
@@ -101,7 +101,7 @@ def _believe_oneself(self: Recollection, *_args: object) -> None:
 
 
 def _hear_the_owner_alone(
-    shard: ShardRecord, members: Iterable[MemberRecord], runs: RunTable, rules: Rules
+    shard: ShardRecord, members: Iterable[MemberRecord], runs: IncarnationTable, rules: Rules
 ) -> candidates.Candidates:
     return _look_at(shard, [each for each in members if each.node_id == shard.primary_id], runs, rules)
 

@@ -19,7 +19,7 @@ from simulation.staging import (
 )
 from simulation.world import NODE_TIMEOUT_MS
 
-from pycluster.cluster.charter.charter import Run
+from pycluster.cluster.charter.charter import Incarnation
 from pycluster.cluster.messages.peers import CharterNews
 
 
@@ -109,7 +109,7 @@ def owner_dies_while_loading(seed: int) -> None:
     host.start()
     assert host.core is not None
     for number in range(3 * NODE_TIMEOUT_MS // 200):
-        run = Run(node_id=owner.run.node_id, run_id=identifier("d", number))
+        run = Incarnation(node_id=owner.run.node_id, run_id=identifier("d", number))
         host.core.nodes.handle_started(run, 1, unix_ms=0)
         host.act()
         world.pass_time(20)

@@ -8,7 +8,7 @@ from simulation.exports import Entry, Export, Removed, find_import, written
 from simulation.measures import Counting
 
 from pycluster.bus.runner.watched import StreamPast
-from pycluster.cluster.charter.charter import ClusterMap, Run, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, Incarnation, ShardRecord
 from pycluster.cluster.messages.runs import ExportDirective, ExportReport, NodeDirective, ProbeReport, RunData
 from pycluster.cluster.view import SlotImport
 
@@ -32,7 +32,7 @@ class Process:
     """
 
     world: "World"
-    run: Run
+    run: Incarnation
     host_id: str
     log: list[Entry]
     history: str = ""

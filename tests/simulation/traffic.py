@@ -9,7 +9,7 @@ from simulation.world import World
 
 from pycluster.bus.peers.handshake import MAC_BYTES
 from pycluster.bus.peers.links import FrameMaker
-from pycluster.cluster.charter.charter import HostId, Run
+from pycluster.cluster.charter.charter import HostId, Incarnation
 from pycluster.cluster.view import Health
 
 START_MS = 5_000
@@ -115,7 +115,7 @@ def _crash(world: World) -> float:
     return world.timeline.now - began
 
 
-def _knows(host: SimulatedHost, run: Run) -> bool:
+def _knows(host: SimulatedHost, run: Incarnation) -> bool:
     """Whether a host shows a run as over, and follows who took its place."""
     core = host.core
     if core is None:

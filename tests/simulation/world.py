@@ -15,7 +15,7 @@ from simulation.processes import Process
 from simulation.streams import Streams
 
 from pycluster.cluster.care.handover import Switchover
-from pycluster.cluster.charter.charter import ClusterMap, HostId, MemberRecord, Run
+from pycluster.cluster.charter.charter import ClusterMap, HostId, Incarnation, MemberRecord
 from pycluster.cluster.messages.runs import EndsInOrder
 from pycluster.cluster.rules import Rules
 from pycluster.cluster.view import NodeId, ShardId
@@ -86,8 +86,8 @@ class World:
         """How long nodes take to load their files, if not no time at all."""
         self.sync_ms: dict[NodeId, float] = {}
         """How much longer than usual they take to get all data from an owner."""
-        self._living: dict[HostId, dict[Run, Process]] = {}
-        self._by_run: dict[Run, Process] = {}
+        self._living: dict[HostId, dict[Incarnation, Process]] = {}
+        self._by_run: dict[Incarnation, Process] = {}
         self._runs = self._writes = 0
         self.cluster_map = cluster_map = new_cluster_map(hosts, shards, replicas, has_witness=has_witness)
         """The first one: the shards stay, and nodes come and go."""
@@ -100,7 +100,7 @@ class World:
         }
         self.slot_of: dict[int, int | None] = {}
         """Of each write; None: it came by a plain port."""
-        self.accepted_by: dict[int, Run] = {}
+        self.accepted_by: dict[int, Incarnation] = {}
         self.exports = Exports(self)
         self.streams = Streams(self)
         for host in self.hosts.values():
@@ -180,7 +180,7 @@ class World:
     def start_node(self, node_id: NodeId) -> Process:
         """Start a process for a node, with what its files hold."""
         self._runs += 1
-        run = Run(node_id=node_id, run_id=identifier("f", self._runs))
+        run = Incarnation(node_id=node_id, run_id=identifier("f", self._runs))
         host = self.hosts[self.members[node_id].host_id]
         files = self.files.get(node_id, Files())
         self.returns_at.pop(node_id, None)
@@ -196,7 +196,7 @@ class World:
         self.timeline.after(1, partial(host.greet, process))
         return process
 
-    def kill(self, run: Run, *, restart: bool = True) -> None:
+    def kill(self, run: Incarnation, *, restart: bool = True) -> None:
         """A process ends; its host's bus sees that, and the supervisor starts the next."""
         process = self.process(run)
         if process is None or not process.is_alive:
@@ -251,7 +251,7 @@ class World:
         """Who belongs to the cluster now."""
         return self.invariants.newest.members_by_id
 
-    def process(self, run: Run | None) -> Process | None:
+    def process(self, run: Incarnation | None) -> Process | None:
         """The process of a run, though it may have ended."""
         return None if run is None else self._by_run.get(run)
 

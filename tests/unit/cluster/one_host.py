@@ -4,7 +4,7 @@ import random
 
 from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map, run_id, run_of
 
-from pycluster.cluster.charter.charter import ClusterMap, Run, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, Incarnation, ShardRecord
 from pycluster.cluster.host import Host
 from pycluster.cluster.messages.runs import ExportDirective, NodeDirective, RunData, RunEnd
 from pycluster.cluster.rules import Rules
@@ -25,7 +25,7 @@ class OneHost:
         self.now_ms = 0
         self.directives: list[NodeDirective] = []
         self.exports: list[ExportDirective] = []
-        self.ended: list[Run] = []
+        self.ended: list[Incarnation] = []
         self.settle()
 
     def settle(self) -> None:
@@ -64,14 +64,14 @@ class OneHost:
         asked = [
             directive.copies
             for directive in self.directives
-            if directive.run == run_of(index) and directive.copies
+            if directive.incarnation == run_of(index) and directive.copies
         ]
         self.say(index, copies=asked[-1])
 
     def end(self, index: int, run: int = 1, *, offset: int | None = None, counted: int = 0) -> None:
         """A run's process ends; its stream at ``offset``, a second after it was at ``counted``."""
         run_id = run_of(index, run)
-        end = None if offset is None else RunEnd(run=run_id, offset=offset, counted_offset=counted)
+        end = None if offset is None else RunEnd(incarnation=run_id, offset=offset, counted_offset=counted)
         self.host.nodes.handle_ended(run_id, end, unix_ms=0)
         self.settle()
 

@@ -4,7 +4,7 @@ import itertools
 from collections.abc import Callable
 
 from pycluster.cluster.care.charter_view import view_of
-from pycluster.cluster.charter.charter import ClusterMap, Run
+from pycluster.cluster.charter.charter import ClusterMap, Incarnation
 from pycluster.cluster.messages.local import NodeHello
 from pycluster.cluster.plan import PlannedNode, assign_roles
 from pycluster.cluster.view import ClusterView
@@ -24,9 +24,9 @@ def run_id(index: int, run: int = 1) -> str:
     return f"{run:020x}{index:020x}"
 
 
-def run_of(index: int, run: int = 1) -> Run:
+def run_of(index: int, run: int = 1) -> Incarnation:
     """A node's first, second, ... run."""
-    return Run(node_id=node_id(index), run_id=run_id(index, run))
+    return Incarnation(node_id=node_id(index), run_id=run_id(index, run))
 
 
 def plan(node_count: int = 6, replica_count: int = 1) -> tuple[PlannedNode, ...]:

@@ -129,7 +129,7 @@ async def test_a_stopped_primary_is_killed_and_its_replica_is_asked_to_lead(
             pass
         other_process.send_signal(signal.SIGSTOP)
         directive = await next_of(replica, NodeDirective)
-        assert (directive.run, directive.seal) == (run_of(3), view.node(node_id(3)).entry_version)
+        assert (directive.incarnation, directive.seal) == (run_of(3), view.node(node_id(3)).entry_version)
         assert other_process.wait() == -signal.SIGKILL
         await replica.send(encode(NodeData(data=RunData(seal=directive.seal))))
         while (record := (await next_view(replica)).node(node_id(3))).role is not Role.PRIMARY:

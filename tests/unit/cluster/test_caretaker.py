@@ -7,7 +7,7 @@ from unit.cluster.plans import HOST_ID, planned_cluster_map, run_of
 from pycluster.cluster.care.caretaker import Controller
 from pycluster.cluster.charter.changes import PromotePrimary
 from pycluster.cluster.messages.peers import HostReport
-from pycluster.cluster.messages.runs import RunData, RunReport
+from pycluster.cluster.messages.runs import IncarnationReport, RunData
 from pycluster.cluster.rules import Rules
 
 EVENTUAL = Rules(ack_replicas=0, node_timeout_ms=2_000)
@@ -27,12 +27,17 @@ def test_copies_are_waited_for_as_the_owners_host_wants_it(copies, leader):
     controller = Controller(EVENTUAL)
     controller.handle_cluster_map(attrs.evolve(cluster_map, shards=(shard,)))
     data = {1: RunData(seal=shard.entry_version, offset=5), 2: None}
-    runs = tuple(RunReport(run=run_of(index), is_connected=True, data=shown) for index, shown in data.items())
+    runs = tuple(
+        IncarnationReport(incarnation=run_of(index), is_connected=True, data=shown)
+        for index, shown in data.items()
+    )
     files_first = None if copies is None else False
-    report = HostReport(number=1, runs=runs, ended=(run_of(0),), ack_replicas=copies, files_first=files_first)
+    report = HostReport(
+        number=1, incarnations=runs, ended=(run_of(0),), ack_replicas=copies, files_first=files_first
+    )
     controller.handle_report(HOST_ID, report)
     controller.look(now_ms=0)
     changes, _directives = controller.look(now_ms=LATER_MS)
-    assert [change.run for change in changes if isinstance(change, PromotePrimary)] == (
+    assert [change.incarnation for change in changes if isinstance(change, PromotePrimary)] == (
         [] if leader is None else [leader]
     )

@@ -25,7 +25,9 @@ def enter(cluster_map: ClusterMap, index: int, run: int = 1) -> PromotePrimary:
     """The node at an index becomes the owner of its shard."""
     shard = cluster_map.shard_of(node_id(index))
     assert shard is not None
-    return PromotePrimary(shard_id=shard.shard_id, entry_version=shard.entry_version, run=run_of(index, run))
+    return PromotePrimary(
+        shard_id=shard.shard_id, entry_version=shard.entry_version, incarnation=run_of(index, run)
+    )
 
 
 def test_a_plan_becomes_shards_with_slots_and_an_epoch_each():
@@ -90,8 +92,11 @@ def test_an_owner_that_is_entered_anew_has_a_new_entry_and_its_old_epoch():
 @pytest.mark.parametrize(
     ("change", "reason"),
     [
-        (PromotePrimary(shard_id="f" * 40, entry_version=1, run=run_of(0)), "no shard"),
-        (PromotePrimary(shard_id=FIRST.shard_id, entry_version=1, run=run_of(1)), "no member of shard"),
+        (PromotePrimary(shard_id="f" * 40, entry_version=1, incarnation=run_of(0)), "no shard"),
+        (
+            PromotePrimary(shard_id=FIRST.shard_id, entry_version=1, incarnation=run_of(1)),
+            "no member of shard",
+        ),
         (
             ChangeSyncSet(shard_id=FIRST.shard_id, entry_version=1, sync_set=(run_of(4),)),
             "no member of shard",

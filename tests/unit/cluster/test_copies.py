@@ -5,7 +5,7 @@ import pytest
 from unit.cluster.plans import run_id, run_of
 
 from pycluster.cluster.copies import ReplicationPosition, counts
-from pycluster.cluster.messages.runs import RunData, RunReport
+from pycluster.cluster.messages.runs import IncarnationReport, RunData
 
 
 def place(version: int, history: str, offset: int) -> ReplicationPosition:
@@ -28,12 +28,12 @@ def test_equal_places_have_no_more_than_each_other() -> None:
     assert not place(5, "a", 7).has_more_than(place(5, "a", 7))
 
 
-def replica(**data: object) -> RunReport:
-    return RunReport(run=run_of(1), is_connected=True, data=RunData(**data))  # type: ignore[arg-type]
+def replica(**data: object) -> IncarnationReport:
+    return IncarnationReport(incarnation=run_of(1), is_connected=True, data=RunData(**data))  # type: ignore[arg-type]
 
 
-def owner(counting: tuple[str, ...] | None) -> RunReport:
-    return RunReport(run=run_of(0), is_connected=True, data=RunData(counting=counting))
+def owner(counting: tuple[str, ...] | None) -> IncarnationReport:
+    return IncarnationReport(incarnation=run_of(0), is_connected=True, data=RunData(counting=counting))
 
 
 @pytest.mark.parametrize(

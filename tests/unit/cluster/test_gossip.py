@@ -4,7 +4,7 @@ import pytest
 
 from pycluster.cluster.care.gossip import COMPARE_MS, Gossip
 from pycluster.cluster.care.health import NodeHealth
-from pycluster.cluster.charter.charter import Run
+from pycluster.cluster.charter.charter import Incarnation
 from pycluster.cluster.messages.peers import News, NewsDigest, NewsVersions
 from pycluster.cluster.view import Health
 from pycluster.cluster.votes.outbox import Outbox
@@ -22,7 +22,7 @@ class Member:
         self.gossip = Gossip(host_id, incarnation * 2**32, self.outbox, random.Random(1), now_ms=began_ms)
 
     def begin(self, run_id):
-        self.nodes.handle_hello(Run(node_id=self.node_id, run_id=run_id * 40), 1, "", 0, unix_ms=5)
+        self.nodes.handle_hello(Incarnation(node_id=self.node_id, run_id=run_id * 40), 1, "", 0, unix_ms=5)
 
     def take(self, now_ms):
         self.gossip.handle_time(self.nodes, [each for each in HOSTS if each != self.host_id], now_ms=now_ms)
@@ -89,7 +89,7 @@ def test_a_change_after_one_that_got_lost_brings_both():
     exchange([sender, receiver], 0)
     sender.begin("a")
     sender.take(1)
-    sender.nodes.handle_ended(Run(node_id=sender.node_id, run_id="a" * 40), unix_ms=6)
+    sender.nodes.handle_ended(Incarnation(node_id=sender.node_id, run_id="a" * 40), unix_ms=6)
     exchange([sender, receiver], 2)
     assert receiver.knows(sender) == (Health.FAIL, None)
 

@@ -3,7 +3,7 @@
 import pytest
 from unit.cluster.plans import node_id, run_of
 
-from pycluster.cluster.care.health import ENDED_RUNS_MAX, HelloRefusedError, NodeHealth
+from pycluster.cluster.care.health import EXITED_INCARNATIONS_MAX, HelloRefusedError, NodeHealth
 from pycluster.cluster.messages.runs import RunData
 from pycluster.cluster.view import Health, LinkState
 
@@ -33,7 +33,7 @@ def test_a_member_is_loading_until_it_says_hello():
     assert health(nodes, 0) is Health.LOADING
     nodes.handle_hello(run_of(0), 1, "127.0.0.1", 7000, unix_ms=77)
     life = nodes.lives[node_id(0)]
-    assert (life.health, life.link, life.run, life.changed_unix_ms) == (
+    assert (life.health, life.link, life.incarnation, life.changed_unix_ms) == (
         Health.ONLINE,
         LinkState.CONNECTED,
         run_of(0),
@@ -138,8 +138,8 @@ def test_what_a_run_said_is_forgotten_with_its_connection():
 
 def test_the_memory_of_ended_runs_is_bounded():
     nodes = new_health()
-    for run in range(1, ENDED_RUNS_MAX + 10):
+    for run in range(1, EXITED_INCARNATIONS_MAX + 10):
         nodes.handle_ended(run_of(1, run), unix_ms=0)
     with pytest.raises(HelloRefusedError):
-        nodes.handle_hello(run_of(1, ENDED_RUNS_MAX + 9), 1, "127.0.0.1", 7000, unix_ms=0)
-    assert len(nodes.lives[node_id(1)].ended_runs) == ENDED_RUNS_MAX
+        nodes.handle_hello(run_of(1, EXITED_INCARNATIONS_MAX + 9), 1, "127.0.0.1", 7000, unix_ms=0)
+    assert len(nodes.lives[node_id(1)].ended_runs) == EXITED_INCARNATIONS_MAX

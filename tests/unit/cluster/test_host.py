@@ -47,7 +47,7 @@ def test_a_killed_primarys_replica_leads_after_it_has_shown_its_offset(world):
     version = world.shard().entry_version
     world.end(0)
     assert world.shard().leader == run_of(0)
-    assert world.directives == [NodeDirective(run=run_of(3), seal=version)]
+    assert world.directives == [NodeDirective(incarnation=run_of(3), seal=version)]
     world.say(3, seal=version, offset=12)
     assert world.shard().leader == run_of(3)
     assert world.shard().config_epoch == world.host.cluster_map.version
@@ -232,9 +232,9 @@ def test_a_hand_over_loses_nothing(world):
     version = world.shard().entry_version
     switchover = world.host.begin_handover(world.shard().shard_id, None, now_ms=world.now_ms)
     world.settle()
-    assert world.directives == [NodeDirective(run=run_of(0), pause=version)]
+    assert world.directives == [NodeDirective(incarnation=run_of(0), pause=version)]
     world.say(0, pause=version, offset=20)
-    assert world.directives[1:] == [NodeDirective(run=run_of(3), seal=version, reach=20)]
+    assert world.directives[1:] == [NodeDirective(incarnation=run_of(3), seal=version, reach=20)]
     assert world.shard().leader == run_of(0)
     world.say(3, seal=version, offset=20)
     assert world.shard().leader == run_of(3)
@@ -291,7 +291,7 @@ def test_writes_do_not_pause_for_a_copy_that_does_not_get_on(world):
     assert (switchover.outcome, world.directives) == (Outcome.NO_REPLICA, [])
     switchover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
     world.say(0, counting=(run_id(3),))
-    assert world.directives == [NodeDirective(run=run_of(0), pause=world.shard().entry_version)]
+    assert world.directives == [NodeDirective(incarnation=run_of(0), pause=world.shard().entry_version)]
 
 
 def test_a_shard_without_an_owner_holds_up_no_hand_over_of_another(world):
@@ -384,7 +384,7 @@ def test_a_replica_that_confirms_writes_stays_until_the_others_can_do_without_it
     move = world.host.begin_move(node_id(2), world.shard(1).shard_id, now_ms=world.now_ms)
     assert move is not None
     world.settle()
-    assert world.directives[0] == NodeDirective(run=run_of(0), copies=(run_id(4),))
+    assert world.directives[0] == NodeDirective(incarnation=run_of(0), copies=(run_id(4),))
     assert not move.is_over
     world.say(0, copies=(run_id(4),))
     assert (move.has_moved, world.shard(0).sync_set) == (True, (run_of(4),))
@@ -400,7 +400,7 @@ def test_a_copy_that_joins_a_new_owner_counts_when_it_has_what_was_confirmed_bef
     world.start(0)
     world.start(3, follows=run_id(0))
     assert world.shard().sync_set == ()
-    assert world.directives[-1] == NodeDirective(run=run_of(0), copies=(run_id(3),))
+    assert world.directives[-1] == NodeDirective(incarnation=run_of(0), copies=(run_id(3),))
     world.confirm(0)
     assert world.shard().sync_set == (run_of(3),)
 

@@ -213,7 +213,7 @@ def test_all_is_sent_anew_between_new_owners(index):
     world.pass_time(5_000)
     (again,) = world.imports()
     assert again.number != begun.number
-    assert world.wanted.run == world.shard(0).leader
+    assert world.wanted.incarnation == world.shard(0).leader
 
 
 def test_a_primary_that_stays_away_is_waited_for_as_long_as_is_reasonable():

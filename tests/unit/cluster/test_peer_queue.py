@@ -29,7 +29,7 @@ def test_of_messages_on_one_subject_the_newest_is_sent() -> None:
 def test_errands_of_several_runs_news_and_answers_do_not_supersede_each_other() -> None:
     queue = PeerQueue()
     messages = [
-        *(NodeDirective(run=run_of(index), seal=1) for index in range(2)),
+        *(NodeDirective(incarnation=run_of(index), seal=1) for index in range(2)),
         *(News(host_id=HOST_ID, since=number, number=number + 1, nodes=()) for number in range(2)),
         *(NewsVersions(versions=(), is_answer=is_answer) for is_answer in (False, True)),
     ]

@@ -8,7 +8,7 @@ from pycluster.cluster.care.caretaker import Controller
 from pycluster.cluster.care.refused_writes import RETRY_MS, SETTLE_MS
 from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.messages.peers import HostReport
-from pycluster.cluster.messages.runs import NodeDirective, RunData, RunReport
+from pycluster.cluster.messages.runs import IncarnationReport, NodeDirective, RunData
 from pycluster.cluster.rules import Rules
 
 FULL = "it cannot write its append-only file"
@@ -25,11 +25,15 @@ def look(controller: Controller, number: int, *, now_ms: int, primary: str, repl
     """Whether the primary is asked to pause when both nodes have these reasons to refuse writes."""
     (owner, copy) = run_of(0), run_of(1)
     runs = (
-        RunReport(run=owner, is_connected=True, data=RunData(counting=(copy.run_id,), refuses=primary)),
-        RunReport(run=copy, is_connected=True, data=RunData(follows=owner.run_id, refuses=replica, **more)),
+        IncarnationReport(
+            incarnation=owner, is_connected=True, data=RunData(counting=(copy.run_id,), refuses=primary)
+        ),
+        IncarnationReport(
+            incarnation=copy, is_connected=True, data=RunData(follows=owner.run_id, refuses=replica, **more)
+        ),
     )
     controller.handle_report(
-        HOST_ID, HostReport(number=number, runs=runs, ended=(), ack_replicas=0, files_first=False)
+        HOST_ID, HostReport(number=number, incarnations=runs, ended=(), ack_replicas=0, files_first=False)
     )
     _changes, directives = controller.look(now_ms=now_ms)
     return any(isinstance(directive, NodeDirective) and directive.pause for directive in directives)
@@ -47,7 +51,9 @@ def test_it_hands_over_once_its_neighbours_have_had_time_to_find_out_too(caretak
     assert caretaker.next_deadline_ms() == SETTLE_MS
     _changes, directives = caretaker.look(now_ms=SETTLE_MS)
     assert [
-        directive.run for directive in directives if isinstance(directive, NodeDirective) and directive.pause
+        directive.incarnation
+        for directive in directives
+        if isinstance(directive, NodeDirective) and directive.pause
     ] == [run_of(0)]
 
 

@@ -13,7 +13,7 @@ from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map, run_of
 from pycluster.bus.runner.shared_lease import SETTLE_MS, SharedLease, isolation_text
 from pycluster.cluster.care.health import NodeHealth
 from pycluster.cluster.charter.changes import PromotePrimary, amend
-from pycluster.cluster.charter.charter import ClusterMap, HostRecord, Run
+from pycluster.cluster.charter.charter import ClusterMap, HostRecord, Incarnation
 from pycluster.cluster.host import Host
 from pycluster.cluster.messages.runs import RunData
 from pycluster.cluster.rules import Rules
@@ -64,10 +64,10 @@ def test_a_lease_lasts_no_longer_while_one_may_write_on_that_has_lost_its_shard(
     nodes = NodeHealth([node_id(0)], node_timeout_ms=TIMEOUT_MS, now_ms=0)
     nodes.handle_hello(run_of(0), 1, "127.0.0.1", 7000, unix_ms=0)
 
-    def entered(before: ClusterMap, run: Run) -> ClusterMap:
+    def entered(before: ClusterMap, run: Incarnation) -> ClusterMap:
         shard = before.shards[0]
         change = PromotePrimary(
-            shard_id=shard.shard_id, entry_version=shard.entry_version, run=run, sync_set=()
+            shard_id=shard.shard_id, entry_version=shard.entry_version, incarnation=run, sync_set=()
         )
         return amend(before, [change])[0]
 

@@ -43,7 +43,9 @@ def entered(index: int, cluster_map: ClusterMap, run: int = 1) -> PromotePrimary
     """A run of a node owns its shard."""
     shard = cluster_map.shard_of(node_id(index))
     assert shard is not None
-    return PromotePrimary(shard_id=shard.shard_id, entry_version=shard.entry_version, run=run_of(index, run))
+    return PromotePrimary(
+        shard_id=shard.shard_id, entry_version=shard.entry_version, incarnation=run_of(index, run)
+    )
 
 
 def served() -> ClusterMap:

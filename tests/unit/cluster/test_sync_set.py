@@ -3,18 +3,18 @@
 import attrs
 from unit.cluster.plans import HOST_ID, planned_cluster_map, run_id, run_of
 
-from pycluster.cluster.care.run_table import RunTable
+from pycluster.cluster.care.run_table import IncarnationTable
 from pycluster.cluster.care.sync_set import SyncSet
 from pycluster.cluster.charter.changes import ChangeSyncSet
-from pycluster.cluster.charter.charter import ClusterMap, HostRecord, Run, ShardRecord
+from pycluster.cluster.charter.charter import ClusterMap, HostRecord, Incarnation, ShardRecord
 from pycluster.cluster.messages.peers import HostReport
-from pycluster.cluster.messages.runs import NodeDirective, RunData, RunReport
+from pycluster.cluster.messages.runs import IncarnationReport, NodeDirective, RunData
 from pycluster.supervisor.look.host_notes import confirmed_at_home
 
 FAR = "f" * 40
 
 
-def spread(*sync_set: Run) -> ClusterMap:
+def spread(*sync_set: Incarnation) -> ClusterMap:
     """Nodes 0, the owner, and 1 are on one host, node 2 on another."""
     cluster_map = planned_cluster_map(3, 2)
     owner, beside, far = cluster_map.members
@@ -31,27 +31,32 @@ def decide(
     cluster_map: ClusterMap, copies: int, *, ended: bool = False
 ) -> ChangeSyncSet | NodeDirective | None:
     """What is to be done while the owner says that all copies have everything."""
-    (shard,), runs = cluster_map.shards, RunTable()
+    (shard,), runs = cluster_map.shards, IncarnationTable()
     there = [run_of(1)] if ended else [run_of(1), run_of(2)]
     following = {run: RunData(follows=run_id(0)) for run in there}
     for host_id, nodes in ((HOST_ID, (run_of(0), run_of(1))), (FAR, (run_of(2),))):
         reports = tuple(
-            RunReport(run=run, is_connected=True, data=following.get(run, RunData())) for run in nodes
+            IncarnationReport(incarnation=run, is_connected=True, data=following.get(run, RunData()))
+            for run in nodes
         )
         gone = (run_of(2),) if ended and host_id == FAR else ()
-        runs.handle_report(host_id, HostReport(number=1, runs=() if gone else reports, ended=gone))
+        runs.handle_report(host_id, HostReport(number=1, incarnations=() if gone else reports, ended=gone))
     members = cluster_map.members_by_shard[shard.shard_id]
     return SyncSet().decide(shard, runs, members, ack_replicas=copies, absent_ms=3_000, now_ms=0)
 
 
 def test_those_on_other_hosts_confirm_alone_while_there_are_enough() -> None:
-    assert decide(spread(run_of(1), run_of(2)), 1) == NodeDirective(run=run_of(0), copies=(run_id(2),))
+    assert decide(spread(run_of(1), run_of(2)), 1) == NodeDirective(
+        incarnation=run_of(0), copies=(run_id(2),)
+    )
     assert decide(spread(run_of(2)), 1) is None
     assert decide(spread(run_of(1), run_of(2)), 2) is None
 
 
 def test_the_one_beside_the_owner_takes_the_place_of_one_that_has_ended() -> None:
-    assert decide(spread(run_of(2)), 1, ended=True) == NodeDirective(run=run_of(0), copies=(run_id(1),))
+    assert decide(spread(run_of(2)), 1, ended=True) == NodeDirective(
+        incarnation=run_of(0), copies=(run_id(1),)
+    )
 
 
 def test_in_eventual_mode_all_count() -> None:
@@ -66,7 +71,7 @@ def test_status_says_when_a_primarys_own_host_confirms_alone() -> None:
 
 def test_last_in_sync_replica_may_leave_only_a_shard_without_data() -> None:
     cluster_map = spread(run_of(2))
-    (shard,), runs, leaving = cluster_map.shards, RunTable(), run_of(2).node_id
+    (shard,), runs, leaving = cluster_map.shards, IncarnationTable(), run_of(2).node_id
 
     def decide_for(shard: ShardRecord) -> ChangeSyncSet | NodeDirective | None:
         return SyncSet().decide(

@@ -30,7 +30,9 @@ FIRST = CLUSTER_MAP.shards[0]
 def entered(cluster_map: ClusterMap, run: int) -> ClusterMap:
     """The next version, with another run of node 0 as the owner of its shard."""
     shard = cluster_map.shards[0]
-    change = PromotePrimary(shard_id=shard.shard_id, entry_version=shard.entry_version, run=run_of(0, run))
+    change = PromotePrimary(
+        shard_id=shard.shard_id, entry_version=shard.entry_version, incarnation=run_of(0, run)
+    )
     changed, refused = amend(cluster_map, [change])
     assert not refused
     return changed
@@ -54,7 +56,7 @@ class Host:
 @pytest.mark.parametrize(
     "change",
     [
-        PromotePrimary(shard_id=FIRST.shard_id, entry_version=FIRST.entry_version, run=run_of(3)),
+        PromotePrimary(shard_id=FIRST.shard_id, entry_version=FIRST.entry_version, incarnation=run_of(3)),
         ChangeSyncSet(shard_id=FIRST.shard_id, entry_version=FIRST.entry_version, sync_set=(run_of(3),)),
         ChangeMemberAddress(member=attrs.evolve(CLUSTER_MAP.members[2], host="10.0.0.2")),
         AddMember(member=attrs.evolve(CLUSTER_MAP.members[0], node_id=node_id(9), shard_id="5" * 40)),

@@ -163,7 +163,7 @@ async def test_a_copy_is_reported_and_hears_what_is_wanted_of_it(
     socket_path: Path, member: RecordingMember, nursery: trio.Nursery
 ) -> None:
     reported = trio.Event()
-    directive = NodeDirective(run=run_of(0), seal=7)
+    directive = NodeDirective(incarnation=run_of(0), seal=7)
 
     async def bus(frames: FrameStream) -> None:
         await receive(frames)

@@ -8,7 +8,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from pycluster.cluster.charter.charter import Run
+from pycluster.cluster.charter.charter import Incarnation
 from pycluster.cluster.copies import COUNTS_WITHIN_MS, ReplicationPosition
 from pycluster.cluster.messages.runs import NodeDirective, RunData
 from pycluster.node import _engine
@@ -236,7 +236,7 @@ def test_a_primary_of_an_earlier_version_is_the_one_at_the_owners_address(tmp_pa
 async def test_a_copy_whose_link_breaks_in_a_hand_over_goes_on_following_until_it_has_everything(tmp_path):
     node = Node(tmp_path, None)
     node.belong(HERE)
-    directive = NodeDirective(run=Run(node_id=FOLLOWER, run_id=FOLLOWER), seal=1, reach=9)
+    directive = NodeDirective(incarnation=Incarnation(node_id=FOLLOWER, run_id=FOLLOWER), seal=1, reach=9)
     async with trio.open_nursery() as tasks:
         tasks.start_soon(node.copy.run)
         node.copy.handle_directive(directive)

@@ -117,7 +117,7 @@ async def taker() -> AsyncIterator[Taker]:
 
 
 def directive(number: int = 1, pause: int = 0) -> ExportDirective:
-    return ExportDirective(run=run_of(0), number=number, slots=SLOTS, target=node_id(1), pause=pause)
+    return ExportDirective(incarnation=run_of(0), number=number, slots=SLOTS, target=node_id(1), pause=pause)
 
 
 class Sending:

@@ -7,7 +7,7 @@ import attrs
 import hiredis
 import pytest
 
-from pycluster.cluster.charter.charter import Run
+from pycluster.cluster.charter.charter import Incarnation
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.formats import release_record
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -47,7 +47,7 @@ def test_a_whole_replica_is_asked_to_lead(
     has_taken_over: bool,
 ) -> None:
     cluster_map = load_cluster_map(directory)
-    copy = Run(node_id=REPLICA.node_id, run_id="b" * 40)
+    copy = Incarnation(node_id=REPLICA.node_id, run_id="b" * 40)
     shards = tuple(attrs.evolve(each, sync_set=(copy,) * copies) for each in cluster_map.shards)
     asked: list[int] = []
 

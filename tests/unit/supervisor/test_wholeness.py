@@ -45,7 +45,7 @@ def _look() -> Look:
     report = ClusterReport(
         cluster_id="", directory="", host="", port=0, supervisor_pid=1, bus=bus, nodes=(node(0, "primary"),)
     )
-    return Look(report=report, cluster_map=cluster_map, runs={node_id(0): run_id(0)})
+    return Look(report=report, cluster_map=cluster_map, incarnations={node_id(0): run_id(0)})
 
 
 LOOK = _look()
@@ -66,7 +66,7 @@ def test_a_copy_on_another_host_that_does_not_count_yet_is_missing() -> None:
 
 
 def test_a_restarted_node_is_missing_until_the_charter_has_its_new_run() -> None:
-    assert missing(attrs.evolve(LOOK, runs={node_id(0): run_id(0, 2)})) == ["7000"]
+    assert missing(attrs.evolve(LOOK, incarnations={node_id(0): run_id(0, 2)})) == ["7000"]
 
 
 def test_a_host_that_is_away_is_missing_and_not_each_of_its_nodes() -> None:
