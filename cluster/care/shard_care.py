@@ -10,7 +10,7 @@ from pycluster.cluster.care.partition_failover import PartitionFailover
 from pycluster.cluster.care.refused_writes import RefusedWrites
 from pycluster.cluster.care.replica_move import MOVE_MS, ReplicaMove
 from pycluster.cluster.care.run_table import IncarnationTable
-from pycluster.cluster.care.succession import Decision, Succession
+from pycluster.cluster.care.succession import Decision, Failover
 from pycluster.cluster.care.sync_set import SyncSet
 from pycluster.cluster.charter.changes import Change, PromotePrimary
 from pycluster.cluster.charter.charter import ClusterMap, Incarnation, ShardRecord
@@ -58,7 +58,7 @@ class ShardCare:
         seen: The last primary that was observed alive.
     """
 
-    succession: Succession = attrs.field(factory=Succession)
+    failover: Failover = attrs.field(factory=Failover)
     sync_set: SyncSet = attrs.field(factory=SyncSet)
     refused_writes: RefusedWrites = attrs.field(factory=RefusedWrites)
     partition: PartitionFailover = attrs.field(factory=PartitionFailover)
@@ -128,7 +128,7 @@ class ShardCare:
         if leader is None or not incarnations.can_write(leader, primary_host):
             decision = self._find_owner(shard, cluster_map, incarnations, rules, now_ms)
         else:
-            self.succession.handle_primary_alive(shard, now_ms=now_ms)
+            self.failover.handle_primary_alive(shard, now_ms=now_ms)
             self.seen = leader if incarnations.live(leader) else self.seen
             members, primary_report = (
                 cluster_map.members_by_shard[shard.shard_id],
@@ -188,7 +188,7 @@ class ShardCare:
         """Advance the failover of a shard whose primary can no longer accept writes."""
         rules = self._rules_without_owner(rules)
         members = cluster_map.members_by_shard[shard.shard_id]
-        decision = self.succession.decide(shard, members, incarnations, rules, now_ms=now_ms)
+        decision = self.failover.decide(shard, members, incarnations, rules, now_ms=now_ms)
         self.waits_for = (
             waits_for_spared(shard, members, incarnations) or decision.waits_for or "a new primary"
         )

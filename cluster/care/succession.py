@@ -55,7 +55,7 @@ class _Awaited:
     until_ms: int | None = None
 
 
-class Succession:
+class Failover:
     """The failover state machine of one shard."""
 
     def __init__(self) -> None:

@@ -102,7 +102,7 @@ DATA_MUTANTS = (
     ),
     Mutant(
         name="what has ended has no more to show",
-        patches=((succession.Succession, "_awaited", _wait_for_nobody),),
+        patches=((succession.Failover, "_awaited", _wait_for_nobody),),
         shown_by=confirmed_on_two_disks,
         seed=1,
     ),
