@@ -238,9 +238,9 @@ class HostCluster:
                 parts.append(f"only {len(cluster_map.voters_before)} hosts are voters")
             for shard in cluster_map.shards:
                 replica_count = len(cluster_map.members_by_shard[shard.shard_id]) - 1
-                if shard.primary_run_id is None or len(shard.sync_set) < replica_count:
+                if shard.primary_run_id is None or len(shard.in_sync_set) < replica_count:
                     parts.append(
-                        f"slots {shard.title} have {len(shard.sync_set)} of {replica_count} replicas in sync"
+                        f"slots {shard.title} have {len(shard.in_sync_set)} of {replica_count} replicas in sync"
                     )
             return ", ".join(parts) or ", ".join(filter(None, (host.missing() for host in self.hosts)))
         return "a host has no cluster map yet"

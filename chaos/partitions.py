@@ -88,7 +88,7 @@ def step_in_partition(stage: PartitionStage, kind: str = "", step: str = "") -> 
     topology, rng = stage.topology, stage.rng
     kind, step = kind or rng.choice(PARTITIONS), step or rng.choice(STEPS)
     shard = stage.choose_shard(plain=None if step == "restart" else False)
-    partner, slot = rng.choice(shard.sync_set).node_id, None
+    partner, slot = rng.choice(shard.in_sync_set).node_id, None
     if step == "slot-move":
         target, slot = stage.choose_other_shard(shard), key_slot(stage.workload.new_group(shard)[0].encode())
         partner, start = target.primary_id, partial(planned_steps.move_slot, topology, slot, target)

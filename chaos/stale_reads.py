@@ -55,7 +55,7 @@ class ProbeStage:
         port.
         """
         shards = self.topology.local_shards()
-        return [each for each in shards if each.sync_set and plain in (None, bool(each.plain_port))]
+        return [each for each in shards if each.in_sync_set and plain in (None, bool(each.plain_port))]
 
     def choose_shard(self, *, plain: bool | None = None) -> ShardRecord:
         """Pick one of :meth:`shards` at random. Raises `SkippedError` if there is none."""
@@ -82,7 +82,7 @@ def initialise(client: DirectClient, keys: Keys) -> None:
 def slow_switchover(stage: ProbeStage, *, plain: bool | None = None) -> None:
     """Replace a slow primary by ``CLUSTER FAILOVER``, or by a restart if it is behind a plain port."""
     shard = stage.choose_shard(plain=plain)
-    replicas = [run.node_id for run in shard.sync_set]
+    replicas = [run.node_id for run in shard.in_sync_set]
     if shard.plain_port:
         step = partial(planned_steps.restart, stage.topology, shard.primary_id)
     else:

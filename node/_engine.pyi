@@ -627,7 +627,7 @@ class Engine:
     def info(self, *sections: str) -> dict[str, str]:
         """Return the INFO fields of the given sections, or of the default sections."""
 
-    def set_in_sync_replicas(self, sync_set: Sequence[str], next: Sequence[str] | None = None) -> None:
+    def set_in_sync_replicas(self, in_sync_set: Sequence[str], next: Sequence[str] | None = None) -> None:
         """Set the in-sync set: the replica run ids whose acknowledgements confirm a write.
 
         While ``next`` is given, a write also needs enough acknowledgements from that set. Before the first

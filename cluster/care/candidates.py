@@ -79,7 +79,7 @@ def look_at(
         report = incarnations.get(member.node_id)
         if report is None or not report.is_connected:
             continue
-        data, was_copy = report.data, report.incarnation in shard.sync_set
+        data, was_copy = report.data, report.incarnation in shard.in_sync_set
         # An incarnation that started after the primary failed never replicated from it and needs no fencing.
         may_take = was_copy or (data is not None and data.follows == shard.primary_run_id is not None)
         if may_take and (data is None or data.seal != shard.entry_version):
@@ -129,7 +129,7 @@ def has_more(data: RunData, than: RunData) -> bool:
 
 def copies_needed(shard: ShardRecord, rules: Rules) -> int:
     """Return how many in-sync replicas must report so that at least one has every acknowledged write."""
-    return len(shard.sync_set) - rules.ack_replicas + 1
+    return len(shard.in_sync_set) - rules.ack_replicas + 1
 
 
 def _counted(
@@ -142,7 +142,7 @@ def _counted(
     if end is None or not end.history:
         # The primary's final offset was lost with its host or bus, so use its last report.
         return (
-            incarnation in shard.sync_set
+            incarnation in shard.in_sync_set
             and not rules.files_first
             and incarnations.counted_last(incarnation, shard.leader)
         )
@@ -161,16 +161,16 @@ def _confirmed(
     whole = {
         incarnation for incarnation, data in back.items() if end is not None and data.offset >= end.offset
     }
-    copies = {incarnation: shown[incarnation] for incarnation in shard.sync_set if incarnation in shown}
+    copies = {incarnation: shown[incarnation] for incarnation in shard.in_sync_set if incarnation in shown}
     if rules.files_first:
         # Every write is fsynced before its reply, so a restarted node has lost nothing, and the old primary's
         # files hold every write.
-        nodes = {incarnation.node_id for incarnation in shard.sync_set}
+        nodes = {incarnation.node_id for incarnation in shard.in_sync_set}
         copies |= {incarnation: data for incarnation, data in back.items() if incarnation.node_id in nodes}
         whole |= {incarnation for incarnation in back if incarnation.node_id == shard.primary_id}
     if copies and len(copies) >= copies_needed(shard, rules):
         # Quorum intersection: each acknowledged write is on at least this many of the replicas that reported.
-        holders = min(rules.ack_replicas - len(shard.sync_set) + len(copies), len(copies))
+        holders = min(rules.ack_replicas - len(shard.in_sync_set) + len(copies), len(copies))
         offsets = sorted((data.offset for data in copies.values()), reverse=True)
         whole |= {incarnation for incarnation, data in copies.items() if data.offset >= offsets[holders - 1]}
     # A node that is further along the same replication stream has all these writes too, and possibly

@@ -121,6 +121,6 @@ def _record(
         open_slots=shard.open_slots if is_primary else (),
         counts=any(
             (incarnation.node_id, incarnation.run_id) == (member.node_id, life.run_id)
-            for incarnation in shard.sync_set
+            for incarnation in shard.in_sync_set
         ),
     )

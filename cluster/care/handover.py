@@ -106,7 +106,7 @@ class Switchover:
             missing = Outcome.REFUSES if candidates else self._why_no_copy(shard, members, incarnations)
             self.outcome = Outcome.TOO_LATE if replicas else missing
             # The new entry version also releases the fenced replicas.
-            return Decision(change=_enter(shard, leader, shard.sync_set)) if is_paused else Decision()
+            return Decision(change=_enter(shard, leader, shard.in_sync_set)) if is_paused else Decision()
         if not is_paused or primary_report.data is None:
             directive = NodeDirective(incarnation=leader, pause=shard.entry_version)
             return Decision(directives=(directive,), wake_ms=self.deadline_ms)
@@ -128,7 +128,7 @@ class Switchover:
         """Whether the in-sync set has a live, promotable replica, even if it has not yet reconnected to the
         primary.
         """
-        replicas = (incarnations.live(incarnation) for incarnation in shard.sync_set)
+        replicas = (incarnations.live(incarnation) for incarnation in shard.in_sync_set)
         return any(replica is not None and self._may_lead(replica) for replica in replicas)
 
     def _why_no_copy(
@@ -157,10 +157,12 @@ def _has_reached(report: IncarnationReport, seal: int, offset: int) -> bool:
     return report.data is not None and report.data.seal == seal and report.data.offset >= offset
 
 
-def _enter(shard: ShardRecord, incarnation: Incarnation, sync_set: tuple[Incarnation, ...]) -> PromotePrimary:
+def _enter(
+    shard: ShardRecord, incarnation: Incarnation, in_sync_set: tuple[Incarnation, ...]
+) -> PromotePrimary:
     return PromotePrimary(
         shard_id=shard.shard_id,
         entry_version=shard.entry_version,
         incarnation=incarnation,
-        sync_set=tuple(sync_set),
+        in_sync_set=tuple(in_sync_set),
     )

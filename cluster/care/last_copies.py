@@ -49,7 +49,7 @@ def is_spared(
         is_in_time = life.silent_ms < PRIMARY_SPARE_TIMEOUTS * rules.node_timeout_ms
         return is_in_time and _is_primary_needed(life, shard, lives, rules)
     is_in_time = life.silent_ms < REPLICA_SPARE_TIMEOUTS * rules.node_timeout_ms
-    return is_in_time and life.incarnation in shard.sync_set and not _responds(shard.leader, lives)
+    return is_in_time and life.incarnation in shard.in_sync_set and not _responds(shard.leader, lives)
 
 
 def waits_for_spared(
@@ -58,7 +58,7 @@ def waits_for_spared(
     """Describe the spared nodes that a shard is waiting for, with the remedy. Empty if there are none."""
     reports = (
         incarnations.get(incarnation.node_id)
-        for incarnation in (shard.leader, *shard.sync_set)
+        for incarnation in (shard.leader, *shard.in_sync_set)
         if incarnation is not None
     )
     spared = [report.incarnation.node_id for report in reports if report is not None and report.is_spared]
@@ -75,14 +75,14 @@ def waits_for_spared(
 
 def _is_primary_needed(primary: NodeLife, shard: ShardRecord, lives: Lives, rules: Rules) -> bool:
     """Whether no replica could be promoted now, and at least one in-sync replica is hung as well."""
-    responding = [incarnation for incarnation in shard.sync_set if _responds(incarnation, lives)]
+    responding = [incarnation for incarnation in shard.in_sync_set if _responds(incarnation, lives)]
     # In acknowledged mode, the in-sync set has the acknowledged writes however far it lags otherwise.
     counting = None if rules.ack_replicas or primary.data is None else primary.data.counting
     if any(counting is None or incarnation.run_id in counting for incarnation in responding):
         return False
     # Once the primary is spared, it stays spared even if the hung replica exits.
     return primary.is_spared or any(
-        _may_live(incarnation, lives) for incarnation in shard.sync_set if incarnation not in responding
+        _may_live(incarnation, lives) for incarnation in shard.in_sync_set if incarnation not in responding
     )
 
 

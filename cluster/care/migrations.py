@@ -104,7 +104,7 @@ class Migrations:
         exited is expected to return within `ALONE_MS`.
         """
         shard = cluster_map.shards_by_id.get(shard_id)
-        if shard is None or shard.sync_set or len(cluster_map.members_by_shard[shard_id]) == 1:
+        if shard is None or shard.in_sync_set or len(cluster_map.members_by_shard[shard_id]) == 1:
             return True
         return now_ms - self._alone_since_ms.get(shard_id, now_ms) >= ALONE_MS
 

@@ -112,7 +112,7 @@ class PartitionFailover:
         candidates = attrs.evolve(candidates, whole=(candidates.whole & attempt.targets) - candidates.barred)
         if now_ms >= deadline_ms or not (candidates.whole or candidates.unasked):
             # A later version of the entry releases the fenced replicas and resumes the primary.
-            return Decision(change=_enter(shard, leader, shard.sync_set))
+            return Decision(change=_enter(shard, leader, shard.in_sync_set))
         directives = tuple(
             NodeDirective(incarnation=report.incarnation, seal=version) for report in candidates.unasked
         )
@@ -214,7 +214,12 @@ def _is_fenced(primary: Incarnation, entry_version: int, incarnations: Incarnati
     return report is not None and report.data is not None and report.data.pause == entry_version
 
 
-def _enter(shard: ShardRecord, incarnation: Incarnation, sync_set: tuple[Incarnation, ...]) -> PromotePrimary:
+def _enter(
+    shard: ShardRecord, incarnation: Incarnation, in_sync_set: tuple[Incarnation, ...]
+) -> PromotePrimary:
     return PromotePrimary(
-        shard_id=shard.shard_id, entry_version=shard.entry_version, incarnation=incarnation, sync_set=sync_set
+        shard_id=shard.shard_id,
+        entry_version=shard.entry_version,
+        incarnation=incarnation,
+        in_sync_set=in_sync_set,
     )

@@ -56,7 +56,7 @@ class ReplicaMove:
             self.has_moved = True
         elif now_ms >= self.deadline_ms:
             self.problem = STILL_NEEDED if self.can_go(left, cluster_map, incarnations) else NO_OTHER_REPLICA
-        elif all(incarnation.node_id != self.node_id for incarnation in left.sync_set):
+        elif all(incarnation.node_id != self.node_id for incarnation in left.in_sync_set):
             if self.shard_id is None:
                 return RemoveMember(node_id=self.node_id)
             if self.shard_id not in cluster_map.shards_by_id:

@@ -62,7 +62,7 @@ class ReplicationHealth:
         in_sync = life.data.counting
         for node_id in _stalled(shard, in_sync, cluster_map, lives):
             yield shard.leader, node_id
-        if sum(incarnation.run_id in in_sync for incarnation in shard.sync_set) < self._ack_replicas:
+        if sum(incarnation.run_id in in_sync for incarnation in shard.in_sync_set) < self._ack_replicas:
             yield shard.leader, None
 
 

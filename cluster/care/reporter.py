@@ -55,7 +55,7 @@ class Reporter:
         named = [
             incarnation
             for shard in cluster_map.shards
-            for incarnation in (shard.leader, *shard.sync_set)
+            for incarnation in (shard.leader, *shard.in_sync_set)
             if incarnation
         ]
         ended = tuple(incarnation for incarnation in named if nodes.is_over(incarnation))

@@ -11,7 +11,7 @@ from pycluster.cluster.care.refused_writes import RefusedWrites
 from pycluster.cluster.care.replica_move import MOVE_MS, ReplicaMove
 from pycluster.cluster.care.run_table import IncarnationTable
 from pycluster.cluster.care.succession import Decision, Failover
-from pycluster.cluster.care.sync_set import SyncSet
+from pycluster.cluster.care.sync_set import InSyncSetTracker
 from pycluster.cluster.charter.changes import Change, PromotePrimary
 from pycluster.cluster.charter.charter import ClusterMap, Incarnation, ShardRecord
 from pycluster.cluster.messages.runs import NodeDirective
@@ -59,7 +59,7 @@ class ShardCare:
     """
 
     failover: Failover = attrs.field(factory=Failover)
-    sync_set: SyncSet = attrs.field(factory=SyncSet)
+    in_sync_set: InSyncSetTracker = attrs.field(factory=InSyncSetTracker)
     refused_writes: RefusedWrites = attrs.field(factory=RefusedWrites)
     partition: PartitionFailover = attrs.field(factory=PartitionFailover)
     switchover: Switchover | None = None
@@ -173,7 +173,7 @@ class ShardCare:
             offsets=decision.offsets,
             began_ms=began_ms if self.vacant_since_ms is None else self.vacant_since_ms,
             decided_ms=now_ms,
-            is_start=self.seen != shard.leader and not any(map(incarnations.live, shard.sync_set)),
+            is_start=self.seen != shard.leader and not any(map(incarnations.live, shard.in_sync_set)),
             is_partitioned=partition_ms is not None,
         )
 
@@ -239,7 +239,7 @@ class ShardCare:
                     shard_id=shard.shard_id,
                     entry_version=shard.entry_version,
                     incarnation=leader,
-                    sync_set=shard.sync_set,
+                    in_sync_set=shard.in_sync_set,
                 )
             )
         leaving = None
@@ -253,7 +253,7 @@ class ShardCare:
         # Longer than it takes to detect that the primary's host is unreachable, which also breaks replication
         # links.
         absent_ms = rules.node_timeout_ms * 3 // 2
-        wanted = self.sync_set.decide(
+        wanted = self.in_sync_set.decide(
             shard,
             incarnations,
             members,
@@ -263,7 +263,7 @@ class ShardCare:
             leaving=leaving,
         )
         deadlines = (
-            self.sync_set.next_deadline_ms(absent_ms),
+            self.in_sync_set.next_deadline_ms(absent_ms),
             self.refused_writes.next_deadline_ms(),
             self.partition.next_deadline_ms(),
         )

@@ -122,7 +122,7 @@ class Failover:
         if candidates.whole - candidates.barred:
             gather_ms = now_ms if self._asked_ms is None else self._asked_ms + GATHER_MS
             if now_ms < gather_ms and any(
-                report.incarnation in shard.sync_set for report in candidates.unasked
+                report.incarnation in shard.in_sync_set for report in candidates.unasked
             ):
                 return Decision(directives=directives, wake_ms=gather_ms)
             return _enter(shard, candidates, rules)
@@ -209,14 +209,14 @@ def _hung_replicas(
     """
     reports = (
         incarnations.get(incarnation.node_id)
-        for incarnation in shard.sync_set
+        for incarnation in shard.in_sync_set
         if incarnation not in candidates.shown
     )
     return frozenset(
         each.incarnation
         for each in reports
         if each is not None
-        and each.incarnation in shard.sync_set
+        and each.incarnation in shard.in_sync_set
         and (each.is_silent or each.incarnation in known)
     )
 
@@ -225,7 +225,7 @@ def _named(shard: ShardRecord) -> dict[NodeId, Incarnation]:
     """Return the primary and the members of the in-sync set, by node id."""
     return {
         incarnation.node_id: incarnation
-        for incarnation in (shard.leader, *shard.sync_set)
+        for incarnation in (shard.leader, *shard.in_sync_set)
         if incarnation is not None
     }
 
@@ -301,7 +301,7 @@ def _enter(shard: ShardRecord, candidates: Candidates, rules: Rules) -> Decision
         shard_id=shard.shard_id,
         entry_version=shard.entry_version,
         incarnation=best,
-        sync_set=candidates.beside(best, rules),
+        in_sync_set=candidates.beside(best, rules),
     )
     return Decision(
         change=change,

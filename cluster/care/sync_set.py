@@ -15,13 +15,13 @@ from collections.abc import Mapping, Sequence
 import attrs
 
 from pycluster.cluster.care.run_table import IncarnationTable
-from pycluster.cluster.charter.changes import ChangeSyncSet
+from pycluster.cluster.charter.changes import ChangeInSyncSet
 from pycluster.cluster.charter.charter import ClusterMap, HostId, Incarnation, MemberRecord, ShardRecord
 from pycluster.cluster.messages.runs import NodeDirective
 from pycluster.cluster.view import NodeId
 
 
-class SyncSet:
+class InSyncSetTracker:
     """Tracks which replicas of one shard are lagging, and computes changes to its in-sync set."""
 
     def __init__(self) -> None:
@@ -37,7 +37,7 @@ class SyncSet:
         absent_ms: int,
         now_ms: int,
         leaving: NodeId | None = None,
-    ) -> ChangeSyncSet | NodeDirective | None:
+    ) -> ChangeInSyncSet | NodeDirective | None:
         """Return the next change or directive needed to bring the in-sync set up to date, if any.
 
         Args:
@@ -54,7 +54,7 @@ class SyncSet:
             for report in incarnations.up_to_date_replicas(shard, members)
             if report.incarnation.node_id != leaving
         }
-        absent = [incarnation for incarnation in shard.sync_set if incarnation not in present]
+        absent = [incarnation for incarnation in shard.in_sync_set if incarnation not in present]
         hosts = {member.node_id: member.host_id for member in members}
         primary_report = None if shard.leader is None else incarnations.live(shard.leader)
         if primary_report is None or primary_report.is_silent:
@@ -77,17 +77,21 @@ class SyncSet:
                 if incarnations.may_live(incarnation, hosts[incarnation.node_id])
             }
         wanted = tuple(sorted(_abroad(present | kept, hosts, shard, ack_replicas)))
-        if wanted == shard.sync_set:
+        if wanted == shard.in_sync_set:
             return None
-        change = ChangeSyncSet(shard_id=shard.shard_id, entry_version=shard.entry_version, sync_set=wanted)
+        change = ChangeInSyncSet(
+            shard_id=shard.shard_id, entry_version=shard.entry_version, in_sync_set=wanted
+        )
         if leaving is not None and not shard.holds_data:
             # The shard has no acknowledged write to protect, so the set may shrink below `ack_replicas`.
-            staying = tuple(incarnation for incarnation in shard.sync_set if incarnation.node_id != leaving)
-            return None if staying == shard.sync_set else attrs.evolve(change, sync_set=staying)
+            staying = tuple(
+                incarnation for incarnation in shard.in_sync_set if incarnation.node_id != leaving
+            )
+            return None if staying == shard.in_sync_set else attrs.evolve(change, in_sync_set=staying)
         # A set too small to acknowledge writes may belong to a new primary that holds the only copy of
         # earlier acknowledged writes. A replica must receive those writes before it joins.
-        is_enough = len(shard.sync_set) >= ack_replicas
-        if not ack_replicas or (is_enough and set(wanted) >= set(shard.sync_set)):
+        is_enough = len(shard.in_sync_set) >= ack_replicas
+        if not ack_replicas or (is_enough and set(wanted) >= set(shard.in_sync_set)):
             return change
         if len(wanted) < ack_replicas or shard.leader is None:
             return None
@@ -109,7 +113,7 @@ def stands_back(cluster_map: ClusterMap, member: MemberRecord) -> bool:
     host and replicas on other hosts acknowledge the writes.
     """
     shard = cluster_map.shards_by_id[member.shard_id]
-    hosts = {cluster_map.members_by_id[incarnation.node_id].host_id for incarnation in shard.sync_set}
+    hosts = {cluster_map.members_by_id[incarnation.node_id].host_id for incarnation in shard.in_sync_set}
     primary_host = cluster_map.members_by_id[shard.primary_id].host_id
     return bool(hosts) and member.host_id == primary_host not in hosts
 

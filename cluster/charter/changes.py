@@ -68,16 +68,16 @@ class Together:
 
 @attrs.frozen(kw_only=True)
 class PromotePrimary:
-    """Make an incarnation the primary of its shard, with `sync_set` as the in-sync set."""
+    """Make an incarnation the primary of its shard, with `in_sync_set` as the in-sync set."""
 
     shard_id: ShardId
     entry_version: int
     incarnation: Incarnation
-    sync_set: tuple[Incarnation, ...] = ()
+    in_sync_set: tuple[Incarnation, ...] = ()
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
         shard = _current(draft, self.shard_id, self.entry_version)
-        _check_members(draft, shard, (self.incarnation, *self.sync_set))
+        _check_members(draft, shard, (self.incarnation, *self.in_sync_set))
         entered = attrs.evolve(
             shard,
             config_epoch=shard.config_epoch
@@ -85,7 +85,7 @@ class PromotePrimary:
             else draft.version,
             primary_id=self.incarnation.node_id,
             primary_run_id=self.incarnation.run_id,
-            sync_set=tuple(sorted(self.sync_set)),
+            in_sync_set=tuple(sorted(self.in_sync_set)),
             is_new=False,
         )
         if shard.leader != self.incarnation:
@@ -96,17 +96,17 @@ class PromotePrimary:
 
 
 @attrs.frozen(kw_only=True)
-class ChangeSyncSet:
+class ChangeInSyncSet:
     """Replace a shard's in-sync set."""
 
     shard_id: ShardId
     entry_version: int
-    sync_set: tuple[Incarnation, ...]
+    in_sync_set: tuple[Incarnation, ...]
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
         shard = _current(draft, self.shard_id, self.entry_version)
-        _check_members(draft, shard, self.sync_set)
-        return with_shard(draft, attrs.evolve(shard, sync_set=tuple(sorted(self.sync_set))))
+        _check_members(draft, shard, self.in_sync_set)
+        return with_shard(draft, attrs.evolve(shard, in_sync_set=tuple(sorted(self.in_sync_set))))
 
 
 @attrs.frozen(kw_only=True)
@@ -138,7 +138,7 @@ class MoveMember:
             raise ChangeRefusedError(f"node {self.node_id} or shard {self.shard_id} does not exist")
         if left is joined:
             raise ChangeRefusedError(f"node {self.node_id} is already in shard {self.shard_id}")
-        if self.node_id in (left.primary_id, *(incarnation.node_id for incarnation in left.sync_set)):
+        if self.node_id in (left.primary_id, *(incarnation.node_id for incarnation in left.in_sync_set)):
             raise ChangeRefusedError(
                 f"node {self.node_id} is still the primary or an in-sync replica of shard {left.shard_id}"
             )

@@ -88,7 +88,7 @@ class MemberRecord(_Entry):
     bus_port: int = attrs.field(validator=is_port)
 
 
-@wire_names(primary_id="owner", primary_run_id="owner_run")
+@wire_names(primary_id="owner", primary_run_id="owner_run", in_sync_set="sync_set")
 @attrs.frozen(kw_only=True)
 class ShardRecord(_Entry):
     """A shard's entry in the cluster map. A shard serves either a set of slots or a plain port.
@@ -100,7 +100,7 @@ class ShardRecord(_Entry):
         primary_id: The node that is the primary, or was most recently.
         primary_run_id: The run id of the primary's incarnation that may accept writes. If None, no process may
             write until one is promoted.
-        sync_set: The in-sync set: replica incarnations with a complete copy of the data. The next primary is
+        in_sync_set: The in-sync set: replica incarnations with a complete copy of the data. The next primary is
             chosen from them, and in acknowledged mode only they acknowledge writes.
         is_new: The shard has never had a primary incarnation, so there is no data to lose.
         plain_port: The port for clients that are not cluster-aware; 0 for a shard that serves slots.
@@ -118,7 +118,7 @@ class ShardRecord(_Entry):
     entry_version: int = attrs.field(validator=is_counter)
     primary_id: NodeId = attrs.field(validator=is_hex_id)
     primary_run_id: RunId | None = attrs.field(default=None, validator=optional(is_hex_id))
-    sync_set: tuple[Incarnation, ...] = ()
+    in_sync_set: tuple[Incarnation, ...] = ()
     is_new: bool = False
     plain_port: int = attrs.field(default=0, validator=is_port, metadata={LATER: True})
     imports: tuple[SlotImport, ...] = attrs.field(default=(), metadata={LATER: True})
@@ -131,7 +131,7 @@ class ShardRecord(_Entry):
             raise ValueError(f"slot ranges of shard {self.shard_id} overlap, are adjacent or are not sorted")
         if any(left.slot >= right.slot for left, right in pairwise(self.open_slots)):
             raise ValueError(f"open slots of shard {self.shard_id} are not in strictly ascending order")
-        nodes = [self.primary_id, *(incarnation.node_id for incarnation in self.sync_set)]
+        nodes = [self.primary_id, *(incarnation.node_id for incarnation in self.in_sync_set)]
         if len(set(nodes)) != len(nodes):
             raise ValueError(
                 f"a node is listed twice among the primary and in-sync set of shard {self.shard_id}"
@@ -214,7 +214,7 @@ class ClusterMap:
             raise ValueError(
                 f"shard {shard.shard_id} has a version newer than cluster map version {self.version}"
             )
-        for node_id in (shard.primary_id, *(incarnation.node_id for incarnation in shard.sync_set)):
+        for node_id in (shard.primary_id, *(incarnation.node_id for incarnation in shard.in_sync_set)):
             member = self.members_by_id.get(node_id)
             if member is None or member.shard_id != shard.shard_id:
                 raise ValueError(f"node {node_id} is not a member of shard {shard.shard_id}")

@@ -47,7 +47,7 @@ class RemoveHost:
                     raise ChangeRefusedError(f"{shard.title}: no other host has this data")
                 continue
             if leaving.intersection(
-                (shard.primary_id, *(incarnation.node_id for incarnation in shard.sync_set))
+                (shard.primary_id, *(incarnation.node_id for incarnation in shard.in_sync_set))
             ):
                 raise ChangeRefusedError(
                     f"{shard.title}: host {self.host_id:.8} still has the primary or an in-sync "

@@ -51,7 +51,7 @@ class RemoveMember:
         shard = draft.shard_of(self.node_id)
         if shard is None:
             raise ChangeRefusedError(f"node {self.node_id} is not a member")
-        if self.node_id in (shard.primary_id, *(incarnation.node_id for incarnation in shard.sync_set)):
+        if self.node_id in (shard.primary_id, *(incarnation.node_id for incarnation in shard.in_sync_set)):
             raise ChangeRefusedError(
                 f"node {self.node_id} is still the primary or an in-sync replica of shard {shard.shard_id}"
             )

@@ -20,7 +20,7 @@ class BeginShard:
             raise ChangeRefusedError(
                 f"node {self.node_id} does not exist, or shard {self.shard_id} already exists"
             )
-        if self.node_id in (left.primary_id, *(incarnation.node_id for incarnation in left.sync_set)):
+        if self.node_id in (left.primary_id, *(incarnation.node_id for incarnation in left.in_sync_set)):
             raise ChangeRefusedError(
                 f"node {self.node_id} is still the primary or an in-sync replica of shard {left.shard_id}"
             )

@@ -173,7 +173,7 @@ def cluster_map_from_view(view: ClusterView, host_id: HostId) -> ClusterMap:
             config_epoch=primary.config_epoch,
             entry_version=max(primary.config_epoch, 1),
             primary_id=primary.node_id,
-            sync_set=tuple(
+            in_sync_set=tuple(
                 Incarnation(node_id=replica.node_id, run_id=UNKNOWN_RUN)
                 for replica in view.replicas_of(primary)
             ),

@@ -54,7 +54,9 @@ def _remaining(cluster_map: ClusterMap, host_id: HostId, lost: Collection[HostId
         if shard.imports or shard.open_slots:
             # Abort all migrations; the slots stay with their current owners.
             shard = attrs.evolve(shard, entry_version=version, imports=(), open_slots=())
-        if not nodes.issuperset((shard.primary_id, *(incarnation.node_id for incarnation in shard.sync_set))):
+        if not nodes.issuperset(
+            (shard.primary_id, *(incarnation.node_id for incarnation in shard.in_sync_set))
+        ):
             shard = _without_nodes(shard, cluster_map, nodes, version)
         shards.append(shard)
     return attrs.evolve(
@@ -73,9 +75,9 @@ def _without_nodes(
     shard: ShardRecord, cluster_map: ClusterMap, nodes: Collection[str], version: int
 ) -> ShardRecord:
     """Return the shard's entry restricted to the surviving `nodes`."""
-    counted = tuple(incarnation for incarnation in shard.sync_set if incarnation.node_id in nodes)
+    counted = tuple(incarnation for incarnation in shard.in_sync_set if incarnation.node_id in nodes)
     if shard.primary_id in nodes:
-        return attrs.evolve(shard, entry_version=version, sync_set=counted)
+        return attrs.evolve(shard, entry_version=version, in_sync_set=counted)
     # This primary is provisional. With no incarnation named, a failover compares all nodes and promotes the
     # one with the most data.
     candidates = [incarnation.node_id for incarnation in counted]
@@ -88,5 +90,5 @@ def _without_nodes(
         config_epoch=version,
         primary_id=candidates[0],
         primary_run_id=None,
-        sync_set=(),
+        in_sync_set=(),
     )

@@ -91,7 +91,7 @@ class Copy(Protocol):
         """Whether the node is fenced, so that it must not replicate from any primary."""
 
     def handle_entry(
-        self, entry_version: int, primary_run_id: RunId | None, sync_set: Sequence[RunId]
+        self, entry_version: int, primary_run_id: RunId | None, in_sync_set: Sequence[RunId]
     ) -> None:
         """Apply the primary and the in-sync set from the cluster map."""
 
@@ -332,8 +332,10 @@ class Member:
             log.info("%s", _standing(topology.down_reason, me.role))
         self._heard, self._leads = True, leads
         replicas = [node for node in members if node.role is Role.REPLICA] if me.role is Role.PRIMARY else []
-        sync_set = [replica.run_id for replica in replicas if replica.counts and replica.run_id is not None]
-        self._copy.handle_entry(me.entry_version, primary_run_id, sync_set)
+        in_sync_set = [
+            replica.run_id for replica in replicas if replica.counts and replica.run_id is not None
+        ]
+        self._copy.handle_entry(me.entry_version, primary_run_id, in_sync_set)
         # Order matters: a demoted node rejects writes before it starts replicating, and a promoted node stops
         # replicating before it accepts writes.
         if leads:

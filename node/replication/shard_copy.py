@@ -54,7 +54,7 @@ class CopyingEngine(Protocol):
     def info(self, *sections: str) -> dict[str, str]:
         """Return the fields of INFO."""
 
-    def set_in_sync_replicas(self, sync_set: Sequence[str], next: Sequence[str] | None = None) -> None:
+    def set_in_sync_replicas(self, in_sync_set: Sequence[str], next: Sequence[str] | None = None) -> None:
         """Set the replicas whose acknowledgements confirm a write."""
 
     def is_confirmed_by(self, runs: Sequence[str]) -> bool:
@@ -123,7 +123,7 @@ class ShardCopy:
         self._primary_run_id: RunId | None = None
         self._entry_version = 0
         self._shard_id = ""
-        self._sync_set: tuple[RunId, ...] = ()
+        self._in_sync_set: tuple[RunId, ...] = ()
         self._sealed = 0
         self._paused = 0
         self._copies: tuple[RunId, ...] = ()
@@ -217,22 +217,22 @@ class ShardCopy:
         self._wanted.set()
 
     def handle_entry(
-        self, entry_version: int, primary_run_id: RunId | None, sync_set: Sequence[RunId]
+        self, entry_version: int, primary_run_id: RunId | None, in_sync_set: Sequence[RunId]
     ) -> None:
         """Apply the primary, the shard entry's version and the in-sync set from the cluster map."""
-        if (primary_run_id, entry_version, tuple(sync_set)) == (
+        if (primary_run_id, entry_version, tuple(in_sync_set)) == (
             self._primary_run_id,
             self._entry_version,
-            self._sync_set,
+            self._in_sync_set,
         ):
             return
         if entry_version > self._entry_version:
             self._copies = ()
-            self._engine.set_in_sync_replicas(sync_set)
-        self._primary_run_id, self._entry_version, self._sync_set = (
+            self._engine.set_in_sync_replicas(in_sync_set)
+        self._primary_run_id, self._entry_version, self._in_sync_set = (
             primary_run_id,
             entry_version,
-            tuple(sync_set),
+            tuple(in_sync_set),
         )
         if entry_version > self._sealed:
             self._sealed = 0
@@ -303,7 +303,7 @@ class ShardCopy:
         confirmed write.
         """
         entry_version = self._entry_version
-        self._engine.set_in_sync_replicas(self._sync_set, replicas)
+        self._engine.set_in_sync_replicas(self._in_sync_set, replicas)
         await self._turns.until(
             lambda: (
                 self._engine.is_confirmed_by(replicas)

@@ -125,7 +125,7 @@ def confirmed_at_home(cluster_map: "ClusterMap") -> list[str]:
     for shard in cluster_map.shards:
         members = cluster_map.members_by_shard[shard.shard_id]
         home = cluster_map.members_by_id[shard.primary_id].host_id
-        counting = {run.node_id for run in shard.sync_set}
+        counting = {run.node_id for run in shard.in_sync_set}
         hosts = {member.host_id for member in members if member.node_id in counting}
         if hosts == {home} and any(member.host_id != home for member in members):
             lines.append(

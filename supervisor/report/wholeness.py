@@ -73,7 +73,7 @@ def lone_primaries(look: Look) -> list[str]:
     """Return the names of the local primaries that have no in-sync replica to fail over to."""
     if look.cluster_map is None:
         return []
-    alone = {shard.primary_id for shard in look.cluster_map.shards if not shard.sync_set}
+    alone = {shard.primary_id for shard in look.cluster_map.shards if not shard.in_sync_set}
     return [node.name for node in look.report.nodes if node.node_id in alone]
 
 
@@ -105,4 +105,4 @@ def _in_sync_incarnation(cluster_map: ClusterMap, member: MemberRecord) -> str |
     shard = cluster_map.shards_by_id[member.shard_id]
     if shard.primary_id == member.node_id:
         return shard.primary_run_id
-    return next((run.run_id for run in shard.sync_set if run.node_id == member.node_id), None)
+    return next((run.run_id for run in shard.in_sync_set if run.node_id == member.node_id), None)

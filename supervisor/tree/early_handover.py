@@ -40,9 +40,9 @@ def hand_over_early(directory: ClusterDirectory, config: ClusterConfig, plan: No
         log.warning("cannot switch over from %s before stopping it: %s", plan.name, exc)
         return False
     shard = cluster_map.shard_of(plan.node_id)
-    if shard is None or shard.plain_port or shard.primary_id != plan.node_id or not shard.sync_set:
+    if shard is None or shard.plain_port or shard.primary_id != plan.node_id or not shard.in_sync_set:
         return False
-    heir = cluster_map.members_by_id[shard.sync_set[0].node_id]
+    heir = cluster_map.members_by_id[shard.in_sync_set[0].node_id]
     target = Target.anywhere(config, heir.host, heir.port)
     try:
         [reply] = execute(target, [("CLUSTER", "FAILOVER")], timeout_s=HAND_OVER_S)

@@ -196,7 +196,7 @@ def test_hung_nodes_are_in_the_event_list(line: CommandLine) -> None:
         events = json.loads(response.read())["events"] if response.status == 200 else []
         return any(each["text"].startswith(text) for each in events)
 
-    wait_until(lambda: bool(load_cluster_map(line.directory).shards[0].sync_set), "an in-sync replica")
+    wait_until(lambda: bool(load_cluster_map(line.directory).shards[0].in_sync_set), "an in-sync replica")
     primary, replica = line.config.nodes
     processes = {
         name: node.identity for name, node in adoption.living_nodes(line.directory, line.config).items()

@@ -248,7 +248,7 @@ def test_a_primary_and_its_replica_stopped_together_are_waited_for(command_line:
     command_line.succeed("up", "-d", "--nodes", "2", "--port", str(port), "--cluster-node-timeout", "500")
     wait_until(lambda: is_whole(command_line), "the first synchronisation")
     wait_until(
-        lambda: bool(load_cluster_map(command_line.directory).shards[0].sync_set), "a copy that counts"
+        lambda: bool(load_cluster_map(command_line.directory).shards[0].in_sync_set), "a copy that counts"
     )
     pids = command_line.pids()
 

@@ -110,7 +110,7 @@ def wait_for_copies(host: Host, count: int) -> None:
     """Wait until each shard has so many copies that count."""
     wait_until(
         lambda: all(
-            shard.primary_run_id and len(shard.sync_set) >= count for shard in host.cluster_map.shards
+            shard.primary_run_id and len(shard.in_sync_set) >= count for shard in host.cluster_map.shards
         ),
         f"{count} whole copies of each shard",
     )

@@ -38,7 +38,7 @@ def _is_linked(copy: IncarnationReport | None, leader: Incarnation | None, _owne
 
 
 def _was_named(run: Incarnation, _data: object, shard: ShardRecord, *_args: object) -> bool:
-    return run in shard.sync_set
+    return run in shard.in_sync_set
 
 
 def _is_written_later(data: RunData, than: RunData) -> bool:

@@ -208,7 +208,7 @@ class Invariants:
     def _settle(self, owner: "Process") -> None:
         """Note what the owner and all copies that count have."""
         assert owner.shard is not None
-        copies = [self.world.process(run) for run in owner.shard.sync_set]
+        copies = [self.world.process(run) for run in owner.shard.in_sync_set]
         follow = [copy for copy in copies if copy is not None and copy.follows == owner.run.run_id]
         if copies and len(follow) == len(copies):
             count = min(len(copy.log) for copy in follow)

@@ -33,9 +33,9 @@ from pycluster.cluster.care import candidates, succession
 from pycluster.cluster.care.deposed import Deposed
 from pycluster.cluster.care.gossip import Gossip
 from pycluster.cluster.care.run_table import IncarnationTable
-from pycluster.cluster.care.sync_set import SyncSet
+from pycluster.cluster.care.sync_set import InSyncSetTracker
 from pycluster.cluster.charter import amendment
-from pycluster.cluster.charter.changes import ChangeSyncSet
+from pycluster.cluster.charter.changes import ChangeInSyncSet
 from pycluster.cluster.charter.charter import ClusterMap, Incarnation, MemberRecord, ShardRecord
 from pycluster.cluster.host import Host
 from pycluster.cluster.messages import peers
@@ -79,12 +79,12 @@ def _promise_from_the_start(self: leases.LeaseGiver, *args: Any, **kwargs: Any) 
     self._began_ms = -(2**40)
 
 
-def _leave_at_once(self: SyncSet, shard: ShardRecord, *args: Any, **kwargs: Any) -> object:
+def _leave_at_once(self: InSyncSetTracker, shard: ShardRecord, *args: Any, **kwargs: Any) -> object:
     wanted = _decide(self, shard, *args, **kwargs)
-    if not isinstance(wanted, NodeDirective) or len(shard.sync_set) < kwargs["copies"]:
+    if not isinstance(wanted, NodeDirective) or len(shard.in_sync_set) < kwargs["copies"]:
         return wanted
-    runs = tuple(run for run in shard.sync_set if run.run_id in wanted.copies)
-    return ChangeSyncSet(shard_id=shard.shard_id, entry_version=shard.entry_version, sync_set=runs)
+    runs = tuple(run for run in shard.in_sync_set if run.run_id in wanted.copies)
+    return ChangeInSyncSet(shard_id=shard.shard_id, entry_version=shard.entry_version, in_sync_set=runs)
 
 
 def _half_is_enough(self: ClusterMap, hosts: set[str]) -> bool:
@@ -121,7 +121,7 @@ _handle_promise = ballots.Coordinator.handle_promise
 _handle_request = leases.LeaseGiver.handle_request
 _report = leases.LeaseGiver.report
 _begin_giving = leases.LeaseGiver.__init__
-_decide = SyncSet.decide
+_decide = InSyncSetTracker.decide
 _look_at = candidates.look_at
 
 NEVER: Callable[[object], bool] = lambda _self: False  # noqa: E731
@@ -150,7 +150,7 @@ MUTANTS = (
     ),
     Mutant(
         name="a copy leaves the sync set though others lack what it has confirmed",
-        patches=((SyncSet, "decide", _leave_at_once),),
+        patches=((InSyncSetTracker, "decide", _leave_at_once),),
         shown_by=slow_copy_is_left,
         seed=24,
     ),

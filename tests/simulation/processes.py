@@ -254,7 +254,7 @@ class Process:
         shard = self.shard
         if not copies or shard is None or not self.world.hosts[self.host_id].lease_lasts:
             return
-        members = {run.run_id for run in shard.sync_set}
+        members = {run.run_id for run in shard.in_sync_set}
         while self.confirmed < len(self.log) and self._enough(self.confirmed + 1, members):
             if self.copies and not self._enough(self.confirmed + 1, set(self.copies)):
                 return
@@ -267,7 +267,7 @@ class Process:
 
     def has_confirmed(self, length: int) -> bool:
         """Whether enough copies that count have so much of its log: one in any mode, if there is one."""
-        runs = set() if self.shard is None else {run.run_id for run in self.shard.sync_set}
+        runs = set() if self.shard is None else {run.run_id for run in self.shard.in_sync_set}
         if not self.world.copies:
             return not runs or any(self.acked.get(run_id, 0) >= length for run_id in runs)
         return self._enough(length, runs)

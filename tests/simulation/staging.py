@@ -31,7 +31,7 @@ def has_copies(world: World) -> bool:
     """Whether a copy counts for each node of a shard but its owner."""
     cluster_map = newest_cluster_map(world)
     return all(
-        len(shard.sync_set) == len(cluster_map.members_by_shard[shard.shard_id]) - 1
+        len(shard.in_sync_set) == len(cluster_map.members_by_shard[shard.shard_id]) - 1
         for shard in cluster_map.shards
     )
 

@@ -192,7 +192,7 @@ def test_repeated_failovers_back_off_exponentially():
     for _ in range(3):
         old = primary(world)
         world.network.blocked.clear()
-        wait(world, lambda: len(shard(world).sync_set) == 2, 2_000, "the block has ended")
+        wait(world, lambda: len(shard(world).in_sync_set) == 2, 2_000, "the block has ended")
         block(world, old.host_id)
         wait_for_failover(world, old, 25_000)
         times.append(world.timeline.now)

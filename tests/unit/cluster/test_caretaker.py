@@ -23,7 +23,7 @@ def test_copies_are_waited_for_as_the_owners_host_wants_it(copies, leader):
     cluster_map = planned_cluster_map(3, 2)
     (shard,) = cluster_map.shards
     owner_run = run_of(0).run_id
-    shard = attrs.evolve(shard, primary_run_id=owner_run, is_new=False, sync_set=(run_of(1), run_of(2)))
+    shard = attrs.evolve(shard, primary_run_id=owner_run, is_new=False, in_sync_set=(run_of(1), run_of(2)))
     controller = Controller(EVENTUAL)
     controller.handle_cluster_map(attrs.evolve(cluster_map, shards=(shard,)))
     data = {1: RunData(seal=shard.entry_version, offset=5), 2: None}

@@ -6,8 +6,8 @@ from unit.cluster.plans import CLUSTER_ID, HOST_ID, node_id, plan, planned_clust
 
 from pycluster.cluster.charter.changes import (
     AddHost,
+    ChangeInSyncSet,
     ChangeMemberAddress,
-    ChangeSyncSet,
     ChangeVoter,
     PromotePrimary,
     SetHostOut,
@@ -98,7 +98,7 @@ def test_an_owner_that_is_entered_anew_has_a_new_entry_and_its_old_epoch():
             "no member of shard",
         ),
         (
-            ChangeSyncSet(shard_id=FIRST.shard_id, entry_version=1, sync_set=(run_of(4),)),
+            ChangeInSyncSet(shard_id=FIRST.shard_id, entry_version=1, in_sync_set=(run_of(4),)),
             "no member of shard",
         ),
         (SetHostOut(host_id="f" * 40, is_out=True), "not part"),

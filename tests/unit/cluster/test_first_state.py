@@ -52,7 +52,7 @@ def test_a_lost_state_is_made_from_the_newest_view_that_a_node_has(tmp_path):
     shard = cluster_map_in(tmp_path).shard_of(node_id(0))
     assert (shard.primary_id, shard.config_epoch) == (node_id(3), 9)
     # Whose copy was whole is not known, so all have to show what they hold.
-    assert (shard.leader, [run.node_id for run in shard.sync_set]) == (None, [node_id(0)])
+    assert (shard.leader, [run.node_id for run in shard.in_sync_set]) == (None, [node_id(0)])
 
 
 def test_views_of_other_clusters_and_damaged_ones_are_no_help(tmp_path):

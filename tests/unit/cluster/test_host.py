@@ -38,9 +38,9 @@ def test_a_replica_counts_when_its_data_is_whole():
     world = OneHost()
     world.start(0)
     world.start(3)
-    assert world.shard().sync_set == ()
+    assert world.shard().in_sync_set == ()
     world.say(3, follows=run_id(0))
-    assert world.shard().sync_set == (run_of(3),)
+    assert world.shard().in_sync_set == (run_of(3),)
 
 
 def test_a_killed_primarys_replica_leads_after_it_has_shown_its_offset(world):
@@ -89,7 +89,7 @@ def test_of_several_copies_the_freshest_leads(three_copies):
     three_copies.say(2, seal=version, offset=7)
     three_copies.say(1, seal=version, offset=5)
     assert three_copies.shard().leader == run_of(2)
-    assert three_copies.shard().sync_set == (run_of(1),)
+    assert three_copies.shard().in_sync_set == (run_of(1),)
 
 
 def test_a_copy_that_is_late_is_not_waited_for_long_in_eventual_mode(three_copies):
@@ -99,7 +99,7 @@ def test_a_copy_that_is_late_is_not_waited_for_long_in_eventual_mode(three_copie
     three_copies.pass_time(50)
     assert three_copies.shard().leader == run_of(1)
     # It may have more than the new owner: what it has is not a part of the shard's history any more.
-    assert three_copies.shard().sync_set == ()
+    assert three_copies.shard().in_sync_set == ()
 
 
 @pytest.fixture
@@ -164,13 +164,13 @@ def test_a_copy_counts_while_its_owner_hangs(world):
         world.now_ms += 200
         world.host.look_at_nodes(awake, now_ms=world.now_ms, unix_ms=0)
         world.settle()
-    assert world.shard().sync_set == (run_of(3),)
+    assert world.shard().in_sync_set == (run_of(3),)
 
 
 def test_a_copy_counts_no_more_when_its_link_was_down_for_long(world):
     world.say(3)
     world.pass_time(2 * TIMEOUT_MS)
-    assert world.shard().sync_set == ()
+    assert world.shard().in_sync_set == ()
 
 
 def test_in_acknowledged_mode_a_copy_that_may_have_more_is_waited_for():
@@ -180,7 +180,7 @@ def test_in_acknowledged_mode_a_copy_that_may_have_more_is_waited_for():
     for index in (1, 2):
         world.say(index, follows=run_id(0))
     world.confirm(0)
-    assert world.shard().sync_set == (run_of(1), run_of(2))
+    assert world.shard().in_sync_set == (run_of(1), run_of(2))
     world.pass_time(10_000)
     world.end(0)
     version = world.shard().entry_version
@@ -190,7 +190,7 @@ def test_in_acknowledged_mode_a_copy_that_may_have_more_is_waited_for():
     world.say(2, seal=version, offset=7)
     assert world.shard().leader == run_of(2)
     # It lacks confirmed writes, so it doesn't count until it has them.
-    assert world.shard().sync_set == ()
+    assert world.shard().in_sync_set == ()
 
 
 def test_after_a_full_stop_the_one_with_the_most_of_the_history_leads(world):
@@ -238,7 +238,7 @@ def test_a_hand_over_loses_nothing(world):
     assert world.shard().leader == run_of(0)
     world.say(3, seal=version, offset=20)
     assert world.shard().leader == run_of(3)
-    assert world.shard().sync_set == (run_of(0),)
+    assert world.shard().in_sync_set == (run_of(0),)
     assert switchover.outcome is Outcome.DONE
 
 
@@ -330,17 +330,17 @@ def test_a_replica_moves_to_another_shard_and_counts_there_when_it_has_that_data
     move = world.host.begin_move(node_id(3), there, now_ms=world.now_ms)
     world.settle()
     assert (move.has_moved, world.shard(3).shard_id) == (True, there)
-    assert world.shard(0).sync_set == ()
-    assert world.shard(3).sync_set == (run_of(4),)
+    assert world.shard(0).in_sync_set == ()
+    assert world.shard(3).in_sync_set == (run_of(4),)
     world.say(3, follows=run_id(1), history="second")
-    assert world.shard(1).sync_set == (run_of(3), run_of(4))
+    assert world.shard(1).in_sync_set == (run_of(3), run_of(4))
     assert world.host.cluster_map.members_by_shard[here][0].node_id == node_id(0)
 
 
 def test_a_replica_leaves_the_cluster_when_its_copy_counts_no_more(world):
     move = world.host.begin_move(node_id(3), None, now_ms=world.now_ms)
     world.settle()
-    assert (move.has_moved, world.shard(0).sync_set) == (True, ())
+    assert (move.has_moved, world.shard(0).in_sync_set) == (True, ())
     assert node_id(3) not in world.host.cluster_map.members_by_id
 
 
@@ -387,22 +387,22 @@ def test_a_replica_that_confirms_writes_stays_until_the_others_can_do_without_it
     assert world.directives[0] == NodeDirective(incarnation=run_of(0), copies=(run_id(4),))
     assert not move.is_over
     world.say(0, copies=(run_id(4),))
-    assert (move.has_moved, world.shard(0).sync_set) == (True, (run_of(4),))
+    assert (move.has_moved, world.shard(0).in_sync_set) == (True, (run_of(4),))
     # The last one is needed.
     move = world.host.begin_move(node_id(4), world.shard(1).shard_id, now_ms=world.now_ms)
     assert move is not None
     world.pass_time(MOVE_MS)
-    assert (move.problem, world.shard(0).sync_set) == (STILL_NEEDED, (run_of(4),))
+    assert (move.problem, world.shard(0).in_sync_set) == (STILL_NEEDED, (run_of(4),))
 
 
 def test_a_copy_that_joins_a_new_owner_counts_when_it_has_what_was_confirmed_before():
     world = OneHost(copies=1)
     world.start(0)
     world.start(3, follows=run_id(0))
-    assert world.shard().sync_set == ()
+    assert world.shard().in_sync_set == ()
     assert world.directives[-1] == NodeDirective(incarnation=run_of(0), copies=(run_id(3),))
     world.confirm(0)
-    assert world.shard().sync_set == (run_of(3),)
+    assert world.shard().in_sync_set == (run_of(3),)
 
 
 def test_a_node_that_joins_leads_its_new_shard_and_one_that_has_left_is_refused(world):
@@ -461,9 +461,9 @@ def test_a_whole_replica_stays_while_the_only_other_one_still_gets_its_data():
     move = world.host.begin_move(node_id(1), None, now_ms=world.now_ms)
     world.pass_time(MOVE_MS)
     assert move is not None
-    assert (move.problem, world.shard().sync_set) == (NO_OTHER_REPLICA, (run_of(1),))
+    assert (move.problem, world.shard().in_sync_set) == (NO_OTHER_REPLICA, (run_of(1),))
     world.say(2, follows=run_id(0))
     move = world.host.begin_move(node_id(1), None, now_ms=world.now_ms)
     world.settle()
     assert move is not None
-    assert (move.has_moved, world.shard().sync_set) == (True, (run_of(2),))
+    assert (move.has_moved, world.shard().in_sync_set) == (True, (run_of(2),))

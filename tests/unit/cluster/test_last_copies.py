@@ -17,11 +17,11 @@ def world(request: pytest.FixtureRequest) -> OneHost:
 
 def serving(world: OneHost) -> OneHost:
     world.serve()
-    if not world.shard().sync_set:
+    if not world.shard().in_sync_set:
         # In acknowledged mode, the owner is asked first.
         world.pass_time(TIMEOUT_MS)
         world.confirm(OWNER)
-    assert world.shard().sync_set == (run_of(COPY),)
+    assert world.shard().in_sync_set == (run_of(COPY),)
     hang(world, for_ms=LOOK_MS)
     return world
 

@@ -4,7 +4,7 @@ import attrs
 import pytest
 from unit.cluster.plans import node_id, planned_cluster_map, run_of
 
-from pycluster.cluster.charter.changes import ChangeSyncSet, amend
+from pycluster.cluster.charter.changes import ChangeInSyncSet, amend
 from pycluster.cluster.charter.charter import ClusterMap, MemberRecord
 from pycluster.cluster.charter.member_changes import AddMember, RemoveMember, RemoveShard
 
@@ -53,7 +53,9 @@ def test_a_member_joins_once() -> None:
 
 
 def test_a_replica_leaves_when_its_copy_counts_no_more() -> None:
-    counts = ChangeSyncSet(shard_id=FIRST.shard_id, entry_version=FIRST.entry_version, sync_set=(run_of(3),))
+    counts = ChangeInSyncSet(
+        shard_id=FIRST.shard_id, entry_version=FIRST.entry_version, in_sync_set=(run_of(3),)
+    )
     cluster_map = amended(CLUSTER_MAP, counts)
     assert refusal(cluster_map, RemoveMember(node_id=node_id(3))).endswith(
         f"still counts in shard {FIRST.shard_id}"

@@ -125,7 +125,7 @@ def test_slots_stay_where_they_are_when_the_last_copy_goes_while_writes_pause():
     assert world.pause > 0
     world.end(3)
     world.start(3, run=2)
-    while world.shard(1).sync_set:
+    while world.shard(1).in_sync_set:
         world.pass_time(100)
     (begun,) = world.shard(1).imports
     world.tell(pause=begun.since, is_level=True)

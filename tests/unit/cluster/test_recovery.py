@@ -27,7 +27,9 @@ def spread_cluster_map() -> ClusterMap:
         for each in cluster_map.members
     )
     shards = tuple(
-        attrs.evolve(shard, primary_run_id=run_of(index).run_id, sync_set=(run_of(index + 3),), is_new=False)
+        attrs.evolve(
+            shard, primary_run_id=run_of(index).run_id, in_sync_set=(run_of(index + 3),), is_new=False
+        )
         for index, shard in enumerate(cluster_map.shards)
     )
     hosts = (HostRecord(host_id=HOST_ID), HostRecord(host_id=LOST))
@@ -56,7 +58,7 @@ def test_of_several_copies_that_are_left_the_best_leads_and_not_the_first() -> N
     first, *others = cluster_map.members
     (shard,) = cluster_map.shards
     shard = attrs.evolve(
-        shard, primary_run_id=run_of(0).run_id, sync_set=(run_of(1), run_of(2)), is_new=False
+        shard, primary_run_id=run_of(0).run_id, in_sync_set=(run_of(1), run_of(2)), is_new=False
     )
     cluster_map = attrs.evolve(
         cluster_map,
@@ -102,7 +104,7 @@ def test_a_host_does_not_leave_while_it_is_needed() -> None:
     cluster_map = attrs.evolve(cluster_map, voters=(HOST_ID,), voters_before=(HOST_ID,))
     assert refusal(cluster_map, leave) == f"0-5460: what host {LOST:.8} has may be needed"
     taken_over = attrs.evolve(
-        cluster_map.shards[0], primary_id=node_id(3), primary_run_id=run_of(3).run_id, sync_set=()
+        cluster_map.shards[0], primary_id=node_id(3), primary_run_id=run_of(3).run_id, in_sync_set=()
     )
     cluster_map = attrs.evolve(cluster_map, shards=(taken_over, *cluster_map.shards[1:]))
     assert refusal(cluster_map, leave) == "5461-10922: no other host has this data"

@@ -17,7 +17,7 @@ FULL = "it cannot write its append-only file"
 def served_shard() -> ClusterMap:
     cluster_map = planned_cluster_map(2, 1)
     (shard,) = cluster_map.shards
-    shard = attrs.evolve(shard, primary_run_id=run_of(0).run_id, is_new=False, sync_set=(run_of(1),))
+    shard = attrs.evolve(shard, primary_run_id=run_of(0).run_id, is_new=False, in_sync_set=(run_of(1),))
     return attrs.evolve(cluster_map, shards=(shard,))
 
 

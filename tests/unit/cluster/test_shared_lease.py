@@ -67,7 +67,7 @@ def test_a_lease_lasts_no_longer_while_one_may_write_on_that_has_lost_its_shard(
     def entered(before: ClusterMap, run: Incarnation) -> ClusterMap:
         shard = before.shards[0]
         change = PromotePrimary(
-            shard_id=shard.shard_id, entry_version=shard.entry_version, incarnation=run, sync_set=()
+            shard_id=shard.shard_id, entry_version=shard.entry_version, incarnation=run, in_sync_set=()
         )
         return amend(before, [change])[0]
 

@@ -22,7 +22,7 @@ def served(nodes: int = 2, **options: object) -> OneHost:
         world.confirm(0)
     world.pass_time(10_000)
     world.directives.clear()
-    assert len(world.shard().sync_set) == nodes - 1
+    assert len(world.shard().in_sync_set) == nodes - 1
     return world
 
 
@@ -195,7 +195,7 @@ def test_in_acknowledged_mode_one_of_the_killed_nodes_that_have_a_write_is_waite
     assert world.shard().leader == run_of(0)
     world.start(1, run=2, history="a", offset=190, data_version=1)
     assert world.shard().leader == run_of(1, 2)
-    assert world.shard().sync_set == ()
+    assert world.shard().in_sync_set == ()
 
 
 def test_in_acknowledged_mode_a_copy_that_has_all_leads_though_others_are_gone() -> None:
@@ -228,7 +228,7 @@ def test_who_counted_no_more_leads_if_the_owners_files_are_older_than_its_own() 
     """A replica that was just syncing when the power failed has more than the owner's last dump."""
     world = served()
     cluster_map = world.host.cluster_map
-    alone = attrs.evolve(world.shard(), sync_set=())
+    alone = attrs.evolve(world.shard(), in_sync_set=())
     again = OneHost(cluster_map=attrs.evolve(cluster_map, shards=(alone,)))
     again.start(0, run=2, history="a", offset=10, data_version=2)
     assert again.shard().leader == run_of(0)
@@ -244,8 +244,8 @@ def test_a_link_that_flaps_without_getting_on_counts_no_more_after_a_while(is_fl
         follows = run_id(0) if is_flapping and number % 2 else None
         world.say(1, follows=follows, history="a", offset=100)
         world.pass_time(100)
-    assert world.shard().sync_set == ()
+    assert world.shard().in_sync_set == ()
     world.say(1, follows=run_id(0), history="a", offset=500)
-    assert world.shard().sync_set == ()
+    assert world.shard().in_sync_set == ()
     world.say(0, history="a", offset=500, counting=(run_id(1),))
-    assert world.shard().sync_set == (run_of(1),)
+    assert world.shard().in_sync_set == (run_of(1),)

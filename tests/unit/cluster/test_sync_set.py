@@ -4,8 +4,8 @@ import attrs
 from unit.cluster.plans import HOST_ID, planned_cluster_map, run_id, run_of
 
 from pycluster.cluster.care.run_table import IncarnationTable
-from pycluster.cluster.care.sync_set import SyncSet
-from pycluster.cluster.charter.changes import ChangeSyncSet
+from pycluster.cluster.care.sync_set import InSyncSetTracker
+from pycluster.cluster.charter.changes import ChangeInSyncSet
 from pycluster.cluster.charter.charter import ClusterMap, HostRecord, Incarnation, ShardRecord
 from pycluster.cluster.messages.peers import HostReport
 from pycluster.cluster.messages.runs import IncarnationReport, NodeDirective, RunData
@@ -14,7 +14,7 @@ from pycluster.supervisor.look.host_notes import confirmed_at_home
 FAR = "f" * 40
 
 
-def spread(*sync_set: Incarnation) -> ClusterMap:
+def spread(*in_sync_set: Incarnation) -> ClusterMap:
     """Nodes 0, the owner, and 1 are on one host, node 2 on another."""
     cluster_map = planned_cluster_map(3, 2)
     owner, beside, far = cluster_map.members
@@ -23,13 +23,13 @@ def spread(*sync_set: Incarnation) -> ClusterMap:
         cluster_map,
         hosts=(*cluster_map.hosts, HostRecord(host_id=FAR)),
         members=(owner, beside, attrs.evolve(far, host_id=FAR)),
-        shards=(attrs.evolve(shard, primary_run_id=run_id(0), sync_set=sync_set, is_new=False),),
+        shards=(attrs.evolve(shard, primary_run_id=run_id(0), in_sync_set=in_sync_set, is_new=False),),
     )
 
 
 def decide(
     cluster_map: ClusterMap, copies: int, *, ended: bool = False
-) -> ChangeSyncSet | NodeDirective | None:
+) -> ChangeInSyncSet | NodeDirective | None:
     """What is to be done while the owner says that all copies have everything."""
     (shard,), runs = cluster_map.shards, IncarnationTable()
     there = [run_of(1)] if ended else [run_of(1), run_of(2)]
@@ -42,7 +42,7 @@ def decide(
         gone = (run_of(2),) if ended and host_id == FAR else ()
         runs.handle_report(host_id, HostReport(number=1, incarnations=() if gone else reports, ended=gone))
     members = cluster_map.members_by_shard[shard.shard_id]
-    return SyncSet().decide(shard, runs, members, ack_replicas=copies, absent_ms=3_000, now_ms=0)
+    return InSyncSetTracker().decide(shard, runs, members, ack_replicas=copies, absent_ms=3_000, now_ms=0)
 
 
 def test_those_on_other_hosts_confirm_alone_while_there_are_enough() -> None:
@@ -73,13 +73,13 @@ def test_last_in_sync_replica_may_leave_only_a_shard_without_data() -> None:
     cluster_map = spread(run_of(2))
     (shard,), runs, leaving = cluster_map.shards, IncarnationTable(), run_of(2).node_id
 
-    def decide_for(shard: ShardRecord) -> ChangeSyncSet | NodeDirective | None:
-        return SyncSet().decide(
+    def decide_for(shard: ShardRecord) -> ChangeInSyncSet | NodeDirective | None:
+        return InSyncSetTracker().decide(
             shard, runs, cluster_map.members, ack_replicas=1, absent_ms=3_000, now_ms=0, leaving=leaving
         )
 
     assert decide_for(shard) is None
     assert decide_for(attrs.evolve(shard, slots=(), plain_port=6379)) is None
-    assert decide_for(attrs.evolve(shard, slots=())) == ChangeSyncSet(
-        shard_id=shard.shard_id, entry_version=shard.entry_version, sync_set=()
+    assert decide_for(attrs.evolve(shard, slots=())) == ChangeInSyncSet(
+        shard_id=shard.shard_id, entry_version=shard.entry_version, in_sync_set=()
     )

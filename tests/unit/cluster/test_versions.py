@@ -8,8 +8,8 @@ from pycluster.cluster.charter.amendment import amended, amendment_of
 from pycluster.cluster.charter.changes import (
     AddHost,
     Change,
+    ChangeInSyncSet,
     ChangeMemberAddress,
-    ChangeSyncSet,
     ChangeVoter,
     PromotePrimary,
     SetHostOut,
@@ -57,7 +57,7 @@ class Host:
     "change",
     [
         PromotePrimary(shard_id=FIRST.shard_id, entry_version=FIRST.entry_version, incarnation=run_of(3)),
-        ChangeSyncSet(shard_id=FIRST.shard_id, entry_version=FIRST.entry_version, sync_set=(run_of(3),)),
+        ChangeInSyncSet(shard_id=FIRST.shard_id, entry_version=FIRST.entry_version, in_sync_set=(run_of(3),)),
         ChangeMemberAddress(member=attrs.evolve(CLUSTER_MAP.members[2], host="10.0.0.2")),
         AddMember(member=attrs.evolve(CLUSTER_MAP.members[0], node_id=node_id(9), shard_id="5" * 40)),
         RemoveMember(node_id=node_id(4)),

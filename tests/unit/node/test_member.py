@@ -49,11 +49,13 @@ class FakeCopy:
         self.entries: list[tuple[int, str | None]] = []
         self.pauses_ended: list[int] = []
         self.places: list[tuple[str, bool]] = []
-        self.sync_sets: list[list[str]] = []
+        self.in_sync_sets: list[list[str]] = []
 
-    def handle_entry(self, entry_version: int, primary_run_id: str | None, sync_set: Sequence[str]) -> None:
+    def handle_entry(
+        self, entry_version: int, primary_run_id: str | None, in_sync_set: Sequence[str]
+    ) -> None:
         self.entries.append((entry_version, primary_run_id))
-        self.sync_sets.append(list(sync_set))
+        self.in_sync_sets.append(list(in_sync_set))
 
     def handle_role(self, shard_id: str, *, leads: bool) -> None:
         self.places.append((shard_id, leads))

@@ -58,7 +58,7 @@ class CopyingEngine:
     def dbsize(self) -> int:
         return 3
 
-    def set_in_sync_replicas(self, sync_set: Sequence[str], next: Sequence[str] | None = None) -> None: ...
+    def set_in_sync_replicas(self, in_sync_set: Sequence[str], next: Sequence[str] | None = None) -> None: ...
 
     def is_confirmed_by(self, runs: Sequence[str]) -> bool:
         return not runs

@@ -48,7 +48,7 @@ def test_a_whole_replica_is_asked_to_lead(
 ) -> None:
     cluster_map = load_cluster_map(directory)
     copy = Incarnation(node_id=REPLICA.node_id, run_id="b" * 40)
-    shards = tuple(attrs.evolve(each, sync_set=(copy,) * copies) for each in cluster_map.shards)
+    shards = tuple(attrs.evolve(each, in_sync_set=(copy,) * copies) for each in cluster_map.shards)
     asked: list[int] = []
 
     def execute(target: Target, _commands: object, *, timeout_s: float) -> list[object]:

@@ -41,7 +41,7 @@ async def test_a_change_of_primary_is_told_though_no_history_has_it(tmp_path, mo
     after = attrs.evolve(
         before,
         version=before.version + 1,
-        shards=(attrs.evolve(shard, primary_id=replica.node_id, sync_set=()), *before.shards[1:]),
+        shards=(attrs.evolve(shard, primary_id=replica.node_id, in_sync_set=()), *before.shards[1:]),
     )
     (tmp_path / STATE_NAME).touch()
     monkeypatch.setattr(news, "HISTORY_LATE_MS", 0)

@@ -23,7 +23,7 @@ PLANS = [
     for index, plan in enumerate(UpOptions(nodes=2, replicas=1, port=7000).new_config().nodes)
 ]
 LOCAL = tuple(attrs.evolve(member, host_id=CLUSTER_MAP.hosts[0].host_id) for member in CLUSTER_MAP.members)
-LONE = attrs.evolve(CLUSTER_MAP, members=LOCAL, shards=(attrs.evolve(CLUSTER_MAP.shards[0], sync_set=()),))
+LONE = attrs.evolve(CLUSTER_MAP, members=LOCAL, shards=(attrs.evolve(CLUSTER_MAP.shards[0], in_sync_set=()),))
 
 
 class Tree:

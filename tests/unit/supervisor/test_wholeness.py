@@ -39,7 +39,7 @@ def _look() -> Look:
         cluster_map,
         hosts=(*cluster_map.hosts, HostRecord(host_id=FAR, bus_host="10.0.0.2", bus_port=17000)),
         members=(mine, attrs.evolve(other, host_id=FAR, host="10.0.0.2")),
-        shards=(attrs.evolve(shard, primary_run_id=run_id(0), sync_set=(run_of(1),)),),
+        shards=(attrs.evolve(shard, primary_run_id=run_id(0), in_sync_set=(run_of(1),)),),
     )
     bus = ProcessReport(pid=1, state="serving")
     report = ClusterReport(
@@ -59,7 +59,7 @@ def test_nothing_is_missing_while_all_copies_count() -> None:
 
 
 def test_a_copy_on_another_host_that_does_not_count_yet_is_missing() -> None:
-    shards = (attrs.evolve(CLUSTER_MAP.shards[0], sync_set=()),)
+    shards = (attrs.evolve(CLUSTER_MAP.shards[0], in_sync_set=()),)
     look = attrs.evolve(LOOK, cluster_map=attrs.evolve(CLUSTER_MAP, shards=shards))
     assert missing(look) == ["10.0.0.2:7001"]
     assert lone_primaries(look) == ["7000"]
@@ -89,12 +89,12 @@ def test_a_copy_beside_its_primary_is_not_missed_while_one_on_another_host_confi
     cluster_map = attrs.evolve(CLUSTER_MAP, members=(*CLUSTER_MAP.members, second))
     assert missing(attrs.evolve(LOOK, cluster_map=cluster_map)) == []
     (shard,) = cluster_map.shards
-    alone = attrs.evolve(cluster_map, shards=(attrs.evolve(shard, sync_set=()),))
+    alone = attrs.evolve(cluster_map, shards=(attrs.evolve(shard, in_sync_set=()),))
     assert len(missing(attrs.evolve(LOOK, cluster_map=alone))) == 2
 
 
 def test_a_node_can_do_without_what_other_shards_lack() -> None:
-    cluster_map = attrs.evolve(CLUSTER_MAP, shards=(attrs.evolve(CLUSTER_MAP.shards[0], sync_set=()),))
+    cluster_map = attrs.evolve(CLUSTER_MAP, shards=(attrs.evolve(CLUSTER_MAP.shards[0], in_sync_set=()),))
     look = attrs.evolve(LOOK, cluster_map=cluster_map)
     assert missing_copies(LOOK, node_id(0)) == {}
     assert missing_copies(look, node_id(0)) == {"10.0.0.2:7001": False}
