@@ -90,16 +90,14 @@ def _collections(hashes: int, sorted_sets: int) -> Iterator[bytes]:
 
     Numbers are substituted into a pre-encoded template, because encoding each argument takes many seconds.
     """
-    fields = (
-        word for field in range(FIELDS) for word in (f"field:{field}", f"{_gap(FIELD_VALUE_BYTES - 1)}v")
-    )
+    fields = (arg for field in range(FIELDS) for arg in (f"field:{field}", f"{_gap(FIELD_VALUE_BYTES - 1)}v"))
     request = _with_gaps(("HSET", f"hash:{_gap(INDEX_DIGITS)}", *fields))
     for index in range(hashes):
         yield request % (index, *range(index * FIELDS, (index + 1) * FIELDS))
     scored = (
-        word
+        arg
         for member in range(MEMBERS)
-        for word in (str(member * 7_919 % 104_729), f"m{_gap(MEMBER_BYTES - 1)}")
+        for arg in (str(member * 7_919 % 104_729), f"m{_gap(MEMBER_BYTES - 1)}")
     )
     request = _with_gaps(("ZADD", f"zset:{_gap(INDEX_DIGITS)}", *scored))
     for index in range(sorted_sets):

@@ -186,11 +186,11 @@ def wait_until(ready: Callable[[], bool], *, what: str, process: subprocess.Pope
         time.sleep(POLL_INTERVAL_S)
 
 
-def ask(port: int, *words: bytes) -> bytes:
+def ask(port: int, *args: bytes) -> bytes:
     """Send an inline command and return the first chunk of the reply, or empty bytes if there is no reply."""
     try:
         with socket.create_connection(("127.0.0.1", port), timeout=1.0) as connection:
-            connection.sendall(b" ".join(words) + b"\r\n")
+            connection.sendall(b" ".join(args) + b"\r\n")
             return connection.recv(65536).rstrip()
     except OSError:
         return b""

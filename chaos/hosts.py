@@ -75,7 +75,7 @@ class Host:
         place = ("--bind", self.machine.address, "--port", str(PORT), "--bus-port", str(BUS_PORT))
         with self.machine.entered():
             self._supervisor, self._lifeline = start_tied(
-                lambda lifeline: [*self._words("up"), *place, *options, "--lifeline", lifeline],
+                lambda lifeline: [*self._module_args("up"), *place, *options, "--lifeline", lifeline],
                 {},
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.PIPE,
@@ -112,11 +112,11 @@ class Host:
             for process in processes:
                 process.send_signal(signal.SIGCONT)
 
-    def command(self, *words: str) -> "subprocess.Popen[str]":
+    def command(self, *args: str) -> "subprocess.Popen[str]":
         """Start a pycluster command on this host."""
         with self.machine.entered():
             return subprocess.Popen(
-                [sys.executable, "-m", *self._words(words[0]), *words[1:]],
+                [sys.executable, "-m", *self._module_args(args[0]), *args[1:]],
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.PIPE,
@@ -139,7 +139,7 @@ class Host:
     def _memory(self) -> Memory:
         return memory_in(self.directory.path)
 
-    def _words(self, command: str) -> list[str]:
+    def _module_args(self, command: str) -> list[str]:
         return ["pycluster.supervisor", command, "--dir", str(self.directory.path)]
 
 

@@ -201,9 +201,9 @@ class Lan:
 
     def _ip(self, machine: Machine, *commands: str) -> None:
         """Run a batch of ``ip`` commands on a machine."""
-        words, lines = ["ip", "-batch", "-"], "\n".join(commands)
+        argv, lines = ["ip", "-batch", "-"], "\n".join(commands)
         with machine.entered():
-            done = subprocess.run(words, input=lines, capture_output=True, text=True, check=False)
+            done = subprocess.run(argv, input=lines, capture_output=True, text=True, check=False)
         if done.returncode:
             raise OSError(f"ip {lines!r}: {done.stderr.strip()}")
 

@@ -180,7 +180,7 @@ def supervisor_killed(stage: Stage) -> None:
         raise SkippedError("there is no supervisor")
     stage.say("killed the supervisor", is_fault=True)
     stage.strike(victim, signal.SIGKILL)
-    words = [
+    argv = [
         sys.executable,
         "-m",
         "pycluster.supervisor",
@@ -189,7 +189,7 @@ def supervisor_killed(stage: Stage) -> None:
         "--dir",
         str(stage.directory.path),
     ]
-    subprocess.run(words, check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(argv, check=True, stdout=subprocess.DEVNULL)
     stage.say("started a new supervisor")
 
 

@@ -16,7 +16,7 @@ IMPOSTOR = "it does not know the cluster's secret"
 
 NUMBER_DIGITS = 64
 
-Words = tuple[str, ...]
+Args = tuple[str, ...]
 
 
 def secrets_of(secret: str) -> list[str]:
@@ -51,11 +51,11 @@ class MemberLogin:
         """Whether the node accepted the login and proved that it also knows the secret."""
 
     @property
-    def question(self) -> Words:
+    def question(self) -> Args:
         """The command to send first."""
         return ("AUTH", INTERNAL_USER, "CHALLENGE", self._number)
 
-    def feed(self, reply: str) -> Words | None:
+    def feed(self, reply: str) -> Args | None:
         """Process the reply to the last command ("" for an error). Return the next command, or None when
         done.
         """

@@ -95,7 +95,7 @@ def parse(text: str, *, file: str = "") -> Iterator[Directive]:
         if not line or line.startswith("#"):
             continue
         try:
-            name, *values = split_words(line)
+            name, *values = split_args(line)
         except ValueError as exc:
             raise ConfigFileError(number, line, str(exc), file) from exc
         try:
@@ -112,7 +112,7 @@ def split_value(name: str, values: Sequence[str]) -> Sequence[str]:
     """
     if name not in SEVERAL_VALUES or len(values) != 1:
         return values
-    return split_words(values[0]) or [""]
+    return split_args(values[0]) or [""]
 
 
 def settings_of(directives: Iterable[Directive]) -> dict[str, str]:
@@ -168,8 +168,8 @@ def format_line(name: str, value: str) -> str:
     """Format a setting as a configuration line. The ``user`` setting produces one line per user."""
     if name == USERS:
         return "\n".join(f"{USERS} {line}" for line in each_line(value))
-    words = value.split(" ") if name in SEVERAL_VALUES and value else [value]
-    return " ".join([name, *(word if _PLAIN.fullmatch(word) else quote(word) for word in words)])
+    args = value.split(" ") if name in SEVERAL_VALUES and value else [value]
+    return " ".join([name, *(word if _PLAIN.fullmatch(word) else quote(word) for word in args)])
 
 
 def quote(word: str) -> str:
@@ -177,23 +177,23 @@ def quote(word: str) -> str:
     return '"' + "".join(map(_escaped, word)) + '"'
 
 
-def split_words(line: str) -> list[str]:
+def split_args(line: str) -> list[str]:
     """Split a line into arguments, resolving quotes and escapes. Raises ValueError for invalid quoting."""
     # Each argument is round-tripped through bytes, because one escape may be part of a multi-byte character.
-    words: list[str] = []
+    args: list[str] = []
     at = 0
     while True:
         while at < len(line) and line[at] in _BLANKS:
             at += 1
         if at == len(line):
-            return words
+            return args
         if line[at] in _TYPOGRAPHIC_QUOTES:
             raise ValueError(f'typographic quotes ({line[at]}) are not supported: use straight quotes (")')
-        word, at = _word(line, at)
-        words.append(word.encode("utf-8", "surrogateescape").decode("utf-8", "surrogateescape"))
+        word, at = _parse_arg(line, at)
+        args.append(word.encode("utf-8", "surrogateescape").decode("utf-8", "surrogateescape"))
 
 
-def _word(line: str, at: int) -> tuple[str, int]:
+def _parse_arg(line: str, at: int) -> tuple[str, int]:
     """Parse the argument that starts at ``at``. Return it and the index after it."""
     word: list[str] = []
     quote = ""

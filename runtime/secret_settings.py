@@ -121,13 +121,13 @@ def hide_from_others() -> None:
     """Remove passwords from the command line that ``ps`` shows for this process."""
     # A sandbox may block this. Password files and environment variables are always safe.
     with contextlib.suppress(OSError):
-        _replace_words()
+        _overwrite_argv()
 
 
-def _replace_words() -> None:
-    words = Path("/proc/self/cmdline").read_bytes().split(b"\0")[:-1]
-    shown = list(hidden(words))
-    if shown == words:
+def _overwrite_argv() -> None:
+    args = Path("/proc/self/cmdline").read_bytes().split(b"\0")[:-1]
+    shown = list(hidden(args))
+    if shown == args:
         return
     # Fields 48 and 49 of proc(5): the addresses of the command line in this process's memory.
     fields = Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()
@@ -138,13 +138,13 @@ def _replace_words() -> None:
         memory.write(text.ljust(end - start, b"\0"))
 
 
-def hidden(words: Sequence[bytes]) -> Iterator[bytes]:
+def hidden(args: Sequence[bytes]) -> Iterator[bytes]:
     """Yield the command-line arguments with passwords redacted."""
     name, is_first = "", False
-    for word in words:
-        option = None if is_first else _OPTION.fullmatch(word)
+    for arg in args:
+        option = None if is_first else _OPTION.fullmatch(arg)
         if option is None:
-            yield _without(name, word) if name else _without_login(word)
+            yield _without(name, arg) if name else _without_login(arg)
             # Only the ``user`` setting takes multiple arguments.
             name, is_first = (name, False) if name == USERS else ("", False)
             continue
@@ -152,10 +152,10 @@ def hidden(words: Sequence[bytes]) -> Iterator[bytes]:
         name = name if name in VARIABLES.values() else ""
         is_first = bool(name) and option[2] is None
         if name and option[2] is not None:
-            yield word[: option.start(2)] + _without(name, option[2])
+            yield arg[: option.start(2)] + _without(name, option[2])
             name = name if name == USERS else ""
         else:
-            yield _without_login(word)
+            yield _without_login(arg)
 
 
 def _without(name: str, value: bytes) -> bytes:
@@ -166,5 +166,5 @@ def _without(name: str, value: bytes) -> bytes:
     return _OF_USER.sub(rb"\1" + HIDDEN, value)
 
 
-def _without_login(word: bytes) -> bytes:
-    return _LOGIN.sub(rb"\1" + HIDDEN + rb"\2", word)
+def _without_login(arg: bytes) -> bytes:
+    return _LOGIN.sub(rb"\1" + HIDDEN + rb"\2", arg)

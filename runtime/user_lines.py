@@ -21,18 +21,18 @@ _FOLLOWED = re.compile(r" resetpass \S+$")
 _PLAIN = re.compile(r"[!#-&(-\[\]-~]+")
 
 
-def user_line(words: Sequence[str]) -> str:
+def user_line(args: Sequence[str]) -> str:
     """Build a user's line from the arguments after ``user``. A single argument may already be the full
     line.
     """
-    if len(words) == 1 and " " in words[0].strip():
-        return words[0].strip()
-    return join_words(words)
+    if len(args) == 1 and " " in args[0].strip():
+        return args[0].strip()
+    return join_args(args)
 
 
-def join_words(words: Iterable[str]) -> str:
+def join_args(args: Iterable[str]) -> str:
     """Join arguments with spaces, quoting them where necessary."""
-    return " ".join(map(_quoted, words))
+    return " ".join(map(_quoted, args))
 
 
 def add_user(lines: str, line: str) -> str:

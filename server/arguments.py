@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from pycluster.runtime.redis_conf import quote, split_words
+from pycluster.runtime.redis_conf import quote, split_args
 
 STDIN = "-"
 # Options whose value may be omitted and then defaults to "".
@@ -24,14 +24,14 @@ class Arguments(NamedTuple):
     options: str
 
 
-def read_arguments(words: Sequence[str]) -> Arguments:
+def read_arguments(args: Sequence[str]) -> Arguments:
     """Parse ``[FILE|-] [--name value ...] [-]`` as redis-server does.
 
     An argument that starts with ``--`` begins a new option only if the previous option already has a value,
     because a password may start with dashes. An option and its values may be a single argument
     (``"--save 900 1"``).
     """
-    rest = list(words)
+    rest = list(args)
     # An empty argument, for example from an unset shell variable, is not a file name.
     file = (rest.pop(0) or None) if rest and not rest[0].startswith("-") else None
     has_stdin = False
@@ -41,25 +41,25 @@ def read_arguments(words: Sequence[str]) -> Arguments:
         has_stdin = bool(rest.pop())
     lines: list[str] = []
     has_value = True
-    for index, word in enumerate(rest):
-        if not (has_value and word.startswith("--")):
+    for index, arg in enumerate(rest):
+        if not (has_value and arg.startswith("--")):
             if not lines:
                 lines.append("")
-            lines[-1] += f"{quote(word)} "
+            lines[-1] += f"{quote(arg)} "
             has_value = True
             continue
-        lines.append(f"{word[2:]} ")
-        has_value = _has_values(word)
+        lines.append(f"{arg[2:]} ")
+        has_value = _has_values(arg)
         is_last = index + 1 == len(rest)
-        if word.lower() in EMPTY_BY_DEFAULT and (is_last or rest[index + 1].startswith("--")):
+        if arg.lower() in EMPTY_BY_DEFAULT and (is_last or rest[index + 1].startswith("--")):
             lines[-1] += '""'
             has_value = True
     return Arguments(file, has_stdin, "\n".join(lines))
 
 
-def _has_values(word: str) -> bool:
+def _has_values(arg: str) -> bool:
     try:
-        return len(split_words(word)) > 1
+        return len(split_args(arg)) > 1
     except ValueError:
         # The configuration parser reports the syntax error later.
         return True

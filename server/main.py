@@ -24,17 +24,17 @@ Run a standalone node as a drop-in for redis-server. Pass any redis.conf directi
 """
 
 
-def main(words: Sequence[str] | None = None) -> NoReturn:
+def main(args: Sequence[str] | None = None) -> NoReturn:
     """Run the server with the given arguments, by default those in ``sys.argv``."""
     hide_from_others()
-    words = sys.argv[1:] if words is None else words
-    if words and words[0] in ("-v", "--version"):
+    args = sys.argv[1:] if args is None else args
+    if args and args[0] in ("-v", "--version"):
         print(VERSION)
         sys.exit(0)
-    if words and words[0] in ("-h", "--help"):
+    if args and args[0] in ("-h", "--help"):
         print(USAGE, end="")
         sys.exit(0)
 
     from pycluster.server.start import start
 
-    start(words)
+    start(args)

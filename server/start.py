@@ -35,7 +35,7 @@ DEFAULTS = {
 PID_FILE_OF_DAEMONS = "/var/run/redis.pid"
 
 
-def start(words: Sequence[str]) -> NoReturn:
+def start(args: Sequence[str]) -> NoReturn:
     """Run the server with these command-line arguments, then exit the process."""
     # The parent process might never read the server's output.
     outlive_the_terminal()
@@ -46,7 +46,7 @@ def start(words: Sequence[str]) -> NoReturn:
     # Until the server installs its own handler, SIGINT terminates the process immediately.
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     try:
-        sys.exit(_run(read_arguments(words)))
+        sys.exit(_run(read_arguments(args)))
     except ConfigFileError as exc:
         _refuse(str(exc))
     except ListenError as exc:

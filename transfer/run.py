@@ -232,9 +232,9 @@ class Import:
         except ClusterError as exc:
             raise SourceError(f"cannot pause writes on the source: {exc}") from exc
 
-    async def _on_all(self, heads: Heads, *words: str | int) -> None:
+    async def _on_all(self, heads: Heads, *args: str | int) -> None:
         for source in heads.sources:
-            await self._source.execute(*words, node=source.address, repeatable=True)
+            await self._source.execute(*args, node=source.address, repeatable=True)
 
     async def _show(self, heads: Heads, comparison: Comparison, found: Survey) -> None:
         while True:

@@ -14,7 +14,7 @@ from pycluster.client.protocol.resp import encode
 
 # 1766570400.123456 [0 127.0.0.1:50000] "GET" "key"
 _MONITORED = re.compile(rb'\d+\.\d+ \[\d+ \S+\]((?: "(?:[^"\\]|\\.)*")+)')
-_WORD = re.compile(rb'"((?:[^"\\]|\\.)*)"')
+_QUOTED_ARG = re.compile(rb'"((?:[^"\\]|\\.)*)"')
 # Every argument of these commands is a key. For other commands, only the first key is used.
 _MANY_KEYS = frozenset({"MGET", "EXISTS", "TOUCH"})
 BROKEN_SHARE_MAX = 0.5
@@ -77,9 +77,9 @@ def _read(name: str, lines: Iterable[bytes]) -> Recording:
     return Recording(Trace(name, title, keys, sizes), len(broken), broken[0] if broken else 0)
 
 
-def _keys_read(words: bytes) -> list[bytes]:
+def _keys_read(quoted_args: bytes) -> list[bytes]:
     """Return the keys that a command reads, given its quoted arguments from MONITOR."""
-    args = _WORD.findall(words)
+    args = _QUOTED_ARG.findall(quoted_args)
     name = command_name(args)
     spec = BUILT_IN.get(name)
     if spec is None or spec.access is not Access.READ:

@@ -22,9 +22,7 @@ def _scripted(
             Figure(name="cpu per op", unit="us", floor=1.1, target=target),
             Figure(name="throughput", unit="op/s", better="higher"),
         ),
-        operation=tuple(
-            tuple(digest if word == "SHA" else word for word in command) for command in operation
-        ),
+        operation=tuple(tuple(digest if arg == "SHA" else arg for arg in command) for command in operation),
         prepare=(("SCRIPT", "LOAD", script),),
         pipeline=pipeline,
         operations=200_000,

@@ -155,19 +155,19 @@ def _member_bytes(structure: Structure) -> int:
 def _writes(structure: Structure, key: str, members: int) -> Iterator[Command]:
     """Yield commands that write ``members`` distinct members to ``key``."""
     for start in range(0, members, MEMBERS_PER_COMMAND):
-        words: list[str] = []
+        args: list[str] = []
         for index in range(start, min(start + MEMBERS_PER_COMMAND, members)):
             # Scatter the values, so that a sorted set does not only grow at one end. Prefixes keep them
             # non-numeric.
             scattered = index * 2_654_435_761 % (1 << 32)
             match structure:
                 case "hash":
-                    words += (f"f{index:06}", f"v{scattered:015}")
+                    args += (f"f{index:06}", f"v{scattered:015}")
                 case "sorted-set":
-                    words += (str(scattered), f"m{index:015}")
+                    args += (str(scattered), f"m{index:015}")
                 case "set" | "list":
-                    words.append(f"m{scattered:015}")
-        yield (_WRITE_VERBS[structure], key, *words)
+                    args.append(f"m{scattered:015}")
+        yield (_WRITE_VERBS[structure], key, *args)
 
 
 def _removals(structure: Structure, key: str, members: int) -> Iterator[Command]:
@@ -177,10 +177,10 @@ def _removals(structure: Structure, key: str, members: int) -> Iterator[Command]
             yield ("LPOP", key, str(MEMBERS_PER_COMMAND))
         return
     for command in _writes(structure, key, members):
-        words = command[2:]
+        args = command[2:]
         match structure:
             case "hash":
-                words = words[::2]
+                args = args[::2]
             case "sorted-set":
-                words = words[1::2]
-        yield (_REMOVE_VERBS[structure], key, *words)
+                args = args[1::2]
+        yield (_REMOVE_VERBS[structure], key, *args)

@@ -22,10 +22,10 @@ ExpireCondition = Literal["NX", "XX", "GT", "LT"]
 (LT).
 """
 
-Words: TypeAlias = tuple[Argument, ...]
+CommandArgs: TypeAlias = tuple[Argument, ...]
 
 
-def listed(first: Some, others: Iterable[Argument] = ()) -> Words:
+def listed(first: Some, others: Iterable[Argument] = ()) -> CommandArgs:
     """Flatten the arguments into one tuple, so that ``f("a", "b")`` and ``f(["a", "b"])`` are equivalent.
 
     A string such as ``"ab"`` counts as one argument.
@@ -35,21 +35,21 @@ def listed(first: Some, others: Iterable[Argument] = ()) -> Words:
     return (*first, *others)
 
 
-def one_by_one(args: Words) -> Words:
+def one_by_one(args: CommandArgs) -> CommandArgs:
     """Split a first argument that holds both command and subcommand, such as redis-py's ``"CONFIG GET"``."""
     if args and isinstance(args[0], str):
         return (*args[0].split(), *args[1:])
     return args
 
 
-def flags(**given: bool) -> Words:
+def flags(**given: bool) -> CommandArgs:
     """Return the upper-case names of the keyword arguments that are true."""
     return tuple(name.upper() for name, value in given.items() if value)
 
 
-def options(**given: Argument | None) -> Words:
+def options(**given: Argument | None) -> CommandArgs:
     """Return the upper-case name and the value of each keyword argument that is not None, as a flat tuple."""
-    return tuple(word for name, value in given.items() if value is not None for word in (name.upper(), value))
+    return tuple(arg for name, value in given.items() if value is not None for arg in (name.upper(), value))
 
 
 def one_of(**given: Any) -> None:
@@ -81,9 +81,9 @@ def unix_milliseconds(moment: Moment) -> int:
 
 def expiry(
     ex: Span | None = None, px: Span | None = None, exat: Moment | None = None, pxat: Moment | None = None
-) -> Words:
+) -> CommandArgs:
     """Return the EX, PX, EXAT or PXAT arguments. Raises ``UsageError`` if more than one is set."""
-    given: list[Words] = []
+    given: list[CommandArgs] = []
     if ex is not None:
         given.append(("EX", seconds(ex)))
     if px is not None:
@@ -99,6 +99,6 @@ def expiry(
     return given[0] if given else ()
 
 
-def pairs(mapping: Mapping[Any, Argument]) -> Words:
+def pairs(mapping: Mapping[Any, Argument]) -> CommandArgs:
     """Flatten a mapping into alternating keys and values."""
-    return tuple(word for pair in mapping.items() for word in pair)
+    return tuple(arg for pair in mapping.items() for arg in pair)

@@ -13,15 +13,15 @@ from pycluster.client.protocol.resp import Argument
 _BUILT_IN: Final = CommandTable()
 
 
-def request(*words: Argument, decode: Callable[[Any], Any] | None = None) -> Request[Any]:
+def request(*args: Argument, decode: Callable[[Any], Any] | None = None) -> Request[Any]:
     """Build the request for a command in the built-in command table."""
-    spec = _BUILT_IN.find(words)
-    assert spec is not None, f"{words[0]!r} is not in the command table"
-    return Request(words, spec.first_key(words), spec.access, decode)
+    spec = _BUILT_IN.find(args)
+    assert spec is not None, f"{args[0]!r} is not in the command table"
+    return Request(args, spec.first_key(args), spec.access, decode)
 
 
-def blocking(*words: Argument, decode: Callable[[Any], Any] | None = None) -> Request[Any]:
+def blocking(*args: Argument, decode: Callable[[Any], Any] | None = None) -> Request[Any]:
     """Build the request for a blocking command, and record how long it may block on the server."""
-    made = request(*words, decode=decode)
-    made.block_ms = block_ms(str(words[0]), words)
+    made = request(*args, decode=decode)
+    made.block_ms = block_ms(str(args[0]), args)
     return made

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import (
+    CommandArgs,
     ExpireCondition,
     Moment,
     Span,
-    Words,
     flags,
     milliseconds,
     one_of,
@@ -27,12 +27,12 @@ def _expire(
 ) -> Request[bool]:
     if condition is True:  # redis-py has ``nx`` in this position
         given["nx"] = True
-    words = flags(**given) + ((condition,) if isinstance(condition, str) else ())
-    if not words:
+    args = flags(**given) + ((condition,) if isinstance(condition, str) else ())
+    if not args:
         # An expiry in the past deletes the key, so a retry would report that the key does not exist.
         access = Access.IDEMPOTENT if when > 0 and not name.endswith("AT") else WRITE
         return Request((name, key, when), key, access, replies.done)
-    return Request((name, key, when, *words), key, WRITE, replies.done)
+    return Request((name, key, when, *args), key, WRITE, replies.done)
 
 
 class GenericCommands(CommandSet[V]):
@@ -204,8 +204,8 @@ class GenericCommands(CommandSet[V]):
 
         Returns False if ``source`` does not exist, or if ``destination`` exists and ``replace`` is not set.
         """
-        words: Words = options(db=destination_db) + flags(replace=replace)
-        return Request(("COPY", source, destination, *words), source, WRITE, replies.done)
+        args: CommandArgs = options(db=destination_db) + flags(replace=replace)
+        return Request(("COPY", source, destination, *args), source, WRITE, replies.done)
 
     @command
     def object_encoding(self, key: Argument) -> Request[str | None]:
@@ -241,8 +241,8 @@ class GenericCommands(CommandSet[V]):
         ``ttl`` is the time to live in milliseconds; 0 means no expiry.
         """
         one_of(idletime=idletime, frequency=frequency)
-        words: Words = flags(replace=replace, absttl=absttl) + options(idletime=idletime, freq=frequency)
-        return request("RESTORE", name, ttl, value, *words)
+        args: CommandArgs = flags(replace=replace, absttl=absttl) + options(idletime=idletime, freq=frequency)
+        return request("RESTORE", name, ttl, value, *args)
 
 
 # Aliases for use in methods whose parameters shadow these names.

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from pycluster.client.commands import replies
-from pycluster.client.commands.arguments import Words, flags, one_of, options
+from pycluster.client.commands.arguments import CommandArgs, flags, one_of, options
 from pycluster.client.commands.building import request
 from pycluster.client.errors import UsageError
 from pycluster.client.protocol.request import CommandSet, Request, V, command
@@ -20,15 +20,15 @@ def _within(
     dist: bool,
     coord: bool,
     hash_: bool,
-    more: Words,
+    more: CommandArgs,
     store: Argument | None,
     store_dist: Argument | None,
-) -> tuple[Words, Callable[[Any], Any] | None]:
+) -> tuple[CommandArgs, Callable[[Any], Any] | None]:
     """Return the GEORADIUS or GEORADIUSBYMEMBER arguments that follow the centre, and the reply decoder."""
     one_of(store=store, store_dist=store_dist)
     stored = options(store=store, storedist=store_dist)
-    words = (radius, unit or "m", *flags(withcoord=coord, withdist=dist, withhash=hash_), *more, *stored)
-    return words, None if stored else replies.places(dist=dist, hash_=hash_, coord=coord)
+    args = (radius, unit or "m", *flags(withcoord=coord, withdist=dist, withhash=hash_), *more, *stored)
+    return args, None if stored else replies.places(dist=dist, hash_=hash_, coord=coord)
 
 
 def _count(count: int | None, any_: bool) -> tuple[Argument, ...]:
@@ -90,8 +90,8 @@ class GeoCommands(CommandSet[V]):
 
         The distance is in metres unless ``unit`` is ``"km"``, ``"mi"`` or ``"ft"``.
         """
-        words = () if unit is None else (unit,)
-        return request("GEODIST", name, place1, place2, *words, decode=replies.number_or_none)
+        args = () if unit is None else (unit,)
+        return request("GEODIST", name, place1, place2, *args, decode=replies.number_or_none)
 
     @command
     def geohash(self, name: Argument, *values: Argument) -> Request[list[str | None]]:
@@ -127,11 +127,11 @@ class GeoCommands(CommandSet[V]):
             A list of member names. With ``withdist``, ``withhash`` or ``withcoord``, each item is instead a
             list of the name followed by the requested distance, hash and coordinates, in that order.
         """
-        words = _area(member, longitude, latitude, radius, width, height, unit)
-        words += _sorted(sort) + _count(count, any)
-        words += flags(withcoord=withcoord, withdist=withdist, withhash=withhash)
+        args = _area(member, longitude, latitude, radius, width, height, unit)
+        args += _sorted(sort) + _count(count, any)
+        args += flags(withcoord=withcoord, withdist=withdist, withhash=withhash)
         decode = replies.places(dist=withdist, hash_=withhash, coord=withcoord)
-        return request("GEOSEARCH", name, *words, decode=decode)
+        return request("GEOSEARCH", name, *args, decode=decode)
 
     @command
     def geosearchstore(
@@ -154,9 +154,9 @@ class GeoCommands(CommandSet[V]):
 
         With ``storedist``, each member's score is its distance from the centre.
         """
-        words = _area(member, longitude, latitude, radius, width, height, unit)
-        words += _sorted(sort) + _count(count, any) + flags(storedist=storedist)
-        return request("GEOSEARCHSTORE", dest, name, *words)
+        args = _area(member, longitude, latitude, radius, width, height, unit)
+        args += _sorted(sort) + _count(count, any) + flags(storedist=storedist)
+        return request("GEOSEARCHSTORE", dest, name, *args)
 
     @command
     def georadius(
@@ -176,7 +176,7 @@ class GeoCommands(CommandSet[V]):
         any: bool = False,
     ) -> Request[Any]:
         """Find the members within ``radius`` of a longitude and latitude. Superseded by :meth:`geosearch`."""
-        words, decode = _within(
+        args, decode = _within(
             radius,
             unit,
             dist=withdist,
@@ -186,7 +186,7 @@ class GeoCommands(CommandSet[V]):
             store=store,
             store_dist=store_dist,
         )
-        return request("GEORADIUS", name, longitude, latitude, *words, decode=decode)
+        return request("GEORADIUS", name, longitude, latitude, *args, decode=decode)
 
     @command
     def georadiusbymember(
@@ -205,7 +205,7 @@ class GeoCommands(CommandSet[V]):
         any: bool = False,
     ) -> Request[Any]:
         """Find the members within ``radius`` of another member. Superseded by :meth:`geosearch`."""
-        words, decode = _within(
+        args, decode = _within(
             radius,
             unit,
             dist=withdist,
@@ -215,4 +215,4 @@ class GeoCommands(CommandSet[V]):
             store=store,
             store_dist=store_dist,
         )
-        return request("GEORADIUSBYMEMBER", name, member, *words, decode=decode)
+        return request("GEORADIUSBYMEMBER", name, member, *args, decode=decode)

@@ -7,10 +7,10 @@ from typing import Any, Literal
 
 from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import (
+    CommandArgs,
     Moment,
     Some,
     Span,
-    Words,
     expiry,
     flags,
     listed,
@@ -32,11 +32,11 @@ def _fields(
     key: Argument | None, value: Argument | None, mapping: Mapping[Any, Argument] | None, items: Some | None
 ) -> tuple[Argument, ...]:
     """Flatten fields and values, passed in any of the forms that redis-py accepts, into command arguments."""
-    words = (() if items is None else listed(items)) + (() if key is None else (key, _given(value)))
-    words += pairs(mapping) if mapping else ()
-    if not words:
+    args = (() if items is None else listed(items)) + (() if key is None else (key, _given(value)))
+    args += pairs(mapping) if mapping else ()
+    if not args:
         raise UsageError("at least one field is required")
-    return words
+    return args
 
 
 def _given(value: Argument | None) -> Argument:
@@ -45,7 +45,7 @@ def _given(value: Argument | None) -> Argument:
     return value
 
 
-def _expire(command_name: str, name: Argument, when: int, fields: Words, **given: bool) -> Request[Any]:
+def _expire(command_name: str, name: Argument, when: int, fields: CommandArgs, **given: bool) -> Request[Any]:
     one_of(**given)
     return request(command_name, name, when, *flags(**given), "FIELDS", len(fields), *fields)
 
@@ -161,9 +161,9 @@ class HashCommands(CommandSet[V]):
 
         With ``no_values``, the page is a list of fields instead.
         """
-        words = options(match=match, count=count) + flags(novalues=bool(no_values))
+        args = options(match=match, count=count) + flags(novalues=bool(no_values))
         read = list if no_values else replies.as_dict
-        return request("HSCAN", name, cursor, *words, decode=replies.scanned(read))
+        return request("HSCAN", name, cursor, *args, decode=replies.scanned(read))
 
     @command
     def hgetdel(self, name: Argument, *keys: Argument) -> Request[list[V | None]]:
@@ -182,8 +182,8 @@ class HashCommands(CommandSet[V]):
         persist: bool = False,
     ) -> Request[list[V | None]]:
         """Return the values of the given fields, and set their expiry or remove it (``persist``)."""
-        words = expiry(ex, px, exat, pxat) + flags(persist=persist)
-        return request("HGETEX", name, *words, "FIELDS", len(keys), *keys)
+        args = expiry(ex, px, exat, pxat) + flags(persist=persist)
+        return request("HGETEX", name, *args, "FIELDS", len(keys), *keys)
 
     @command
     def hsetex(
@@ -208,9 +208,9 @@ class HashCommands(CommandSet[V]):
         fields = _fields(key, value, mapping, items)
         # Also accept the enum that redis-py uses for this option.
         option = getattr(data_persist_option, "value", data_persist_option)
-        words: Words = () if option is None else (option,)
-        words += expiry(ex, px, exat, pxat) + flags(keepttl=keepttl)
-        return request("HSETEX", name, *words, "FIELDS", len(fields) // 2, *fields)
+        args: CommandArgs = () if option is None else (option,)
+        args += expiry(ex, px, exat, pxat) + flags(keepttl=keepttl)
+        return request("HSETEX", name, *args, "FIELDS", len(fields) // 2, *fields)
 
     @command
     def hexpire(

@@ -13,17 +13,17 @@ from pycluster.client.protocol.request import CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument
 
 
-def _sort_words(
+def _sort_args(
     start: int | None, num: int | None, by: Argument | None, get: Some | None, *, desc: bool, alpha: bool
 ) -> tuple[Argument, ...]:
     if (start is None) != (num is None):
         raise UsageError("start and num must be specified together")
-    words: tuple[Argument, ...] = () if by is None else ("BY", by)
+    args: tuple[Argument, ...] = () if by is None else ("BY", by)
     if start is not None and num is not None:
-        words += ("LIMIT", start, num)
+        args += ("LIMIT", start, num)
     for pattern in () if get is None else listed(get):
-        words += ("GET", pattern)
-    return words + flags(desc=desc, alpha=alpha)
+        args += ("GET", pattern)
+    return args + flags(desc=desc, alpha=alpha)
 
 
 class ListCommands(CommandSet[V]):
@@ -209,8 +209,8 @@ class ListCommands(CommandSet[V]):
         size = 0 if get is None else len(listed(get))
         if groups and (size < 2 or isinstance(get, (str, bytes))):
             raise UsageError("groups requires at least two patterns in get")
-        words = _sort_words(start, num, by, get, desc=desc, alpha=alpha) + options(store=store)
-        return request("SORT", name, *words, decode=replies.grouped(size) if groups else None)
+        args = _sort_args(start, num, by, get, desc=desc, alpha=alpha) + options(store=store)
+        return request("SORT", name, *args, decode=replies.grouped(size) if groups else None)
 
     @command
     def sort_ro(
@@ -224,4 +224,4 @@ class ListCommands(CommandSet[V]):
         alpha: bool = False,
     ) -> Request[list[Any]]:
         """Return sorted elements like :meth:`sort`. This variant is read-only, so replicas can serve it."""
-        return request("SORT_RO", key, *_sort_words(start, num, by, get, desc=desc, alpha=alpha))
+        return request("SORT_RO", key, *_sort_args(start, num, by, get, desc=desc, alpha=alpha))

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from pycluster.client.commands import replies
-from pycluster.client.commands.arguments import Words, options
+from pycluster.client.commands.arguments import CommandArgs, options
 from pycluster.client.commands.building import request
 from pycluster.client.protocol.command_table import READ, WRITE, Access
 from pycluster.client.protocol.request import BroadcastRequest, CommandSet, Request, V, command
@@ -28,11 +28,11 @@ def by_digest(script: Argument, keys: Sequence[Argument], args: Sequence[Argumen
 
 
 def _by_digest(
-    command: str, digest: Argument, script: Argument | None, words: tuple[Argument, ...]
+    command: str, digest: Argument, script: Argument | None, args: tuple[Argument, ...]
 ) -> Request[Any]:
-    made = request(command, digest, *words)
+    made = request(command, digest, *args)
     if script is not None:
-        made.unless_known = (command.replace("SHA", ""), script, *words)
+        made.unless_known = (command.replace("SHA", ""), script, *args)
     return made
 
 
@@ -81,15 +81,15 @@ class ScriptCommands(CommandSet[V]):
     @command
     def script_flush(self, sync_type: str | None = None) -> BroadcastRequest[bool]:
         """Clear the script cache on all primaries and return True. ``sync_type`` is SYNC or ASYNC."""
-        words: Words = () if sync_type is None else (sync_type,)
-        return BroadcastRequest(("SCRIPT", "FLUSH", *words), Access.IDEMPOTENT, replies.every)
+        args: CommandArgs = () if sync_type is None else (sync_type,)
+        return BroadcastRequest(("SCRIPT", "FLUSH", *args), Access.IDEMPOTENT, replies.every)
 
     @command
     def function_load(self, code: str | bytes, replace: bool = False) -> BroadcastRequest[str]:
         """Load a function library on all primaries and return the library's name."""
-        words: Words = ("REPLACE",) if replace else ()
+        args: CommandArgs = ("REPLACE",) if replace else ()
         access = Access.IDEMPOTENT if replace else WRITE
-        return BroadcastRequest(("FUNCTION", "LOAD", *words, code), access, replies.first)
+        return BroadcastRequest(("FUNCTION", "LOAD", *args, code), access, replies.first)
 
     @command
     def function_delete(self, library: str | bytes) -> BroadcastRequest[bool]:
@@ -106,8 +106,8 @@ class ScriptCommands(CommandSet[V]):
         """Describe the libraries whose names match a pattern, each as a list of alternating keys and
         values.
         """
-        words: Words = options(libraryname=library) + ("WITHCODE",) * withcode
-        return request("FUNCTION", "LIST", *words, decode=replies.maps_in_turns)
+        args: CommandArgs = options(libraryname=library) + ("WITHCODE",) * withcode
+        return request("FUNCTION", "LIST", *args, decode=replies.maps_in_turns)
 
     @command
     def function_dump(self) -> Request[bytes]:
@@ -122,8 +122,8 @@ class ScriptCommands(CommandSet[V]):
 
         ``policy`` is APPEND, REPLACE or FLUSH.
         """
-        words: Words = () if policy is None else (policy,)
-        return BroadcastRequest(("FUNCTION", "RESTORE", payload, *words), WRITE, replies.every)
+        args: CommandArgs = () if policy is None else (policy,)
+        return BroadcastRequest(("FUNCTION", "RESTORE", payload, *args), WRITE, replies.every)
 
     @command
     def fcall(self, function: str | bytes, numkeys: int, *keys_and_args: Argument) -> Request[Any]:

@@ -59,14 +59,14 @@ class ServerCommands(CommandSet[V]):
         """Delete all keys on all primaries and return True. This is the redis-py form of
         :meth:`flush_all`.
         """
-        words = ("FLUSHALL", "ASYNC" if asynchronous else "SYNC")
-        return BroadcastRequest(words, Access.IDEMPOTENT, replies.every)
+        command_args = ("FLUSHALL", "ASYNC" if asynchronous else "SYNC")
+        return BroadcastRequest(command_args, Access.IDEMPOTENT, replies.every)
 
     @command
     def flushdb(self, asynchronous: bool = False) -> BroadcastRequest[bool]:
         """Delete all keys in the selected database and return True. A cluster has only one database."""
-        words = ("FLUSHDB", "ASYNC" if asynchronous else "SYNC")
-        return BroadcastRequest(words, Access.IDEMPOTENT, replies.every)
+        command_args = ("FLUSHDB", "ASYNC" if asynchronous else "SYNC")
+        return BroadcastRequest(command_args, Access.IDEMPOTENT, replies.every)
 
     @command
     def publish(self, channel: Argument, message: Argument) -> Request[int]:
@@ -106,8 +106,8 @@ class ServerCommands(CommandSet[V]):
     @command
     def config_set(self, name: Argument, value: Argument, *args: Argument) -> BroadcastRequest[bool]:
         """Change a setting on all nodes and return True. ``args`` holds additional names and values."""
-        words = ("CONFIG", "SET", name, value, *args)
-        return BroadcastRequest(words, Access.IDEMPOTENT, replies.every, replicas=True)
+        command_args = ("CONFIG", "SET", name, value, *args)
+        return BroadcastRequest(command_args, Access.IDEMPOTENT, replies.every, replicas=True)
 
     @command
     def pubsub_channels(self, pattern: Argument = "*") -> BroadcastRequest[list[V]]:

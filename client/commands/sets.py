@@ -107,5 +107,5 @@ class SetCommands(CommandSet[V]):
         self, name: Argument, cursor: int = 0, match: Argument | None = None, count: int | None = None
     ) -> Request[tuple[int, list[Any]]]:
         """Scan one page of a set. Returns the next cursor (0 when done) and a list of members."""
-        words = options(match=match, count=count)
-        return request("SSCAN", name, cursor, *words, decode=replies.scanned(list))
+        args = options(match=match, count=count)
+        return request("SSCAN", name, cursor, *args, decode=replies.scanned(list))

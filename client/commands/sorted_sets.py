@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from pycluster.client.commands import replies
-from pycluster.client.commands.arguments import Some, Words, flags, listed, one_of, options
+from pycluster.client.commands.arguments import CommandArgs, Some, flags, listed, one_of, options
 from pycluster.client.commands.building import blocking, request
 from pycluster.client.commands.replies import Cast
 from pycluster.client.errors import UsageError
@@ -31,7 +31,7 @@ def _scores(withscores: bool, cast: Cast = float) -> Callable[[Any], Any] | None
 
 def _sources(keys: Keys, aggregate: str | None) -> tuple[Argument, ...]:
     """Return the numkeys, key, WEIGHTS and AGGREGATE arguments of a union or intersection."""
-    weights: Words = ("WEIGHTS", *keys.values()) if isinstance(keys, Mapping) else ()
+    weights: CommandArgs = ("WEIGHTS", *keys.values()) if isinstance(keys, Mapping) else ()
     return (len(keys), *keys, *weights, *options(aggregate=aggregate))
 
 
@@ -76,10 +76,10 @@ class SortedSetCommands(CommandSet[V]):
         one_of(nx=nx, gt=gt, lt=lt)
         if not mapping or (incr and len(mapping) > 1):
             raise UsageError("mapping must have at least one member, and exactly one with incr")
-        words = flags(nx=nx, xx=xx, gt=gt, lt=lt, ch=ch, incr=incr)
-        members = tuple(word for member, score in mapping.items() for word in (score, member))
+        args = flags(nx=nx, xx=xx, gt=gt, lt=lt, ch=ch, incr=incr)
+        members = tuple(arg for member, score in mapping.items() for arg in (score, member))
         decode = replies.number_or_none if incr else None
-        return request("ZADD", name, *words, *members, decode=decode)
+        return request("ZADD", name, *args, *members, decode=decode)
 
     @command
     def zincrby(self, name: Argument, amount: float, value: Argument) -> Request[float]:
@@ -161,10 +161,10 @@ class SortedSetCommands(CommandSet[V]):
         With ``withscores``, the result is a list of ``(member, score)`` pairs.
         """
         one_of(byscore=byscore, bylex=bylex)
-        words = (
+        args = (
             flags(byscore=byscore, bylex=bylex, rev=desc) + _limit(offset, num) + flags(withscores=withscores)
         )
-        return request("ZRANGE", name, start, end, *words, decode=_scores(withscores, score_cast_func))
+        return request("ZRANGE", name, start, end, *args, decode=_scores(withscores, score_cast_func))
 
     @command
     def zrevrange(
@@ -176,8 +176,8 @@ class SortedSetCommands(CommandSet[V]):
         score_cast_func: Cast = float,
     ) -> Request[list[Any]]:
         """Return the members ranked from ``start`` to ``end``, highest score first."""
-        words = flags(withscores=withscores)
-        return request("ZREVRANGE", name, start, end, *words, decode=_scores(withscores, score_cast_func))
+        args = flags(withscores=withscores)
+        return request("ZREVRANGE", name, start, end, *args, decode=_scores(withscores, score_cast_func))
 
     @command
     def zrangestore(
@@ -194,8 +194,8 @@ class SortedSetCommands(CommandSet[V]):
     ) -> Request[int]:
         """Store the range that :meth:`zrange` would return in ``dest``, and return its size."""
         one_of(byscore=byscore, bylex=bylex)
-        words = flags(byscore=byscore, bylex=bylex, rev=desc) + _limit(offset, num)
-        return request("ZRANGESTORE", dest, name, start, end, *words)
+        args = flags(byscore=byscore, bylex=bylex, rev=desc) + _limit(offset, num)
+        return request("ZRANGESTORE", dest, name, start, end, *args)
 
     @command
     def zrangebyscore(
@@ -209,8 +209,8 @@ class SortedSetCommands(CommandSet[V]):
         score_cast_func: Cast = float,
     ) -> Request[list[Any]]:
         """Return the members with scores between ``min`` and ``max``. See :meth:`zcount` for the bounds."""
-        words = flags(withscores=withscores) + _limit(start, num)
-        return request("ZRANGEBYSCORE", name, min, max, *words, decode=_scores(withscores, score_cast_func))
+        args = flags(withscores=withscores) + _limit(start, num)
+        return request("ZRANGEBYSCORE", name, min, max, *args, decode=_scores(withscores, score_cast_func))
 
     @command
     def zrevrangebyscore(
@@ -224,10 +224,8 @@ class SortedSetCommands(CommandSet[V]):
         score_cast_func: Cast = float,
     ) -> Request[list[Any]]:
         """Return the members with scores between ``max`` and ``min``, highest score first."""
-        words = flags(withscores=withscores) + _limit(start, num)
-        return request(
-            "ZREVRANGEBYSCORE", name, max, min, *words, decode=_scores(withscores, score_cast_func)
-        )
+        args = flags(withscores=withscores) + _limit(start, num)
+        return request("ZREVRANGEBYSCORE", name, max, min, *args, decode=_scores(withscores, score_cast_func))
 
     @command
     def zrangebylex(
@@ -261,14 +259,14 @@ class SortedSetCommands(CommandSet[V]):
     @command
     def zpopmin(self, name: Argument, count: int | None = None) -> Request[list[tuple[V, float]]]:
         """Remove up to ``count`` (default 1) lowest-scoring members and return ``(member, score)`` pairs."""
-        words = () if count is None else (count,)
-        return request("ZPOPMIN", name, *words, decode=replies.scored())
+        args = () if count is None else (count,)
+        return request("ZPOPMIN", name, *args, decode=replies.scored())
 
     @command
     def zpopmax(self, name: Argument, count: int | None = None) -> Request[list[tuple[V, float]]]:
         """Remove up to ``count`` (default 1) highest-scoring members and return ``(member, score)`` pairs."""
-        words = () if count is None else (count,)
-        return request("ZPOPMAX", name, *words, decode=replies.scored())
+        args = () if count is None else (count,)
+        return request("ZPOPMAX", name, *args, decode=replies.scored())
 
     @command
     def bzpopmin(self, keys: Some, timeout: float = 0) -> Request[tuple[V, V, float] | None]:
@@ -296,8 +294,8 @@ class SortedSetCommands(CommandSet[V]):
             ``[key, [[member, score], ...]]`` for the first non-empty sorted set, with the scores as strings,
             or None if all are empty.
         """
-        words = (num_keys, *keys, _end(min, max), *options(count=count))
-        return request("ZMPOP", *words, decode=replies.popped_scored)
+        args = (num_keys, *keys, _end(min, max), *options(count=count))
+        return request("ZMPOP", *args, decode=replies.popped_scored)
 
     @command
     def bzmpop(
@@ -310,8 +308,8 @@ class SortedSetCommands(CommandSet[V]):
         count: int = 1,
     ) -> Request[list[Any] | None]:
         """Like :meth:`zmpop`, but block for up to ``timeout`` seconds. Returns None on timeout."""
-        words = (timeout, numkeys, *keys, _end(min, max), *options(count=count))
-        return blocking("BZMPOP", *words, decode=replies.popped_scored)
+        args = (timeout, numkeys, *keys, _end(min, max), *options(count=count))
+        return blocking("BZMPOP", *args, decode=replies.popped_scored)
 
     @command
     def zrandmember(self, key: Argument, count: int | None = None, withscores: bool = False) -> Request[Any]:
@@ -345,8 +343,8 @@ class SortedSetCommands(CommandSet[V]):
         """Return the intersection of the sorted sets. Scores are summed unless ``aggregate`` is MIN or
         MAX.
         """
-        words = _sources(keys, aggregate) + flags(withscores=withscores)
-        return request("ZINTER", *words, decode=_scores(withscores))
+        args = _sources(keys, aggregate) + flags(withscores=withscores)
+        return request("ZINTER", *args, decode=_scores(withscores))
 
     @command
     def zunion(
@@ -357,8 +355,8 @@ class SortedSetCommands(CommandSet[V]):
         score_cast_func: Cast = float,
     ) -> Request[list[Any]]:
         """Return the union of the sorted sets. Scores are summed unless ``aggregate`` is MIN or MAX."""
-        words = _sources(keys, aggregate) + flags(withscores=withscores)
-        return request("ZUNION", *words, decode=_scores(withscores, score_cast_func))
+        args = _sources(keys, aggregate) + flags(withscores=withscores)
+        return request("ZUNION", *args, decode=_scores(withscores, score_cast_func))
 
     @command
     def zinterstore(self, dest: Argument, keys: Keys, aggregate: str | None = None) -> Request[int]:
@@ -389,6 +387,6 @@ class SortedSetCommands(CommandSet[V]):
         """Scan one page of a sorted set. Returns the next cursor (0 when done) and ``(member, score)``
         pairs.
         """
-        words = options(match=match, count=count)
+        args = options(match=match, count=count)
         decode = replies.scanned(replies.scored(score_cast_func))
-        return request("ZSCAN", name, cursor, *words, decode=decode)
+        return request("ZSCAN", name, cursor, *args, decode=decode)

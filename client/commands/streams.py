@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from pycluster.client.commands import replies
-from pycluster.client.commands.arguments import Words, flags, listed, one_of, options, pairs
+from pycluster.client.commands.arguments import CommandArgs, flags, listed, one_of, options, pairs
 from pycluster.client.commands.building import blocking, request
 from pycluster.client.errors import UsageError
 from pycluster.client.protocol.request import CommandSet, Request, V, command
@@ -23,20 +23,20 @@ def _trim(
     one_of(maxlen=maxlen, minid=minid)
     if maxlen is None and minid is None:
         return ()
-    words: tuple[Argument, ...] = ("MAXLEN",) if minid is None else ("MINID",)
-    words += ("~",) * approximate
+    args: tuple[Argument, ...] = ("MAXLEN",) if minid is None else ("MINID",)
+    args += ("~",) * approximate
     bound = maxlen if minid is None else minid
-    return words + (() if bound is None else (bound,)) + options(limit=limit)
+    return args + (() if bound is None else (bound,)) + options(limit=limit)
 
 
 def _read(
-    words: Words, streams: Mapping[Any, Argument], count: int | None, block: int | None, *more: str
+    args: CommandArgs, streams: Mapping[Any, Argument], count: int | None, block: int | None, *more: str
 ) -> Request[Any]:
     """Build an XREAD or XREADGROUP request. ``block`` is in milliseconds; 0 blocks indefinitely."""
     if not streams:
         raise UsageError("at least one stream is required")
-    words += (*options(count=count, block=block), *more, "STREAMS", *streams, *streams.values())
-    return blocking(*words, decode=replies.streams)
+    args += (*options(count=count, block=block), *more, "STREAMS", *streams, *streams.values())
+    return blocking(*args, decode=replies.streams)
 
 
 class StreamCommands(CommandSet[V]):
@@ -68,8 +68,8 @@ class StreamCommands(CommandSet[V]):
         """
         if not fields:
             raise UsageError("a stream entry requires at least one field")
-        words = flags(nomkstream=nomkstream) + _trim(maxlen, minid, limit, approximate=approximate)
-        return request("XADD", name, *words, id, *pairs(fields))
+        args = flags(nomkstream=nomkstream) + _trim(maxlen, minid, limit, approximate=approximate)
+        return request("XADD", name, *args, id, *pairs(fields))
 
     @command
     def xlen(self, name: Argument) -> Request[int]:
@@ -117,9 +117,9 @@ class StreamCommands(CommandSet[V]):
 
         The ID ``>`` requests entries that have not been delivered to the group yet.
         """
-        words: tuple[Argument, ...] = ("XREADGROUP", "GROUP", groupname, consumername)
-        words += options(claim=claim_min_idle_time)
-        return _read(words, streams, count, block, *("NOACK",) * noack)
+        args: tuple[Argument, ...] = ("XREADGROUP", "GROUP", groupname, consumername)
+        args += options(claim=claim_min_idle_time)
+        return _read(args, streams, count, block, *("NOACK",) * noack)
 
     @command
     def xdel(self, name: Argument, *ids: Argument) -> Request[int]:
@@ -169,8 +169,8 @@ class StreamCommands(CommandSet[V]):
 
         With ``idle``, only entries that were delivered at least that many milliseconds ago are included.
         """
-        words = (*options(idle=idle), min, max, count, *(() if consumername is None else (consumername,)))
-        return request("XPENDING", name, groupname, *words, decode=replies.pending_entries)
+        args = (*options(idle=idle), min, max, count, *(() if consumername is None else (consumername,)))
+        return request("XPENDING", name, groupname, *args, decode=replies.pending_entries)
 
     @command
     def xclaim(
@@ -190,10 +190,10 @@ class StreamCommands(CommandSet[V]):
 
         Returns the claimed entries, or only their IDs with ``justid``.
         """
-        words = (*listed(message_ids), *options(idle=idle, time=time, retrycount=retrycount))
-        words += flags(force=force, justid=justid)
+        args = (*listed(message_ids), *options(idle=idle, time=time, retrycount=retrycount))
+        args += flags(force=force, justid=justid)
         decode = None if justid else replies.entries
-        return request("XCLAIM", name, groupname, consumername, min_idle_time, *words, decode=decode)
+        return request("XCLAIM", name, groupname, consumername, min_idle_time, *args, decode=decode)
 
     @command
     def xautoclaim(
@@ -212,7 +212,7 @@ class StreamCommands(CommandSet[V]):
             A list of the next start ID, the claimed entries and the IDs of deleted entries. With ``justid``,
             only the IDs of the claimed entries.
         """
-        words = (
+        args = (
             name,
             groupname,
             consumername,
@@ -221,7 +221,7 @@ class StreamCommands(CommandSet[V]):
             *options(count=count),
             *flags(justid=justid),
         )
-        return request("XAUTOCLAIM", *words, decode=_second if justid else replies.autoclaimed)
+        return request("XAUTOCLAIM", *args, decode=_second if justid else replies.autoclaimed)
 
     @command
     def xgroup_create(
@@ -236,16 +236,16 @@ class StreamCommands(CommandSet[V]):
 
         With ``mkstream``, the stream is created if it does not exist.
         """
-        words = flags(mkstream=mkstream) + options(entriesread=entries_read)
-        return request("XGROUP", "CREATE", name, groupname, id, *words, decode=replies.done)
+        args = flags(mkstream=mkstream) + options(entriesread=entries_read)
+        return request("XGROUP", "CREATE", name, groupname, id, *args, decode=replies.done)
 
     @command
     def xgroup_setid(
         self, name: Argument, groupname: Argument, id: Argument, entries_read: int | None = None
     ) -> Request[bool]:
         """Set a consumer group's last delivered ID, so that it continues after ``id``. Returns True."""
-        words = options(entriesread=entries_read)
-        return request("XGROUP", "SETID", name, groupname, id, *words, decode=replies.done)
+        args = options(entriesread=entries_read)
+        return request("XGROUP", "SETID", name, groupname, id, *args, decode=replies.done)
 
     @command
     def xgroup_destroy(self, name: Argument, groupname: Argument) -> Request[bool]:

@@ -7,10 +7,10 @@ from typing import Any, Literal, overload
 
 from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import (
+    CommandArgs,
     Moment,
     Some,
     Span,
-    Words,
     expiry,
     flags,
     listed,
@@ -147,8 +147,8 @@ class StringCommands(CommandSet[V]):
         With ``nx``, the key was set only if the result is None. With ``xx``, it was set only if the result is
         not None.
         """
-        words: Words = expiry(ex, px, exat, pxat) + flags(keepttl=keepttl, nx=nx, xx=xx, get=True)
-        return Request(("SET", key, value, *words), key, WRITE)
+        args: CommandArgs = expiry(ex, px, exat, pxat) + flags(keepttl=keepttl, nx=nx, xx=xx, get=True)
+        return Request(("SET", key, value, *args), key, WRITE)
 
     @command
     def compare_and_set(
@@ -168,8 +168,8 @@ class StringCommands(CommandSet[V]):
         Returns:
             True if the key was set, False if it had a different value or did not exist.
         """
-        words: Words = expiry(ex, px, exat, pxat) + flags(keepttl=keepttl)
-        return Request(("SET", key, value, "IFEQ", expected, *words), key, WRITE, replies.done)
+        args: CommandArgs = expiry(ex, px, exat, pxat) + flags(keepttl=keepttl)
+        return Request(("SET", key, value, "IFEQ", expected, *args), key, WRITE, replies.done)
 
     @command
     def compare_and_delete(self, key: Argument, expected: Argument) -> Request[bool]:
@@ -304,9 +304,9 @@ class StringCommands(CommandSet[V]):
         if all of them exist.
         """
         option = getattr(data_persist_option, "value", data_persist_option)
-        words: Words = () if option is None else (option,)
-        words += expiry(ex, px, exat, pxat) + flags(keepttl=keepttl)
-        return request("MSETEX", len(mapping), *pairs(mapping), *words)
+        args: CommandArgs = () if option is None else (option,)
+        args += expiry(ex, px, exat, pxat) + flags(keepttl=keepttl)
+        return request("MSETEX", len(mapping), *pairs(mapping), *args)
 
     @command
     def lcs(
@@ -322,9 +322,9 @@ class StringCommands(CommandSet[V]):
 
         With ``len``, return its length instead. With ``idx``, return the positions of the matches.
         """
-        words: Words = flags(len=len, idx=idx) + options(minmatchlen=minmatchlen or None)
-        words += flags(withmatchlen=withmatchlen)
-        return request("LCS", key1, key2, *words, decode=replies.maps_in_turns if idx else None)
+        args: CommandArgs = flags(len=len, idx=idx) + options(minmatchlen=minmatchlen or None)
+        args += flags(withmatchlen=withmatchlen)
+        return request("LCS", key1, key2, *args, decode=replies.maps_in_turns if idx else None)
 
     @command
     @renamed(name="key", amount="by")
@@ -451,5 +451,5 @@ class StringCommands(CommandSet[V]):
         return request("PFMERGE", dest, *sources, decode=replies.done)
 
 
-def _given(*words: Argument | None) -> Iterable[Argument]:
-    return (word for word in words if word is not None)
+def _given(*args: Argument | None) -> Iterable[Argument]:
+    return (arg for arg in args if arg is not None)

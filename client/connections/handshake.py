@@ -69,12 +69,12 @@ def greet(options: ClientOptions, address: Address, own_address: str = "") -> Gr
 def _log_in_as_member(secret: str) -> Generator[list[tuple[str | int, ...]], list[Any], None]:
     """Authenticate as an internal cluster tool, with full permissions. The secret itself is never sent."""
     login = new_login(secret)
-    words: tuple[str, ...] | None = login.question
-    while words is not None:
-        (reply,) = yield [words]
+    args: tuple[str, ...] | None = login.question
+    while args is not None:
+        (reply,) = yield [args]
         # The parser returns bytes or str, depending on `decode_responses`.
         reply = reply.decode("utf-8", "replace") if isinstance(reply, bytes) else reply
-        words = login.feed(reply if isinstance(reply, str) else "")
+        args = login.feed(reply if isinstance(reply, str) else "")
     if not login.is_let_in:
         raise AuthenticationError("WRONGPASS the node rejected the cluster secret")
 

@@ -39,8 +39,8 @@ def block_ms(name: str, args: Sequence[Argument]) -> int:
 
 
 def _block_option(args: Sequence[Argument]) -> int:
-    for position, word in enumerate(args[:-1]):
-        option = encode(word, position).upper()
+    for position, arg in enumerate(args[:-1]):
+        option = encode(arg, position).upper()
         if option == b"STREAMS":
             break
         if option == b"BLOCK":

@@ -79,7 +79,7 @@ class MemberCommands:
         """``CLUSTER REPLICATE <node-id | NO ONE>``: replicate the given primary, or stop replicating."""
         me = self._standing().replies.me
         if len(call.arguments) > 1:
-            if [word.upper() for word in call.arguments] != [b"NO", b"ONE"]:
+            if [argument.upper() for argument in call.arguments] != [b"NO", b"ONE"]:
                 raise CommandError("ERR syntax error")
             return OK if me.role is Role.PRIMARY else _done(await self._begin_shard())
         primary = named(self._standing().replies.view, call)
@@ -113,7 +113,7 @@ class MemberCommands:
 
     async def reset(self, call: Call) -> Answer:
         """``CLUSTER RESET [HARD | SOFT]``: leave the cluster and exit."""
-        if [word.upper() for word in call.arguments] not in ([], [b"HARD"], [b"SOFT"]):
+        if [argument.upper() for argument in call.arguments] not in ([], [b"HARD"], [b"SOFT"]):
             raise CommandError("ERR syntax error")
         standing = self._standing()
         me = standing.replies.me

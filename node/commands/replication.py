@@ -45,7 +45,7 @@ class ReplicationCommands:
         """
         if self._failover is None:
             raise CommandError("ERR FAILOVER not allowed in cluster mode.")
-        if [word.lower() for word in call.arguments] == [b"abort"]:
+        if [arg.lower() for arg in call.arguments] == [b"abort"]:
             self._failover.abort()
         else:
             self._failover.begin(_failover_request(list(call.arguments)))
@@ -62,17 +62,17 @@ def parse_address(call: Call) -> PrimaryAddress | None:
     return PrimaryAddress(host.decode("utf-8", "surrogateescape"), int(port))
 
 
-def _failover_request(words: list[bytes]) -> FailoverRequest:
+def _failover_request(args: list[bytes]) -> FailoverRequest:
     request = FailoverRequest()
-    while words:
-        match words.pop(0).lower():
-            case b"timeout" if words and request.timeout_ms is None:
-                timeout_ms = _integer(words.pop(0))
+    while args:
+        match args.pop(0).lower():
+            case b"timeout" if args and request.timeout_ms is None:
+                timeout_ms = _integer(args.pop(0))
                 if timeout_ms <= 0:
                     raise CommandError("ERR FAILOVER timeout must be greater than 0")
                 request = attrs.evolve(request, timeout_ms=timeout_ms)
-            case b"to" if len(words) > 1 and request.target is None:
-                host, port = words.pop(0).decode("utf-8", "surrogateescape"), _integer(words.pop(0))
+            case b"to" if len(args) > 1 and request.target is None:
+                host, port = args.pop(0).decode("utf-8", "surrogateescape"), _integer(args.pop(0))
                 request = attrs.evolve(request, target=PrimaryAddress(host, port))
             case b"force" if not request.force:
                 request = attrs.evolve(request, force=True)
@@ -81,7 +81,7 @@ def _failover_request(words: list[bytes]) -> FailoverRequest:
     return request
 
 
-def _integer(word: bytes) -> int:
-    if not _NUMBER.fullmatch(word) or not -(2**63) <= int(word) < 2**63:
+def _integer(arg: bytes) -> int:
+    if not _NUMBER.fullmatch(arg) or not -(2**63) <= int(arg) < 2**63:
         raise CommandError("ERR value is not an integer or out of range")
-    return int(word)
+    return int(arg)

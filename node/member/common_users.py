@@ -13,7 +13,7 @@ from typing import Protocol
 from pycluster.cluster.messages.settings import UserNews
 from pycluster.node._engine import EngineError
 from pycluster.node.acl_file import AclEngine, path_of
-from pycluster.runtime.redis_conf import split_words
+from pycluster.runtime.redis_conf import split_args
 from pycluster.runtime.user_lines import COMMON_USER, DEFAULT_USER
 
 log = logging.getLogger(__name__)
@@ -71,7 +71,7 @@ class ClusterUsers:
         """Replace the rules of the given users. Empty rules delete a user, and other users are unchanged."""
         present = self._engine.users_text().decode("utf-8", "surrogateescape").split("\n")
         lines = [line for line in present if line and line.split(" ")[1] not in rules]
-        lines += [" ".join(["user", name, *split_words(each)]) for name, each in rules.items() if each]
+        lines += [" ".join(["user", name, *split_args(each)]) for name, each in rules.items() if each]
         try:
             self._engine.load_users("\n".join(lines).encode("utf-8", "surrogateescape"), "the cluster map")
         except EngineError as exc:

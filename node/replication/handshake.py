@@ -170,9 +170,9 @@ class Handshake:
         assert self._login is not None, "a login reply requires a login"
         if line.startswith(LATER):
             raise NotYetError(line[1:])
-        words = self._login.feed(line[1:] if line[0] == "+" else "")
-        if words is not None:
-            self._steps.insert(0, [words])
+        args = self._login.feed(line[1:] if line[0] == "+" else "")
+        if args is not None:
+            self._steps.insert(0, [args])
         elif not self._login.is_let_in:
             raise AccessRefusedError(
                 IMPOSTOR if line[0] == "+" else f"the server rejected {LOGIN}: {line[1:]}"
@@ -274,10 +274,10 @@ def _is_replication_id(text: str) -> bool:
     return len(text) == 40 and text.isascii() and text.isalnum()
 
 
-def pack(words: Sequence[str]) -> bytes:
+def pack(args: Sequence[str]) -> bytes:
     """Encode a command in RESP."""
-    parts = [f"*{len(words)}\r\n".encode()]
-    for word in words:
-        raw = word.encode("utf-8", "surrogateescape")
+    parts = [f"*{len(args)}\r\n".encode()]
+    for arg in args:
+        raw = arg.encode("utf-8", "surrogateescape")
         parts.append(b"$%d\r\n%s\r\n" % (len(raw), raw))
     return b"".join(parts)

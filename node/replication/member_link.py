@@ -2,13 +2,13 @@
 
 from pycluster.node.replication.handshake import LOGIN, HandshakeError, pack
 from pycluster.node.replication.link_stream import LinkStream
-from pycluster.runtime.member_login import IMPOSTOR, Words, new_login
+from pycluster.runtime.member_login import IMPOSTOR, Args, new_login
 
 RECEIVE_BYTES = 4_096
 LINE_BYTES_MAX = 4_096
 
 
-async def ask_as_member(stream: LinkStream, secret: str, command: Words) -> tuple[str, bytes]:
+async def ask_as_member(stream: LinkStream, secret: str, command: Args) -> tuple[str, bytes]:
     """Authenticate as a cluster member and send a command.
 
     Returns the reply line and any bytes received after it.
@@ -18,11 +18,11 @@ async def ask_as_member(stream: LinkStream, secret: str, command: Words) -> tupl
         trio.BrokenResourceError: the connection was lost.
     """
     login, received = new_login(secret), b""
-    words: Words | None = login.question
-    while words is not None:
-        await stream.send_all(pack(words))
+    args: Args | None = login.question
+    while args is not None:
+        await stream.send_all(pack(args))
         line, received = await _line(stream, received)
-        words = login.feed(line[1:] if line.startswith("+") else "")
+        args = login.feed(line[1:] if line.startswith("+") else "")
     if not login.is_let_in:
         refusal = f"the server rejected {LOGIN}: {line!r:.80}"
         raise HandshakeError(refusal if line.startswith("-") else IMPOSTOR)

@@ -21,21 +21,21 @@ class Kubernetes:
 
     config: Path
 
-    def run(self, *words: str, text: str = "") -> subprocess.CompletedProcess[str]:
+    def run(self, *args: str, text: str = "") -> subprocess.CompletedProcess[str]:
         """Run `kubectl` or `helm` with ``text`` as standard input."""
-        words = (*words, f"--kubeconfig={self.config}")
-        return subprocess.run(words, input=text, capture_output=True, text=True, check=False, timeout=60)
+        args = (*args, f"--kubeconfig={self.config}")
+        return subprocess.run(args, input=text, capture_output=True, text=True, check=False, timeout=60)
 
-    def succeed(self, *words: str, text: str = "") -> str:
+    def succeed(self, *args: str, text: str = "") -> str:
         """Run a command and return its output. Exits the program if the command fails."""
-        done = self.run(*words, text=text)
+        done = self.run(*args, text=text)
         if done.returncode:
-            raise SystemExit(f"{' '.join(words)}: {done.stderr}")
+            raise SystemExit(f"{' '.join(args)}: {done.stderr}")
         return done.stdout
 
-    def get(self, *words: str) -> Any:
+    def get(self, *args: str) -> Any:
         """Return an object or a list of objects from `kubectl get`."""
-        return json.loads(self.succeed("kubectl", "get", *words, "--output=json"))
+        return json.loads(self.succeed("kubectl", "get", *args, "--output=json"))
 
     def apply(self, *objects: dict[str, Any]) -> None:
         """Create or update objects with `kubectl apply`."""
@@ -112,9 +112,9 @@ def wait_until(condition: Callable[[], bool], what: str) -> None:
 
 
 @contextmanager
-def _process(words: Sequence[str], log: Path) -> Iterator[None]:
+def _process(args: Sequence[str], log: Path) -> Iterator[None]:
     with log.open("w") as output:
-        process = subprocess.Popen(words, stdout=output, stderr=output)
+        process = subprocess.Popen(args, stdout=output, stderr=output)
     try:
         yield
     finally:

@@ -193,10 +193,10 @@ class Trial:
 
     def apply_without_helm(self) -> None:
         """With user-supplied secrets, the output of `helm template` is deterministic and can be reapplied."""
-        words = ("helm", "template", "plain", CHART, SHOP)
+        args = ("helm", "template", "plain", CHART, SHOP)
         own = ("--set", "auth.usersExistingSecret=own,hosts.existingSecret=own")
-        text = self._it.succeed(*words, *own)
-        assert text == self._it.succeed(*words, *own)
+        text = self._it.succeed(*args, *own)
+        assert text == self._it.succeed(*args, *own)
         self._it.succeed("kubectl", "apply", "--filename=-", SHOP, text=text)
 
     def _helm(self, what: str, release: str, *options: str) -> None:

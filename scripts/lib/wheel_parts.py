@@ -24,10 +24,10 @@ def libraries(crate: str, features: list[str], target: str) -> set[tuple[str, st
     edges = {"normal,no-proc-macro": "", "normal,build": "-src"}
     found = set()
     for edge, ending in edges.items():
-        words = ["--manifest-path", f"{crate}/Cargo.toml", "--target", target, "--edges", edge, *features]
+        args = ["--manifest-path", f"{crate}/Cargo.toml", "--target", target, "--edges", edge, *features]
         form = ["--prefix", "none", "--no-dedupe", "--format", "{p}|{l}"]
         tree = subprocess.run(
-            ["cargo", "tree", "--locked", *words, *form], stdout=subprocess.PIPE, text=True, check=True
+            ["cargo", "tree", "--locked", *args, *form], stdout=subprocess.PIPE, text=True, check=True
         )
         for line in tree.stdout.splitlines():
             package, _, licence = line.partition("|")

@@ -88,9 +88,9 @@ class BackupKeeper:
 
     async def _run_command(self, place: Path) -> str:
         """Run `pycluster backup` in a subprocess, which exits cleanly when it is signalled."""
-        words = (sys.executable, "-m", "pycluster.supervisor", "backup", str(place))
+        args = (sys.executable, "-m", "pycluster.supervisor", "backup", str(place))
         done = await trio.run_process(
-            [*words, "--dir", str(self._directory)],
+            [*args, "--dir", str(self._directory)],
             stdin=subprocess.DEVNULL,
             capture_stdout=True,
             capture_stderr=True,

@@ -14,7 +14,7 @@ from pycluster.runtime.user_lines import (
     DEFAULT_USER,
     USERS,
     each_line,
-    join_words,
+    join_args,
     plain_name,
     user_name,
 )
@@ -22,7 +22,7 @@ from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.directory.state import load_cluster_map
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.settings.user_rules import changed_user, words_of_user
+from pycluster.supervisor.settings.user_rules import changed_user, split_user_args
 from pycluster.supervisor.settings.users import check_no_acl_file
 from pycluster.supervisor.wording import few
 
@@ -63,7 +63,7 @@ def acl(*, action: str, words: tuple[str, ...], as_json: bool, path: Path) -> No
             raise InputError("The 'default' user cannot be removed")
         _delete(path, tuple(dict.fromkeys(words)))
     else:
-        name, *rules = words_of_user(words)
+        name, *rules = split_user_args(words)
         _set(path, name, rules)
 
 
@@ -96,10 +96,10 @@ def _delete(path: Path, names: Sequence[str]) -> None:
         known = {
             user_name(line) for line in each_line(config.with_cluster_wide(common).settings.get(USERS, ""))
         }
-        if not known.issuperset(join_words([name]) for name in names):
+        if not known.issuperset(join_args([name]) for name in names):
             # The users may have been created on individual nodes with ACL SETUSER.
             known |= {each.name for each in look_at_users(config, load_cluster_map(directory))[0]}
-        if missing := [name for name in names if join_words([name]) not in known]:
+        if missing := [name for name in names if join_args([name]) not in known]:
             raise InputError(f"unknown user {few(missing)}")
         # An empty rule list deletes the user, even on a host where `up` defined it.
         return ChangeSettings(since=common.version, given={COMMON_USER + name: "" for name in names})
@@ -115,7 +115,7 @@ def _list(path: Path, names: Sequence[str], *, as_json: bool) -> None:
 
     directory, config = open_running_cluster(path)
     found, silent = look_at_users(config, load_cluster_map(directory))
-    wanted = [join_words([name]) for name in names]
+    wanted = [join_args([name]) for name in names]
     shown = [each for each in found if not wanted or each.name in wanted]
     if as_json:
         fields = attrs.filters.exclude("name")

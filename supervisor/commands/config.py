@@ -66,17 +66,17 @@ def config(*, action: str, words: tuple[str, ...], as_json: bool, yes: bool, pat
     _change(path, dict(_pairs(words)), (), assume_yes=yes)
 
 
-def _with_one_value(words: tuple[str, ...]) -> tuple[str, ...]:
+def _with_one_value(args: tuple[str, ...]) -> tuple[str, ...]:
     """Join the arguments of a multi-value setting, such as `save 900 1`, into one value."""
     from pycluster.node.setting_facts import facts_by_name
 
-    name, *values = words
+    name, *values = args
     is_one = name.lower() in SEVERAL_VALUES and not any(each.lower() in facts_by_name() for each in values)
-    return (name, " ".join(values)) if is_one and values else words
+    return (name, " ".join(values)) if is_one and values else args
 
 
-def _pairs(words: Sequence[str]) -> list[tuple[str, str]]:
-    pairs = [(_current_name(name), value) for name, value in zip(words[::2], words[1::2], strict=True)]
+def _pairs(args: Sequence[str]) -> list[tuple[str, str]]:
+    pairs = [(_current_name(name), value) for name, value in zip(args[::2], args[1::2], strict=True)]
     names = [name for name, _value in pairs]
     if twice := [name for name in names if names.count(name) > 1]:
         raise InputError(f"{twice[0]} is specified more than once")

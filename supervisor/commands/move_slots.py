@@ -44,8 +44,8 @@ def move_slots(*, slots: tuple[str, ...], node: str, path: Path, as_json: bool) 
     change, _config = open_change(path)
     target = shard_of(node, change.shards)
     transfers = plan_transfers(wanted, target, change.shards)
-    words = " ".join(slots)
-    moved = change.carry_out(transfers, again=command_words(f"move-slots {words} --to {node}", path))
+    slot_args = " ".join(slots)
+    moved = change.carry_out(transfers, again=command_words(f"move-slots {slot_args} --to {node}", path))
     if as_json:
         click.echo(change.to_plain(transfers, moved=moved))
     elif moved:

@@ -176,12 +176,12 @@ def _take_primary(settings: dict[str, str]) -> tuple[str, int] | None:
     is malformed.
     """
     texts = [settings.pop(name) for name in ("replicaof", "slaveof") if name in settings]
-    words = texts[-1].strip("\"'").split() if texts else []
-    if not words or [word.lower() for word in words] == ["no", "one"]:
+    args = texts[-1].strip("\"'").split() if texts else []
+    if not args or [word.lower() for word in args] == ["no", "one"]:
         return None
-    if len(words) != 2 or not words[1].isdecimal() or not 0 < int(words[1]) <= PORT_MAX:
+    if len(args) != 2 or not args[1].isdecimal() or not 0 < int(args[1]) <= PORT_MAX:
         raise InputError(f"invalid --replicaof {texts[-1]!r}: expected HOST PORT")
-    return words[0], int(words[1])
+    return args[0], int(args[1])
 
 
 def _keep_own_words() -> None:

@@ -23,7 +23,7 @@ class GivenOption:
     values: list[str] = attrs.field(factory=list)
 
 
-def read_words(words: Sequence[str], *, flags: Collection[str] = ()) -> list[GivenOption]:
+def read_words(args: Sequence[str], *, flags: Collection[str] = ()) -> list[GivenOption]:
     """Parse `--name value ...` like redis-server: all arguments up to the next option are values.
 
     The first argument after a name is always a value, even if it starts with a dash, as a password may. The
@@ -31,7 +31,7 @@ def read_words(words: Sequence[str], *, flags: Collection[str] = ()) -> list[Giv
     `"--name value"` are also accepted.
 
     Args:
-        words: The command-line arguments.
+        args: The command-line arguments.
         flags: Names of options that take no value. A single letter stands for `-x`.
 
     Returns:
@@ -42,28 +42,28 @@ def read_words(words: Sequence[str], *, flags: Collection[str] = ()) -> list[Giv
     """
     options: list[GivenOption] = []
     waits = False
-    for word in words:
+    for arg in args:
         if waits:
             waits = False
-            if options[-1].name != "save" or not word.startswith("--"):
-                options[-1].values.append(word)
+            if options[-1].name != "save" or not arg.startswith("--"):
+                options[-1].values.append(arg)
                 continue
             options[-1].values.append("")
-        if word.startswith("--") and len(word) > 2:
-            options.append(_read_name(word))
+        if arg.startswith("--") and len(arg) > 2:
+            options.append(_read_name(arg))
             waits = not options[-1].values and options[-1].name not in flags
-        elif len(word) == 2 and word[0] == "-" and word[1] in flags:
-            options.append(GivenOption(word[1]))
-        elif word != "--":
+        elif len(arg) == 2 and arg[0] == "-" and arg[1] in flags:
+            options.append(GivenOption(arg[1]))
+        elif arg != "--":
             if not options or options[-1].name in flags:
                 options.append(GivenOption(STRAY))
-            options[-1].values.append(word)
+            options[-1].values.append(arg)
     if waits and options[-1].name == "save":
         options[-1].values.append("")
     return options
 
 
-def parse_options(words: Sequence[str]) -> dict[str, str]:
+def parse_options(args: Sequence[str]) -> dict[str, str]:
     """Parse command-line settings into a dict by name (see `read_words`).
 
     Multiple values (`--save 900 1`) are joined with spaces. If an option is repeated, the last value wins,
@@ -73,9 +73,9 @@ def parse_options(words: Sequence[str]) -> dict[str, str]:
         InputError: an argument belongs to no option, or an option has no value.
     """
     settings: dict[str, str] = {}
-    for option in read_words(words):
+    for option in read_words(args):
         if option.name == STRAY:
-            raise stray_word(option.values[0])
+            raise unexpected_argument(option.values[0])
         if not option.values:
             raise InputError(f"option --{option.name} needs a value")
         if option.name == USERS and option.values in ([""], ['""']):
@@ -100,31 +100,31 @@ def joined_values(name: str, values: Sequence[str]) -> str:
     """
     if name in SECRET_SETTINGS and len(values) > 1:
         # Joining the values would silently set a different password.
-        raise stray_word(values[1])
+        raise unexpected_argument(values[1])
     try:
         return " ".join(split_value(name, values))
     except ValueError as exc:
         raise InputError(f"--{name}: unbalanced quotes") from exc
 
 
-def stray_word(word: str, names: Collection[str] = ()) -> InputError:
+def unexpected_argument(arg: str, names: Collection[str] = ()) -> InputError:
     """Build the error for an argument that belongs to no option, suggesting a close match from `names`."""
-    hint = suggest(word.lstrip("-"), names, "--") if word.startswith("-") else ""
-    if word.isdecimal() and len(word) in (4, 5):
-        hint = f"; did you mean --port {word}?"
-    elif word.endswith(".conf") and "config" in names:
-        hint = f"; did you mean --config {word}?"
-    elif word.endswith(".conf"):
-        hint = f"; to use a configuration file, run `pycluster-server {word}`"
-    return InputError(f"unexpected argument {word!r}{hint or ': pass settings as --NAME VALUE'}")
+    hint = suggest(arg.lstrip("-"), names, "--") if arg.startswith("-") else ""
+    if arg.isdecimal() and len(arg) in (4, 5):
+        hint = f"; did you mean --port {arg}?"
+    elif arg.endswith(".conf") and "config" in names:
+        hint = f"; did you mean --config {arg}?"
+    elif arg.endswith(".conf"):
+        hint = f"; to use a configuration file, run `pycluster-server {arg}`"
+    return InputError(f"unexpected argument {arg!r}{hint or ': pass settings as --NAME VALUE'}")
 
 
-def _read_name(word: str) -> GivenOption:
+def _read_name(arg: str) -> GivenOption:
     """Parse an option's first argument, which may also contain values."""
-    name, *rest = word[2:].split(maxsplit=1)
+    name, *rest = arg[2:].split(maxsplit=1)
     start, equals, _ = name.partition("=")
     if equals:
-        return GivenOption(start.lower(), [word[2:].partition("=")[2]])
+        return GivenOption(start.lower(), [arg[2:].partition("=")[2]])
     try:
         return GivenOption(name.lower(), shlex.split(rest[0]) if rest else [])
     except ValueError as exc:

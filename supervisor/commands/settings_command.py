@@ -12,7 +12,7 @@ from pycluster.supervisor.commands.option_words import (
     GivenOption,
     joined_values,
     read_words,
-    stray_word,
+    unexpected_argument,
 )
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.help_format import GroupedOptionsCommand
@@ -48,18 +48,18 @@ class SettingsCommand(GroupedOptionsCommand):
         own = self._own_options(ctx)
         flags = [name for name, option in own.items() if option.is_flag]
         names = [name for name in own if len(name) > 1]
-        own_words: list[str] = []
+        own_args: list[str] = []
         settings: list[str] = []
         for option in _with_files(read_words(args, flags=flags), own, ctx):
             name, values = option.name, option.values
             if name in ("help", "h"):
-                own_words = ["--help"]
+                own_args = ["--help"]
                 break
             if name == STRAY:
-                raise stray_word(values[0], names)
+                raise unexpected_argument(values[0], names)
             if values and (found := from_file(name, values[0])):
                 if len(values) > 1:
-                    raise stray_word(values[1], names)
+                    raise unexpected_argument(values[1], names)
                 settings += [f"--{found[0]}", found[1]]
                 continue
             if name not in own and not names_file(name):
@@ -73,10 +73,10 @@ class SettingsCommand(GroupedOptionsCommand):
             if name in SEVERAL_WORDS:
                 values = [" ".join(values)]
             if len(values) > 1:
-                raise stray_word(values[1], names)
+                raise unexpected_argument(values[1], names)
             dashes = "-" if len(name) == 1 else "--"
-            own_words.append("=".join([dashes + name, *values]))
-        return super().parse_args(ctx, [*own_words, "--", *settings])
+            own_args.append("=".join([dashes + name, *values]))
+        return super().parse_args(ctx, [*own_args, "--", *settings])
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> "list[CompletionItem]":
         """Return the options and settings that start with `incomplete`."""

@@ -83,7 +83,7 @@ def systemd(*, user: str, command: tuple[str, ...]) -> None:
             type=NOTIFYING[name],
             user=_user_value(user),
             folder=folder,
-            command=" ".join([_program_word(program), *map(_argument_word, [*arguments, name, *options])]),
+            command=" ".join([_program_word(program), *map(_quote_argument, [*arguments, name, *options])]),
         ),
         nl=False,
     )
@@ -186,7 +186,7 @@ def _program_word(path: str) -> str:
     return _quoted(path)
 
 
-def _argument_word(word: str) -> str:
+def _quote_argument(word: str) -> str:
     """Format an argument of `ExecStart=`."""
     return _quoted(word.replace("$", "$$"))
 

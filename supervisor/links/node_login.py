@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import hiredis
 
-from pycluster.runtime.member_login import IMPOSTOR, MemberLogin, Words, new_login
+from pycluster.runtime.member_login import IMPOSTOR, Args, MemberLogin, new_login
 
 if TYPE_CHECKING:
     import trio
@@ -42,10 +42,10 @@ def _steps(login: MemberLogin) -> Generator[bytes, bytes, None]:
     """The sans-I/O handshake: yields bytes to send (possibly empty) and is sent the received bytes."""
     reader = hiredis.Reader(encoding="utf-8", errors="replace")
     reply: object = None
-    words: Words | None = login.question
-    while words is not None:
+    args: Args | None = login.question
+    while args is not None:
         # hiredis annotates its argument as a 1-tuple.
-        data = yield hiredis.pack_command(words)  # type: ignore[arg-type]
+        data = yield hiredis.pack_command(args)  # type: ignore[arg-type]
         try:
             while data:
                 reader.feed(data)
@@ -56,7 +56,7 @@ def _steps(login: MemberLogin) -> Generator[bytes, bytes, None]:
                 raise ConnectionError("the node closed the connection")
         except hiredis.ProtocolError as exc:
             raise ConnectionError(f"the server's reply is not valid RESP: {exc}") from exc
-        words = login.feed(reply if isinstance(reply, str) else "")
+        args = login.feed(reply if isinstance(reply, str) else "")
     if not login.is_let_in:
         # A node with a different secret replies WRONGPASS. Other errors, such as too many clients, are passed
         # on.

@@ -10,7 +10,7 @@ from pycluster.cluster.charter.charter import ClusterMap, MemberRecord
 from pycluster.cluster.view import WILDCARD_HOSTS
 from pycluster.runtime.user_lines import (
     COMMON_USER,
-    join_words,
+    join_args,
     user_line,
     user_name,
     users_among,
@@ -70,7 +70,7 @@ def look_at_users(config: ClusterConfig, cluster_map: ClusterMap) -> tuple[list[
         if reply is not None
     }
     common = {
-        join_words([name]): f"{join_words([name])} {each.value}" if each.value else ""
+        join_args([name]): f"{join_args([name])} {each.value}" if each.value else ""
         for each in cluster_map.common.entries
         for name in users_among([each.name])
     }

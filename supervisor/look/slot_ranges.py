@@ -9,10 +9,10 @@ from pycluster.supervisor.errors import InputError
 RANGES_SHOWN_MAX = 4
 
 
-def parse_slots(words: Sequence[str]) -> tuple[SlotRange, ...]:
+def parse_slots(args: Sequence[str]) -> tuple[SlotRange, ...]:
     """Parse slot numbers and ranges. Raise `InputError` if one is invalid or a slot is repeated."""
     slots: list[int] = []
-    for part in (part for word in words for part in word.replace(",", " ").split()):
+    for part in (part for arg in args for part in arg.replace(",", " ").split()):
         first, _, last = part.partition("-")
         if not (first.isdecimal() and (last or first).isdecimal()):
             raise InputError(f"invalid slot {part!r}: expected a number or a range, such as 0-100")

@@ -12,7 +12,7 @@ from pycluster.bus.spec import rules_of
 from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.charter.common_settings import ClusterSettings
 from pycluster.cluster.charter.setting_changes import ChangeSettings
-from pycluster.runtime.redis_conf import split_words
+from pycluster.runtime.redis_conf import split_args
 from pycluster.runtime.user_lines import COMMON_USER, DEFAULT_USER, USERS, each_line
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -109,7 +109,7 @@ def _rules_of(config: ClusterConfig, name: str, rules: Sequence[str]) -> str:
 
 
 def _users_in(lines: str) -> Iterable[list[str]]:
-    return map(split_words, each_line(lines))
+    return map(split_args, each_line(lines))
 
 
 def names_for_all(config: ClusterConfig, cluster_map: ClusterMap, given: Mapping[str, str]) -> set[str]:

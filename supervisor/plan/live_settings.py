@@ -6,7 +6,7 @@ import attrs
 import hiredis
 
 from pycluster.bus.spec import rules_of
-from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError, split_words
+from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError, split_args
 from pycluster.runtime.user_lines import COMMON_USER, USERS, each_line, users_among
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
@@ -168,7 +168,7 @@ def user_commands(lines: str, password: str) -> list[tuple[str, ...]]:
     """
     login = f">{password}" if password else "nopass"
     rules = {"default": ["on", login, "allkeys", "allchannels", "allcommands"]}
-    rules |= {name: given for name, *given in map(split_words, each_line(lines))}
+    rules |= {name: given for name, *given in map(split_args, each_line(lines))}
     return [("ACL", "SETUSER", name, "reset", *given) for name, given in rules.items()]
 
 
@@ -207,13 +207,13 @@ def _with_stored_rules(command: tuple[str, ...], settings: Mapping[str, str]) ->
     name, *rules = command[2:]
     if settings.get("acl-pubsub-default", "").lower() == "allchannels":
         rules.insert(1, "allchannels")
-    return (*command[:4], *split_words(changed_user({}, name, rules))[1:])
+    return (*command[:4], *split_args(changed_user({}, name, rules))[1:])
 
 
 def _config_set(target: Target, changes: Mapping[str, str]) -> list[str]:
     """Apply settings to a node with one CONFIG SET each, and return the errors. Raises `OSError`."""
     # TLS settings go in one command, because a certificate and its key must change together.
-    tls = [word for item in changes.items() if item[0].startswith("tls-") for word in item]
+    tls = [arg for item in changes.items() if item[0].startswith("tls-") for arg in item]
     pairs = [item for item in changes.items() if not item[0].startswith("tls-")]
-    replies = execute(target, [("CONFIG", "SET", *words) for words in (*pairs, tls) if words])
+    replies = execute(target, [("CONFIG", "SET", *args) for args in (*pairs, tls) if args])
     return [str(reply) for reply in replies if isinstance(reply, hiredis.ReplyError)]

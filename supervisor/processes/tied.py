@@ -9,12 +9,12 @@ from pycluster.runtime.secret_settings import environment_of
 
 
 def start_tied(
-    words: Callable[[str], Sequence[str]], settings: Mapping[str, str], *, stdout: int, stderr: int
+    build_args: Callable[[str], Sequence[str]], settings: Mapping[str, str], *, stdout: int, stderr: int
 ) -> tuple[subprocess.Popen[str], socket.socket]:
     """Run a Python module in a subprocess that exits when its socket to this process closes.
 
     Args:
-        words: Builds the module name and arguments from the descriptor number of the child's socket.
+        build_args: Builds the module name and arguments from the descriptor number of the child's socket.
         settings: Redis settings by name. They are passed as options, or as environment variables if secret.
         stdout: As in `subprocess.Popen`.
         stderr: As in `subprocess.Popen`.
@@ -23,11 +23,11 @@ def start_tied(
         The process and the parent's end of the socket.
     """
     environment, others = environment_of(settings)
-    options = [word for name, value in others.items() for word in (f"--{name}", value)]
+    options = [arg for name, value in others.items() for arg in (f"--{name}", value)]
     ours, theirs = socket.socketpair()
     with theirs:
         process = subprocess.Popen(
-            [sys.executable, "-m", *words(str(theirs.fileno())), *options],
+            [sys.executable, "-m", *build_args(str(theirs.fileno())), *options],
             env=environment,
             pass_fds=[theirs.fileno()],
             stdin=subprocess.DEVNULL,

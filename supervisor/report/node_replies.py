@@ -237,10 +237,10 @@ def _parse_replication(fields: Mapping[str, str]) -> ReplicationState:
         raise ProbeError(f"malformed INFO replication reply: {fields!s:.200}") from exc
 
 
-def pack_words(words: tuple[str, ...]) -> bytes:
+def pack_words(args: tuple[str, ...]) -> bytes:
     """Encode a command in RESP."""
     # The hiredis type stub declares a one-element tuple.
-    packed: bytes = hiredis.pack_command(words)  # type: ignore[arg-type]
+    packed: bytes = hiredis.pack_command(args)  # type: ignore[arg-type]
     return packed
 
 

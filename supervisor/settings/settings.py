@@ -3,7 +3,7 @@
 import functools
 from collections.abc import Collection, Mapping
 
-from pycluster.runtime.redis_conf import split_words
+from pycluster.runtime.redis_conf import split_args
 from pycluster.runtime.units import QUANTITY
 from pycluster.runtime.user_lines import USERS, each_line, user_line
 from pycluster.supervisor.errors import InputError
@@ -87,7 +87,7 @@ def hash_passwords(settings: Mapping[str, str]) -> dict[str, str]:
 def _with_hashes(line: str) -> str:
     """Replace `>PASSWORD` with `#HASH` in an ACL line. An invalid line is left for the engine to reject."""
     try:
-        name, *rules = split_words(line)
+        name, *rules = split_args(line)
     except ValueError:
         return line
     if not any(rule.startswith((">", "<")) for rule in rules) or "\n" in "".join([name, *rules]):

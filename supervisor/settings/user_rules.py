@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping, Sequence
 
-from pycluster.runtime.redis_conf import split_words
-from pycluster.runtime.user_lines import DEFAULT_USER, USERS, each_line, join_words, lines_of_file, user_name
+from pycluster.runtime.redis_conf import split_args
+from pycluster.runtime.user_lines import DEFAULT_USER, USERS, each_line, join_args, lines_of_file, user_name
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.settings import hash_passwords
 
@@ -17,17 +17,17 @@ _OPEN_SIGNS = ("~", "%", "&", "+", "-")
 """The prefixes of rules that are safe to display, because they cannot be a password."""
 
 
-def words_of_user(words: Sequence[str]) -> list[str]:
+def split_user_args(args: Sequence[str]) -> list[str]:
     """Return a user's name and rules, splitting them if they were passed as one quoted argument.
 
     Raises `InputError` for an unbalanced quote.
     """
-    *first, last = words
+    *first, last = args
     # A password or a selector may contain spaces.
-    if len(words) > 2 or " " not in last.strip() or last.startswith(_SIGNS):
-        return [*words]
+    if len(args) > 2 or " " not in last.strip() or last.startswith(_SIGNS):
+        return [*args]
     try:
-        return [*first, *split_words(last)]
+        return [*first, *split_args(last)]
     except ValueError as exc:
         raise InputError(str(exc)) from exc
 
@@ -36,12 +36,12 @@ def changed_user(settings: Mapping[str, str], name: str, rules: Sequence[str]) -
     """Return a user's ACL file line after applying `rules`. Raises `InputError` for an invalid rule."""
     if not name or any(each.isspace() or each == "\0" for each in name):
         raise InputError("Usernames can't contain spaces or null characters")
-    quoted, present = join_words([name]), each_line(settings.get(USERS, ""))
+    quoted, present = join_args([name]), each_line(settings.get(USERS, ""))
     before = next((line for line in present if user_name(line) == quoted), quoted)
     if name == DEFAULT_USER and before == quoted:
         password = settings.get("requirepass", "")
         login = f">{password}" if password else "nopass"
-        before = join_words([name, "on", login, "allkeys", "allchannels", "allcommands"])
+        before = join_args([name, "on", login, "allkeys", "allchannels", "allcommands"])
     after, problem = _applied(name, before, rules)
     if problem:
         raise InputError(_explained(name, before, rules, problem))
@@ -53,7 +53,7 @@ def _applied(name: str, before: str, rules: Sequence[str]) -> tuple[str, str]:
     from pycluster.node._engine import Engine, EngineError
 
     try:
-        engine = Engine(config=hash_passwords({USERS: f"{before} {join_words(rules)}".strip()}))
+        engine = Engine(config=hash_passwords({USERS: f"{before} {join_args(rules)}".strip()}))
     except EngineError as exc:
         return "", str(exc).rpartition(" - ")[2].removeprefix(f"Error in user declaration '{name}': ")
     users = lines_of_file(engine.users_text())

@@ -7,7 +7,7 @@ from typing import BinaryIO
 
 import click
 
-from pycluster.runtime.redis_conf import split_words
+from pycluster.runtime.redis_conf import split_args
 from pycluster.runtime.text_files import wide_encoding
 from pycluster.supervisor.errors import InputError
 
@@ -61,4 +61,4 @@ def prompt_commands() -> Iterator[list[bytes]]:
 def _split(line: str) -> list[bytes]:
     if line.lstrip().startswith("#"):
         return []
-    return [arg.encode("utf-8", "surrogateescape") for arg in split_words(line)]
+    return [arg.encode("utf-8", "surrogateescape") for arg in split_args(line)]

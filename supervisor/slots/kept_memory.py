@@ -15,7 +15,7 @@ from pycluster.cluster.charter.rebalancing import Transfer
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ShardId
 from pycluster.runtime.key_patterns import matcher
-from pycluster.runtime.redis_conf import split_words
+from pycluster.runtime.redis_conf import split_args
 from pycluster.supervisor.links.probe import fields_of
 from pycluster.supervisor.look.shards import Shard, ask_primary
 from pycluster.supervisor.slots.slot_costs import Memory, key_count
@@ -74,7 +74,7 @@ def _rule_of(shard: Shard, memory: Memory) -> Callable[[str, bool], bool] | None
     any key.
     """
     [reply] = ask_primary(shard, [("CONFIG", "GET", PROTECT_SETTING)])
-    patterns = [matcher(_bytes(word)) for word in split_words(str(fields_of(reply).get(PROTECT_SETTING, "")))]
+    patterns = [matcher(_bytes(word)) for word in split_args(str(fields_of(reply).get(PROTECT_SETTING, "")))]
     if not (patterns or memory.evicts_only_expiring):
         return None
 

@@ -241,8 +241,8 @@ class LocalCluster:
             lambda lifeline: [
                 *("pycluster.supervisor", "up", "--dir", str(self._opened().path), "--lifeline", lifeline),
                 *("--nodes", str(self._nodes), "--replicas", str(self._replicas), "--port", str(port)),
-                *_port_words("--plain-port", self._plain_port),
-                *_port_words("--memcached-port", self._memcached_port),
+                *_port_args("--plain-port", self._plain_port),
+                *_port_args("--memcached-port", self._memcached_port),
             ],
             settings,
             stdout=subprocess.DEVNULL,
@@ -299,7 +299,7 @@ class LocalCluster:
         return self._report
 
 
-def _port_words(option: str, port: int | None) -> tuple[str, ...]:
+def _port_args(option: str, port: int | None) -> tuple[str, ...]:
     return () if port is None else (option, str(port or free_port_range(1)))
 
 

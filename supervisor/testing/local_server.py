@@ -153,8 +153,8 @@ def _free_port() -> int:
         return port
 
 
-def _is_done(connection: socket.socket, words: list[str]) -> bool:
-    encoded = [word.encode() for word in words]
-    parts = [b"*%d\r\n" % len(encoded), *(b"$%d\r\n%b\r\n" % (len(word), word) for word in encoded)]
+def _is_done(connection: socket.socket, args: list[str]) -> bool:
+    encoded = [arg.encode() for arg in args]
+    parts = [b"*%d\r\n" % len(encoded), *(b"$%d\r\n%b\r\n" % (len(arg), arg) for arg in encoded)]
     connection.sendall(b"".join(parts))
     return connection.recv(5, socket.MSG_WAITALL) == b"+OK\r\n"

@@ -89,8 +89,8 @@ def set_users(client: Cluster[bytes], lines: Sequence[str]) -> bool:
         for reply in client.execute_all("ACL", "SETUSER", name, "reset", *rules, replicas=True).values():
             if isinstance(reply, Exception):
                 raise TargetError(f"the target rejected user {name}: {reply}") from reply
-    for words in (("ACL", "SAVE"), ("CONFIG", "REWRITE")):
-        replies = client.execute_all(*words, replicas=True).values()
+    for args in (("ACL", "SAVE"), ("CONFIG", "REWRITE")):
+        replies = client.execute_all(*args, replicas=True).values()
         if not any(isinstance(reply, ResponseError) for reply in replies):
             return True
     return False

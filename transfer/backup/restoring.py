@@ -250,8 +250,8 @@ class _PartWorker:
             else:
                 # Safe to retry: a second RESTORE finds the key written by the first, and keeps or replaces
                 # it.
-                words = (b"RESTORE", key, b"%d" % (expiry_ms or 0), for_old_servers(value), *how)
-                pipeline.run(Request(words, key, Access.IDEMPOTENT))
+                args = (b"RESTORE", key, b"%d" % (expiry_ms or 0), for_old_servers(value), *how)
+                pipeline.run(Request(args, key, Access.IDEMPOTENT))
         # If the entire pipeline fails, its keys remain counted as unconfirmed.
         self.counts.unconfirmed += len(batch)
         replies = list(pipeline.execute())

@@ -119,8 +119,8 @@ def _primaries(client: Cluster[bytes]) -> list[tuple[int, str]]:
 def _move(client: Cluster[bytes], source: tuple[int, str], target: tuple[int, str]) -> None:
     """Migrate the slots and wait for completion."""
     node = ("127.0.0.1", source[0])
-    words = ("SLOTSRANGE", *map(str, SLOTS), "NODE", target[1])
-    client.execute("CLUSTER", "MIGRATESLOTS", *words, node=node)
+    args = ("SLOTSRANGE", *map(str, SLOTS), "NODE", target[1])
+    client.execute("CLUSTER", "MIGRATESLOTS", *args, node=node)
     wait_for(functools.partial(_has_moved, client, node), what="the slot migration")
 
 

@@ -52,7 +52,9 @@ class Script:
 
     def request(self, keys: Sequence[str], *args: Argument) -> Request[Any]:
         """Return the request that runs the script, for use in a pipeline."""
-        words: tuple[Argument, ...] = (len(keys), *keys, *args)
+        script_args: tuple[Argument, ...] = (len(keys), *keys, *args)
         access = Access.IDEMPOTENT if self.repeatable else Access.WRITE
-        whole = ("EVAL", self.source, *words)
-        return Request(("EVALSHA", self.digest, *words), keys[0], access, binary=True, unless_known=whole)
+        whole = ("EVAL", self.source, *script_args)
+        return Request(
+            ("EVALSHA", self.digest, *script_args), keys[0], access, binary=True, unless_known=whole
+        )

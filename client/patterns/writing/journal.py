@@ -160,8 +160,8 @@ class Journal:
         fill.
         """
         if not self.closing:
-            words = ("XREAD", "COUNT", self._size, "BLOCK", WAIT_MS, "STREAMS", self._key, "0")
-            found = yield Ask(block(*words, key=self._key, for_ms=WAIT_MS))
+            args = ("XREAD", "COUNT", self._size, "BLOCK", WAIT_MS, "STREAMS", self._key, "0")
+            found = yield Ask(block(*args, key=self._key, for_ms=WAIT_MS))
             if not found:
                 return ()
             entries: Sequence[Any] = next(iter(found.values())) if isinstance(found, dict) else found[0][1]

@@ -31,26 +31,26 @@ def main() -> None:
     """Build the `pycluster up` command line and exec it."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     config, directory = Path(os.environ["CONFIG"]), Path(os.environ["DIRECTORY"])
-    words = ["pycluster", "up", "--dir", str(directory), "--announce-host", os.environ["POD_HOST"]]
+    args = ["pycluster", "up", "--dir", str(directory), "--announce-host", os.environ["POD_HOST"]]
     # Volumes created by the manifest that predates the chart use another directory name.
     if (older := directory.with_name("pycluster")).exists() and not directory.exists():
         directory.symlink_to(older.name)
     facts = directory / "cluster.json"
-    words += config_options(config, has_cluster=facts.exists())
+    args += config_options(config, has_cluster=facts.exists())
     if facts.exists():
         nodes = json.loads(facts.read_text())["nodes"]
         of_all, plain_port = memory_options(len(nodes))
         has_port = any(node.get("plain_port") == PLAIN_PORT for node in nodes)
-        words += [*of_all, *(plain_port if has_port else [])]
+        args += [*of_all, *(plain_port if has_port else [])]
     else:
         shards = int(os.environ["SHARDS"])
         of_all, plain_port = memory_options(shards + 1)
-        words += [*of_all, "--secret-file", os.environ["SECRET_FILE"]]
+        args += [*of_all, "--secret-file", os.environ["SECRET_FILE"]]
         if member := wait_for_member(int((config / "replicas").read_text())):
-            words += ["--join", f"{member}:{BUS_PORT}"]
+            args += ["--join", f"{member}:{BUS_PORT}"]
         else:
-            words += ["--nodes", str(shards), "--replicas", "0", *plain_port]
-    os.execvp(words[0], words)
+            args += ["--nodes", str(shards), "--replicas", "0", *plain_port]
+    os.execvp(args[0], args)
 
 
 def config_options(config: Path, *, has_cluster: bool) -> list[str]:

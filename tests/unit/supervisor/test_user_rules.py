@@ -3,7 +3,7 @@
 import pytest
 
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.settings.user_rules import changed_user, words_of_user
+from pycluster.supervisor.settings.user_rules import changed_user, split_user_args
 
 
 def test_rules_are_added_to_those_that_the_user_has() -> None:
@@ -15,11 +15,11 @@ def test_rules_are_added_to_those_that_the_user_has() -> None:
 
 def test_name_and_rules_may_be_in_one_pair_of_quotes() -> None:
     for words in (["ada", "on >secret ~*"], ["ada on >secret ~*"], ["ada", "on", ">secret", "~*"]):
-        assert words_of_user(words) == ["ada", "on", ">secret", "~*"]
+        assert split_user_args(words) == ["ada", "on", ">secret", "~*"]
     for words in (["ada", ">two words"], ["ada", "(+get ~x)"], ["ada"]):
-        assert words_of_user(words) == words
+        assert split_user_args(words) == words
     with pytest.raises(InputError, match="Unbalanced quotes"):
-        words_of_user(["ada", 'on ">secret'])
+        split_user_args(["ada", 'on ">secret'])
 
 
 @pytest.mark.parametrize(
