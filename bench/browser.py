@@ -41,11 +41,11 @@ class Browser:
         BenchError: Chromium exited, rejected a command, or did not reply within ``TIMEOUT_S``.
     """
 
-    def __init__(self, link: socket.socket, log: Path) -> None:
-        self._link = link
+    def __init__(self, sock: socket.socket, log: Path) -> None:
+        self._socket = sock
         self._log = log
         self._received = b""
-        self._calls = 0
+        self._request_id = 0
 
     def first_paint_ms(self, url: str) -> float:
         """Open ``url`` in a new tab and return the time to first contentful paint, as measured by the
@@ -53,8 +53,8 @@ class Browser:
         """
         tab = self.call("Target.createTarget", url="about:blank")["targetId"]
         session = self.call("Target.attachToTarget", targetId=tab, flatten=True)["sessionId"]
-        if problem := self.call("Page.navigate", session, url=url).get("errorText"):
-            raise BenchError(f"chromium cannot open {url}: {problem}")
+        if error := self.call("Page.navigate", session, url=url).get("errorText"):
+            raise BenchError(f"chromium cannot open {url}: {error}")
         painted = self.call("Runtime.evaluate", session, expression=_FIRST_PAINT, awaitPromise=True)
         self.call("Target.closeTarget", targetId=tab)
         return float(painted["result"]["value"])
@@ -63,24 +63,24 @@ class Browser:
         """Send a command to the browser, or to the tab of ``session``, and return its result. Skips
         events.
         """
-        self._calls += 1
-        request = {"id": self._calls, "method": method, "params": parameters}
+        self._request_id += 1
+        request = {"id": self._request_id, "method": method, "params": parameters}
         if session is not None:
             request["sessionId"] = session
         try:
-            self._link.sendall(json.dumps(request).encode() + b"\0")
-            while (reply := self._next_message()).get("id") != self._calls:
+            self._socket.sendall(json.dumps(request).encode() + b"\0")
+            while (reply := self._next_message()).get("id") != self._request_id:
                 pass
         except OSError as exc:
-            said = self._log.read_text(errors="replace").strip().rpartition("\n")[2]
-            raise BenchError(f"chromium did not reply to {method}: {exc}: {said}") from exc
+            last_log_line = self._log.read_text(errors="replace").strip().rpartition("\n")[2]
+            raise BenchError(f"chromium did not reply to {method}: {exc}: {last_log_line}") from exc
         if "error" in reply:
             raise BenchError(f"chromium rejected {method}: {reply['error']}")
         return dict(reply["result"])
 
     def _next_message(self) -> dict[str, Any]:
         while b"\0" not in self._received:
-            if not (data := self._link.recv(65_536)):
+            if not (data := self._socket.recv(65_536)):
                 raise ConnectionError("the process exited")
             self._received += data
         message, _, self._received = self._received.partition(b"\0")
@@ -96,23 +96,26 @@ def find_chromium() -> str:
 
 
 @contextlib.contextmanager
-def browsing(program: str) -> Iterator[Browser]:
+def launch_browser(program: str) -> Iterator[Browser]:
     """Run Chromium with a fresh profile for the duration of the block."""
-    ours, theirs = socket.socketpair()
+    parent_socket, child_socket = socket.socketpair()
     # Chromium's child processes may still write to the profile briefly after it exits.
-    with ours, tempfile.TemporaryDirectory(prefix="pycluster-bench-", ignore_cleanup_errors=True) as parent:
+    with (
+        parent_socket,
+        tempfile.TemporaryDirectory(prefix="pycluster-bench-", ignore_cleanup_errors=True) as parent,
+    ):
         # Chromium refuses to start as root unless the sandbox is disabled.
         as_root = ("--no-sandbox",) if os.geteuid() == 0 else ()
         argv = [*_WITH_PIPES, program, *FLAGS, *as_root, f"--user-data-dir={parent}/profile", "about:blank"]
         log = Path(parent, "output")
-        with theirs, log.open("wb") as output:
-            process = subprocess.Popen(argv, stdin=theirs.fileno(), stdout=output, stderr=output)
-        ours.settimeout(TIMEOUT_S)
+        with child_socket, log.open("wb") as output:
+            process = subprocess.Popen(argv, stdin=child_socket.fileno(), stdout=output, stderr=output)
+        parent_socket.settimeout(TIMEOUT_S)
         try:
-            yield Browser(ours, log)
+            yield Browser(parent_socket, log)
         finally:
             # Chromium and its child processes exit when the DevTools connection closes.
-            ours.close()
+            parent_socket.close()
             with contextlib.suppress(subprocess.TimeoutExpired):
                 process.wait(STOP_TIMEOUT_S)
             stop(process)

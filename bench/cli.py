@@ -33,15 +33,15 @@ class Address:
     password: str | None = attrs.field(repr=False)
 
 
-def read_address(_ctx: click.Context, _argument: click.Parameter, value: str) -> Address:
+def parse_address(_ctx: click.Context, _argument: click.Parameter, value: str) -> Address:
     """Parse ``HOST:PORT`` or ``redis://[USER]:PASSWORD@HOST:PORT``. An IPv6 address may be in brackets."""
     if value.startswith("rediss://"):
         raise click.BadParameter("bench does not support TLS")
-    login, at, place = value.removeprefix("redis://").rstrip("/").rpartition("@")
-    host, colon, port = place.rpartition(":")
+    credentials, at, host_port = value.removeprefix("redis://").rstrip("/").rpartition("@")
+    host, colon, port = host_port.rpartition(":")
     if not (colon and host and port.isdecimal() and 0 < int(port) < 65_536):
-        raise click.BadParameter(f"{place} is not HOST:PORT")
-    username, _, password = login.partition(":")
+        raise click.BadParameter(f"{host_port} is not HOST:PORT")
+    username, _, password = credentials.partition(":")
     return Address(
         host=host.removeprefix("[").removesuffix("]"),
         port=int(port),
@@ -66,7 +66,7 @@ class Mix(click.ParamType[tuple[int, int]]):
 
 
 @click.command()
-@click.argument("address", callback=read_address, metavar="HOST:PORT")
+@click.argument("address", callback=parse_address, metavar="HOST:PORT")
 @click.option(
     "--password-file",
     type=click.Path(dir_okay=False),
@@ -217,8 +217,8 @@ def bench(
     except OSError as exc:
         raise click.ClickException(str(exc)) from exc
     if as_json:
-        shown = {name: value for name, value in settings.arguments().items() if name != "password"}
-        click.echo(json.dumps({"settings": shown, "report": report}, indent=1))
+        public_settings = {name: value for name, value in settings.arguments().items() if name != "password"}
+        click.echo(json.dumps({"settings": public_settings, "report": report}, indent=1))
         return
     console = Terminal()
     if not console.is_terminal:
@@ -247,7 +247,7 @@ def _fill(settings: LoadSettings) -> None:
         password=settings.password,
     )
     if report["ops_done"] < settings.keys:
-        kinds = ", ".join(f"{kind} ({count:,})" for kind, count in report["errors"].items())
+        error_counts = ", ".join(f"{kind} ({count:,})" for kind, count in report["errors"].items())
         raise click.ClickException(
-            f"the initial fill wrote only {report['ops_done']:,} of {settings.keys:,} keys: {kinds}"
+            f"the initial fill wrote only {report['ops_done']:,} of {settings.keys:,} keys: {error_counts}"
         )

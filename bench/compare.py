@@ -9,9 +9,8 @@ from rich.markup import escape
 
 from pycluster.bench import results, servers
 from pycluster.bench.rows.kinds import (
-    Acknowledged,
     Advice,
-    AnyWork,
+    AnyBenchmark,
     ClosedLoop,
     ClusterStart,
     ConsolePage,
@@ -23,8 +22,9 @@ from pycluster.bench.rows.kinds import (
     PlainRelay,
     RequestLoad,
     RollingRestart,
+    SyncReplication,
 )
-from pycluster.bench.rows.table import WORKS, choose
+from pycluster.bench.rows.table import BENCHMARKS, select_benchmarks
 from pycluster.bench.runners.measure import Cores, choose_cores, measure
 from pycluster.bench.servers import ServerKind
 
@@ -33,7 +33,7 @@ ROUNDS_QUICK = 2
 # Output width in columns when writing to a file or pipe.
 OUTPUT_WIDTH = 160
 WITHOUT_PEER = (
-    Acknowledged,
+    SyncReplication,
     Advice,
     ClusterStart,
     ConsolePage,
@@ -121,14 +121,14 @@ def main(
     """
     console, progress = _console(), _console(stderr=True)
     if list_rows:
-        for work in WORKS:
+        for benchmark in BENCHMARKS:
             console.print(
-                f"{work.name:20} {work.title}" + (" (extra)" if work.extra else ""),
+                f"{benchmark.name:20} {benchmark.title}" + (" (extra)" if benchmark.extra else ""),
             )
         return
     rounds = rounds or (ROUNDS_QUICK if quick else ROUNDS_DEFAULT)
     try:
-        works = choose(only, extra=extra)
+        benchmarks = select_benchmarks(only, extra=extra)
     except ValueError as exc:
         raise UnknownRowError(str(exc)) from exc
     if is_check:
@@ -140,16 +140,16 @@ def main(
     except servers.BenchError as exc:
         raise click.ClickException(str(exc)) from exc
     rows, failed = [], []
-    for work in works:
-        progress.print(f"{work.name}: {work.title}")
+    for benchmark in benchmarks:
+        progress.print(f"{benchmark.name}: {benchmark.title}")
         try:
-            rows.append(_row(work, kinds, rounds=rounds, quick=quick, cores=cores))
+            rows.append(_run_benchmark(benchmark, kinds, rounds=rounds, quick=quick, cores=cores))
         except servers.BenchError as exc:
             # A full run is slow, so one failing benchmark must not discard the other results.
-            failed.append(work.name)
+            failed.append(benchmark.name)
             progress.print(f"  [bold red]failed[/]: {escape(str(exc))}")
         else:
-            progress.print(f"  {_glance(rows[-1])}")
+            progress.print(f"  {_summary_line(rows[-1])}")
     comparison = results.Comparison(
         subject=names[0],
         peer=names[1],
@@ -167,18 +167,18 @@ def main(
         raise click.ClickException(f"rows that failed: {', '.join(failed)}")
 
 
-def _row(
-    work: AnyWork, kinds: tuple[ServerKind, ...], *, rounds: int, quick: bool, cores: Cores
+def _run_benchmark(
+    benchmark: AnyBenchmark, kinds: tuple[ServerKind, ...], *, rounds: int, quick: bool, cores: Cores
 ) -> results.RowResult:
     """Run one benchmark. Benchmarks of pycluster-only features run without a peer."""
-    if isinstance(work, WITHOUT_PEER):
+    if isinstance(benchmark, WITHOUT_PEER):
         kinds = kinds[:1]
         if kinds[0].name != "pycluster":
             raise servers.BenchError("this row can only be measured with pycluster")
-    if not isinstance(work, ClosedLoop | OpenLoop | RequestLoad):
-        rounds = min(rounds, work.fresh_rounds_max)
-    by_server = measure(work, kinds, rounds=rounds, quick=quick, cores=cores)
-    return results.row_result(work, *by_server)
+    if not isinstance(benchmark, ClosedLoop | OpenLoop | RequestLoad):
+        rounds = min(rounds, benchmark.fresh_rounds_max)
+    by_server = measure(benchmark, kinds, rounds=rounds, quick=quick, cores=cores)
+    return results.row_result(benchmark, *by_server)
 
 
 def _console(*, stderr: bool = False) -> Console:
@@ -187,10 +187,10 @@ def _console(*, stderr: bool = False) -> Console:
     return console if console.is_terminal else Console(stderr=stderr, highlight=False, width=OUTPUT_WIDTH)
 
 
-def _glance(row: results.RowResult) -> str:
+def _summary_line(row: results.RowResult) -> str:
     """Format the metrics of a benchmark as one line."""
     return ", ".join(
-        f"{result.figure.name} {results.number(result.subject_median)} {result.figure.unit}"
+        f"{result.figure.name} {results.format_number(result.subject_median)} {result.figure.unit}"
         + (f" ({result.ratio:.2f}x)" if result.ratio is not None else "")
         for result in row.figures
     )

@@ -60,54 +60,58 @@ def fill_dataset(port: int, dataset: Dataset, *, quick: bool) -> int:
     Raises:
         BenchError: A write failed.
     """
-    by = dataset.shrink_quick if quick else 1
-    small, large = dataset.strings_100 // by, dataset.strings_1k // by
+    divisor = dataset.shrink_quick if quick else 1
+    small, large = dataset.strings_100 // divisor, dataset.strings_1k // divisor
     fill(port, keys=small, key_size=16, value_size=100)
     fill(port, keys=large, key_size=24, value_size=1_024)
-    hashes, sorted_sets = dataset.hashes // by, dataset.sorted_sets // by
+    hashes, sorted_sets = dataset.hashes // divisor, dataset.sorted_sets // divisor
     with contextlib.closing(Connection(port)) as connection:
-        commands, unanswered = _collections(hashes, sorted_sets), 0
+        commands, in_flight = _collection_commands(hashes, sorted_sets), 0
         # Keep one batch in flight, so that the next one is built while the server is busy.
         while batch := list(itertools.islice(commands, COMMANDS_PER_BATCH)):
             connection.send(b"".join(batch))
-            connection.receive(unanswered)
-            unanswered = len(batch)
-        connection.receive(unanswered)
+            connection.receive(in_flight)
+            in_flight = len(batch)
+        connection.receive(in_flight)
     return (
         small * (16 + 100)
         + large * (24 + 1_024)
-        + hashes * (len(_name("hash", 0)) + FIELDS * (FIELD_BYTES + FIELD_VALUE_BYTES))
-        + sorted_sets * (len(_name("zset", 0)) + MEMBERS * (MEMBER_BYTES + SCORE_BYTES))
+        + hashes * (len(_key_name("hash", 0)) + FIELDS * (FIELD_BYTES + FIELD_VALUE_BYTES))
+        + sorted_sets * (len(_key_name("zset", 0)) + MEMBERS * (MEMBER_BYTES + SCORE_BYTES))
     )
 
 
-def _name(kind: str, index: int) -> str:
+def _key_name(kind: str, index: int) -> str:
     return f"{kind}:{index:0{INDEX_DIGITS}}"
 
 
-def _collections(hashes: int, sorted_sets: int) -> Iterator[bytes]:
+def _collection_commands(hashes: int, sorted_sets: int) -> Iterator[bytes]:
     """Yield encoded HSET and ZADD commands.
 
     Numbers are substituted into a pre-encoded template, because encoding each argument takes many seconds.
     """
-    fields = (arg for field in range(FIELDS) for arg in (f"field:{field}", f"{_gap(FIELD_VALUE_BYTES - 1)}v"))
-    request = _with_gaps(("HSET", f"hash:{_gap(INDEX_DIGITS)}", *fields))
+    fields = (
+        arg
+        for field in range(FIELDS)
+        for arg in (f"field:{field}", f"{_placeholder(FIELD_VALUE_BYTES - 1)}v")
+    )
+    request = _encode_template(("HSET", f"hash:{_placeholder(INDEX_DIGITS)}", *fields))
     for index in range(hashes):
         yield request % (index, *range(index * FIELDS, (index + 1) * FIELDS))
     scored = (
         arg
         for member in range(MEMBERS)
-        for arg in (str(member * 7_919 % 104_729), f"m{_gap(MEMBER_BYTES - 1)}")
+        for arg in (str(member * 7_919 % 104_729), f"m{_placeholder(MEMBER_BYTES - 1)}")
     )
-    request = _with_gaps(("ZADD", f"zset:{_gap(INDEX_DIGITS)}", *scored))
+    request = _encode_template(("ZADD", f"zset:{_placeholder(INDEX_DIGITS)}", *scored))
     for index in range(sorted_sets):
         yield request % (index, *range(index * MEMBERS, (index + 1) * MEMBERS))
 
 
-def _gap(digits: int) -> str:
+def _placeholder(digits: int) -> str:
     return "#" * digits
 
 
-def _with_gaps(command: Command) -> bytes:
+def _encode_template(command: Command) -> bytes:
     """Encode ``command`` as a ``%`` template in which each run of ``#`` takes a number of that width."""
-    return re.sub(rb"#+", lambda gap: b"%%0%dd" % len(gap[0]), encode(command))
+    return re.sub(rb"#+", lambda match: b"%%0%dd" % len(match[0]), encode(command))

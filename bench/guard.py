@@ -13,9 +13,9 @@ import click
 
 from pycluster.bench.compare import UnknownRowError
 from pycluster.bench.rows.kinds import ClosedLoop, RequestLoad
-from pycluster.bench.rows.table import WORKS, choose
-from pycluster.bench.runners.measure import Cores, Numbers, choose_cores, measure_running, start
-from pycluster.bench.servers import BenchError, ServerKind, ask, server_kind
+from pycluster.bench.rows.table import BENCHMARKS, select_benchmarks
+from pycluster.bench.runners.measure import Cores, Measurements, choose_cores, measure_running, start_server
+from pycluster.bench.servers import BenchError, ServerKind, send_inline, server_kind
 from pycluster.runtime import clock
 
 LIMITS_PERCENT = {
@@ -32,7 +32,7 @@ LIMITS_PERCENT = {
 }
 """The most important benchmarks, with the allowed increase in CPU time per operation for each."""
 
-LIMIT_OF_OTHERS_PERCENT = 3.0
+DEFAULT_LIMIT_PERCENT = 3.0
 COST, THROUGHPUT = "cpu per op", "throughput"
 MINUTES_DEFAULT = 10.0
 ROUNDS_PER_LAP = 3
@@ -58,7 +58,7 @@ class Change:
     high: float
 
 
-def change(ratios: Sequence[float]) -> Change:
+def median_change(ratios: Sequence[float]) -> Change:
     """Return the median change of independent ratios, with a rank-based interval at ``CONFIDENCE``.
 
     Ranks assume nothing about the distribution, which has long tails on a busy machine.
@@ -69,10 +69,10 @@ def change(ratios: Sequence[float]) -> Change:
     ranked = sorted((ratio - 1) * 100 for ratio in ratios)
     count, rank = len(ranked), 0
     # Probability that at most `rank` samples lie on one side of the true median.
-    unlikely = 1 / 2**count
-    while unlikely + math.comb(count, rank + 1) / 2**count <= (1 - CONFIDENCE) / 2:
+    tail_probability = 1 / 2**count
+    while tail_probability + math.comb(count, rank + 1) / 2**count <= (1 - CONFIDENCE) / 2:
         rank += 1
-        unlikely += math.comb(count, rank) / 2**count
+        tail_probability += math.comb(count, rank) / 2**count
     return Change(statistics.median(ranked), ranked[rank], ranked[-1 - rank])
 
 
@@ -81,27 +81,31 @@ def describe(row: str, ratios: Ratios, baseline: str) -> str:
 
     "Slower" and "faster" refer to CPU time.
     """
-    cost, throughput = change(ratios[COST]), change(ratios[THROUGHPUT])
+    cost, throughput = median_change(ratios[COST]), median_change(ratios[THROUGHPUT])
     if cost.low <= 0 <= cost.high:
-        found = f"as fast as {baseline}, {cost.low:+.1f} to {cost.high:+.1f} %"
+        summary = f"as fast as {baseline}, {cost.low:+.1f} to {cost.high:+.1f} %"
     else:
-        word = "slower" if cost.percent > 0 else "faster"
+        direction = "slower" if cost.percent > 0 else "faster"
         low, high = sorted((abs(cost.low), abs(cost.high)))
-        found = f"{abs(cost.percent):.1f} % {word} than {baseline}, {low:.1f} to {high:.1f} %"
-    return f"{row}: {found}; throughput {throughput.low:+.1f} to {throughput.high:+.1f} %"
+        summary = f"{abs(cost.percent):.1f} % {direction} than {baseline}, {low:.1f} to {high:.1f} %"
+    return f"{row}: {summary}; throughput {throughput.low:+.1f} to {throughput.high:+.1f} %"
 
 
-def groups(works: Sequence[Load]) -> list[list[Load]]:
+def group_by_server_config(benchmarks: Sequence[Load]) -> list[list[Load]]:
     """Group the benchmarks by server configuration, so that each group can share one server."""
     by_server: dict[object, list[Load]] = {}
-    for work in works:
-        wants = (work.options, work.replicas, work.tls) if isinstance(work, ClosedLoop) else ((), 0, False)
-        by_server.setdefault(wants, []).append(work)
+    for benchmark in benchmarks:
+        server_config = (
+            (benchmark.options, benchmark.replicas, benchmark.tls)
+            if isinstance(benchmark, ClosedLoop)
+            else ((), 0, False)
+        )
+        by_server.setdefault(server_config, []).append(benchmark)
     return list(by_server.values())
 
 
 def measure_lap(
-    works: Sequence[Load], subject: ServerKind, baseline: ServerKind, cores: Cores, *, swapped: bool
+    benchmarks: Sequence[Load], subject: ServerKind, baseline: ServerKind, cores: Cores, *, swapped: bool
 ) -> dict[str, dict[str, float]]:
     """Start fresh subject and baseline processes and return the ratios of each benchmark.
 
@@ -113,26 +117,28 @@ def measure_lap(
     """
     kinds = (baseline, subject) if swapped else (subject, baseline)
     ratios = {}
-    for group in groups(works):
+    for group in group_by_server_config(benchmarks):
         with contextlib.ExitStack() as stack:
-            servers = [start(stack, group[0], kind, cores) for kind in kinds]
-            for work in map(_short, group):
+            servers = [start_server(stack, group[0], kind, cores) for kind in kinds]
+            for benchmark in map(_cap_requests, group):
                 for server in servers:
-                    ask(server.port, b"FLUSHALL")
-                measured = measure_running(work, servers, rounds=ROUNDS_PER_LAP, quick=True, cores=cores)
+                    send_inline(server.port, b"FLUSHALL")
+                measured = measure_running(benchmark, servers, rounds=ROUNDS_PER_LAP, quick=True, cores=cores)
                 new, old = measured[::-1] if swapped else measured
-                ratios[work.name] = {figure: _median_ratio(new, old, figure) for figure in (COST, THROUGHPUT)}
+                ratios[benchmark.name] = {
+                    figure: _median_ratio(new, old, figure) for figure in (COST, THROUGHPUT)
+                }
     return ratios
 
 
-def _short(work: Load) -> Load:
-    if isinstance(work, ClosedLoop):
-        return attrs.evolve(work, requests_quick=min(work.requests_quick, REQUESTS_MAX))
-    return work
+def _cap_requests(benchmark: Load) -> Load:
+    if isinstance(benchmark, ClosedLoop):
+        return attrs.evolve(benchmark, requests_quick=min(benchmark.requests_quick, REQUESTS_MAX))
+    return benchmark
 
 
 @contextlib.contextmanager
-def preferred() -> Iterator[None]:
+def raised_priority() -> Iterator[None]:
     """Raise the scheduling priority if permitted, which reduces noise and run time on a busy machine."""
     before = os.getpriority(os.PRIO_PROCESS, 0)
     try:
@@ -149,7 +155,7 @@ def preferred() -> Iterator[None]:
         AUTOGROUP.write_text(group)
 
 
-def _median_ratio(new: list[Numbers], old: list[Numbers], figure: str) -> float:
+def _median_ratio(new: list[Measurements], old: list[Measurements], figure: str) -> float:
     return statistics.median(one[figure] / other[figure] for one, other in zip(new, old, strict=True))
 
 
@@ -174,21 +180,25 @@ def main(only: tuple[str, ...], minutes: float, baseline: Path, baseline_name: s
       scripts/bench --guard HEAD~5 --only get-100-p16 --minutes 3
     """
     try:
-        chosen = choose(only) if only else [work for work in WORKS if work.name in LIMITS_PERCENT]
+        chosen = (
+            select_benchmarks(only)
+            if only
+            else [benchmark for benchmark in BENCHMARKS if benchmark.name in LIMITS_PERCENT]
+        )
     except ValueError as exc:
         raise UnknownRowError(str(exc)) from exc
-    works = [work for work in chosen if isinstance(work, ClosedLoop | RequestLoad)]
-    if len(works) < len(chosen):
+    benchmarks = [benchmark for benchmark in chosen if isinstance(benchmark, ClosedLoop | RequestLoad)]
+    if len(benchmarks) < len(chosen):
         raise click.BadParameter("--guard supports only closed-loop throughput rows", param_hint="--only")
     old = ServerKind(name=baseline_name, argv=(str(baseline / ".venv" / "bin" / "pycluster"), "node"))
-    ratios: dict[str, Ratios] = {work.name: {COST: [], THROUGHPUT: []} for work in works}
+    ratios: dict[str, Ratios] = {benchmark.name: {COST: [], THROUGHPUT: []} for benchmark in benchmarks}
     laps, start_ms = 0, clock.monotonic_ms()
-    with preferred():
+    with raised_priority():
         # Start another lap only if it is expected to fit into the time budget.
         while laps < LAPS_MIN or (clock.monotonic_ms() - start_ms) * (laps + 1) / laps < minutes * 60_000:
             try:
                 new, cores = server_kind("pycluster"), choose_cores(None, None)
-                lap = measure_lap(works, new, old, cores, swapped=laps % 2 == 1)
+                lap = measure_lap(benchmarks, new, old, cores, swapped=laps % 2 == 1)
             except BenchError as exc:
                 raise click.ClickException(str(exc)) from exc
             for row, measured in lap.items():
@@ -197,9 +207,9 @@ def main(only: tuple[str, ...], minutes: float, baseline: Path, baseline_name: s
             laps += 1
             click.echo(f"lap {laps} done after {(clock.monotonic_ms() - start_ms) / 1000:.0f} s", err=True)
     slower = []
-    for row, found in ratios.items():
-        click.echo(describe(row, found, baseline_name))
-        if change(found[COST]).low > LIMITS_PERCENT.get(row, LIMIT_OF_OTHERS_PERCENT):
+    for row, row_ratios in ratios.items():
+        click.echo(describe(row, row_ratios, baseline_name))
+        if median_change(row_ratios[COST]).low > LIMITS_PERCENT.get(row, DEFAULT_LIMIT_PERCENT):
             slower.append(row)
     if slower:
         raise click.ClickException(f"rows that regressed beyond their limit: {', '.join(slower)}")

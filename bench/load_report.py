@@ -53,14 +53,14 @@ def _us(value: float) -> str:
 
 def _headline(settings: LoadSettings, report: LoadReport) -> Text:
     if settings.rate is not None:
-        pace = f"open loop at {settings.rate:,.0f}/s, latency measured from the scheduled time"
+        mode = f"open loop at {settings.rate:,.0f}/s, latency measured from the scheduled time"
     else:
-        pace = f"closed loop, pipeline {settings.pipeline}, latency measured from the send time"
-    where = f"{settings.host}:{settings.port}"
+        mode = f"closed loop, pipeline {settings.pipeline}, latency measured from the send time"
+    target = f"{settings.host}:{settings.port}"
     if report["primaries"] > 1:
-        where += f", {report['primaries']} primaries"
+        target += f", {report['primaries']} primaries"
     return Text(
-        f"{where}: {pace}\n"
+        f"{target}: {mode}\n"
         f"{settings.connections} connections, {settings.reads} reads to {settings.writes} writes,"
         f" {settings.keys:,} {settings.distribution} keys of {settings.key_size} B,"
         f" values of {settings.value_size:,} B\n"

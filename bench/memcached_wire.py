@@ -21,7 +21,7 @@ class MemcachedConnection:
         self._socket.sendall(b"get %b\r\n" % b" ".join(keys))
         found = set()
         while (line := self._input.readline()) != b"END\r\n":
-            word, key, _flags, size = self._words(line, 4)
+            word, key, _flags, size = self._split_reply(line, 4)
             if word != b"VALUE":
                 raise BenchError(f"unexpected reply to get: {line!r}")
             self._input.read(int(size) + 2)
@@ -41,7 +41,7 @@ class MemcachedConnection:
         self._socket.sendall(b"stats\r\n")
         found = {}
         while (line := self._input.readline()) != b"END\r\n":
-            _word, name, value = self._words(line, 3)
+            _word, name, value = self._split_reply(line, 3)
             found[name.decode()] = value.decode()
         return found
 
@@ -54,8 +54,8 @@ class MemcachedConnection:
         self._input.close()
         self._socket.close()
 
-    def _words(self, line: bytes, count: int) -> list[bytes]:
-        words = line.split(None, count - 1)
-        if len(words) != count:
+    def _split_reply(self, line: bytes, count: int) -> list[bytes]:
+        fields = line.split(None, count - 1)
+        if len(fields) != count:
             raise BenchError(f"unexpected reply {line!r}")
-        return [word.strip() for word in words]
+        return [word.strip() for word in fields]

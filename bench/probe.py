@@ -10,17 +10,17 @@ from pycluster.bench import _loadgen
 PROBE_RATE_PER_S = 1_000.0
 PROBE_RUN_S = 0.2
 PROBE_AFTER_S = 0.4
-PROBE_LEAD_S = 0.05
+PROBE_START_DELAY_S = 0.05
 
 
-def longest_wait_ms(port: int, act: Callable[[], None], *, after_s: float = PROBE_AFTER_S) -> float:
-    """Return the maximum GET latency while ``act`` runs and for ``after_s`` seconds afterwards."""
+def longest_wait_ms(port: int, action: Callable[[], None], *, after_s: float = PROBE_AFTER_S) -> float:
+    """Return the maximum GET latency while ``action`` runs and for ``after_s`` seconds afterwards."""
     longest_us = 0.0
-    with ThreadPoolExecutor(max_workers=1, initializer=_give_way) as pool:
-        acting = pool.submit(_after_lead, act)
+    with ThreadPoolExecutor(max_workers=1, initializer=_use_idle_priority) as pool:
+        future = pool.submit(_run_after_delay, action)
         runs_left = round(after_s / PROBE_RUN_S)
         while runs_left:
-            runs_left -= acting.done()
+            runs_left -= future.done()
             report = _loadgen.run(
                 "127.0.0.1",
                 port,
@@ -32,17 +32,17 @@ def longest_wait_ms(port: int, act: Callable[[], None], *, after_s: float = PROB
                 cluster=False,
             )
             longest_us = max(longest_us, report["latency"]["max_us"] - report["lateness"]["max_us"])
-        acting.result()
+        future.result()
     return longest_us / 1_000
 
 
-def _after_lead(act: Callable[[], None]) -> None:
-    """Call ``act`` once the probe has connected, so that a stall at the very start is not missed."""
-    time.sleep(PROBE_LEAD_S)
-    act()
+def _run_after_delay(action: Callable[[], None]) -> None:
+    """Call ``action`` once the probe has connected, so that a stall at the very start is not missed."""
+    time.sleep(PROBE_START_DELAY_S)
+    action()
 
 
-def _give_way() -> None:
+def _use_idle_priority() -> None:
     """Move this thread to ``SCHED_IDLE``, so that it runs only when its core is otherwise idle.
 
     The action shares a core with the probe. At equal priority they would alternate in time slices of

@@ -43,21 +43,21 @@ def run(
     program = shutil.which("redis-benchmark")
     if program is None:
         raise BenchError("redis-benchmark is not installed (Debian: apt-get install redis-tools)")
-    numbers = ["-p", port, "-n", requests, "-c", clients, "-P", pipeline, "-d", value_size, "--csv"]
+    flags = ["-p", port, "-n", requests, "-c", clients, "-P", pipeline, "-d", value_size, "--csv"]
     if key_range is not None:
-        numbers += ["-r", key_range]
+        flags += ["-r", key_range]
     if login is not None:
-        numbers += ["--user", login[0], "-a", login[1]]
-    argv = [program, *map(str, numbers), *options, *command]
+        flags += ["--user", login[0], "-a", login[1]]
+    argv = [program, *map(str, flags), *options, *command]
     try:
-        done = subprocess.run(argv, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+        completed = subprocess.run(argv, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
     except subprocess.TimeoutExpired as exc:
         raise BenchError(f"redis-benchmark took longer than {TIMEOUT_S:.0f} s") from exc
-    if done.returncode != 0:
+    if completed.returncode != 0:
         raise BenchError(
-            f"redis-benchmark exited with status {done.returncode}: {(done.stderr or done.stdout).strip()}"
+            f"redis-benchmark exited with status {completed.returncode}: {(completed.stderr or completed.stdout).strip()}"
         )
-    return parse_csv(done.stdout)
+    return parse_csv(completed.stdout)
 
 
 def parse_csv(text: str) -> ClosedLoopResult:

@@ -10,8 +10,8 @@ from typing import Literal, Self, TypeAlias
 import attrs
 from rich.table import Table
 
-from pycluster.bench.rows.kinds import Figure, Work
-from pycluster.bench.runners.measure import Numbers
+from pycluster.bench.rows.kinds import Benchmark, Metric
+from pycluster.bench.runners.measure import Measurements
 from pycluster.runtime import clock
 
 Verdict: TypeAlias = Literal["target", "floor", "missed", ""]
@@ -19,18 +19,18 @@ _VERDICT_STYLES: dict[Verdict, str] = {"target": "green", "floor": "yellow", "mi
 
 
 @attrs.frozen(kw_only=True)
-class FigureResult:
+class MetricResult:
     """The values of one metric over all rounds.
 
     ``peer`` is empty if the benchmark has no peer. The verdict ignores ``further_peers``.
     """
 
-    figure: Figure
+    figure: Metric
     subject: tuple[float, ...]
     peer: tuple[float, ...]
     further_peers: tuple[tuple[float, ...], ...] = ()
 
-    def against(self, index: int) -> Self:
+    def with_peer(self, index: int) -> Self:
         """Return a copy in which ``further_peers[index]`` is the peer."""
         peer = self.further_peers[index] if self.further_peers else ()
         return attrs.evolve(self, peer=peer, further_peers=())
@@ -64,8 +64,8 @@ class FigureResult:
 class RowResult:
     """The results of one benchmark, which is one row of the comparison."""
 
-    work: Work
-    figures: tuple[FigureResult, ...]
+    work: Benchmark
+    figures: tuple[MetricResult, ...]
 
 
 @attrs.frozen(kw_only=True)
@@ -83,19 +83,24 @@ class Comparison:
 
 
 def row_result(
-    work: Work, subject: list[Numbers], peer: Sequence[Numbers] = (), *further: list[Numbers]
+    benchmark: Benchmark,
+    subject: list[Measurements],
+    peer: Sequence[Measurements] = (),
+    *further: list[Measurements],
 ) -> RowResult:
     """Group the per-round results of a benchmark by metric."""
     figures = tuple(
-        FigureResult(
-            figure=figure,
-            subject=tuple(numbers[figure.name] for numbers in subject),
-            peer=tuple(numbers[figure.name] for numbers in peer),
-            further_peers=tuple(tuple(numbers[figure.name] for numbers in each) for each in further),
+        MetricResult(
+            figure=metric,
+            subject=tuple(measurements[metric.name] for measurements in subject),
+            peer=tuple(measurements[metric.name] for measurements in peer),
+            further_peers=tuple(
+                tuple(measurements[metric.name] for measurements in each) for each in further
+            ),
         )
-        for figure in work.figures
+        for metric in benchmark.figures
     )
-    return RowResult(work=work, figures=figures)
+    return RowResult(work=benchmark, figures=figures)
 
 
 def _today() -> str:
@@ -118,7 +123,7 @@ def machine() -> str:
     return f"{max(len(models), 1)}-core {kind}, {model}, Linux {platform.release().split('-')[0]}"
 
 
-def number(value: float | None) -> str:
+def format_number(value: float | None) -> str:
     """Format a value with about three significant digits, or None as a dash."""
     if value is None:
         return "-"
@@ -127,32 +132,36 @@ def number(value: float | None) -> str:
     return f"{value:,.{digits}f}"
 
 
-def _limit(figure: Figure, limit: float | None) -> str:
+def _format_limit(metric: Metric, limit: float | None) -> str:
     if limit is None:
         return ""
-    return f"{limit:g}x" if figure.limits == "ratio" else f"{limit:g} {figure.unit}"
+    return f"{limit:g}x" if metric.limits == "ratio" else f"{limit:g} {metric.unit}"
 
 
-def _against_further(result: FigureResult, comparison: Comparison) -> list[FigureResult]:
-    return [result.against(index) for index in range(len(comparison.further_peers))]
+def _further_peer_results(result: MetricResult, comparison: Comparison) -> list[MetricResult]:
+    return [result.with_peer(index) for index in range(len(comparison.further_peers))]
 
 
 def _further_headings(comparison: Comparison) -> list[str]:
     return [heading for name in comparison.further_peers for heading in (name, "ratio")]
 
 
-def _peer_cells(result: FigureResult) -> tuple[str, str]:
-    return number(result.peer_median), f"{result.ratio:.2f}x" if result.ratio is not None else "-"
+def _peer_cells(result: MetricResult) -> tuple[str, str]:
+    return format_number(result.peer_median), f"{result.ratio:.2f}x" if result.ratio is not None else "-"
 
 
-def _cells(result: FigureResult, comparison: Comparison) -> tuple[str, ...]:
-    figure = result.figure
+def _cells(result: MetricResult, comparison: Comparison) -> tuple[str, ...]:
+    metric = result.figure
     return (
-        f"{figure.name} ({figure.unit})",
-        number(result.subject_median),
-        *(cell for each in (result, *_against_further(result, comparison)) for cell in _peer_cells(each)),
-        _limit(figure, figure.floor),
-        _limit(figure, figure.target),
+        f"{metric.name} ({metric.unit})",
+        format_number(result.subject_median),
+        *(
+            cell
+            for each in (result, *_further_peer_results(result, comparison))
+            for cell in _peer_cells(each)
+        ),
+        _format_limit(metric, metric.floor),
+        _format_limit(metric, metric.target),
         result.verdict,
     )
 
@@ -220,7 +229,7 @@ def to_json(comparison: Comparison) -> dict[str, object]:
                     "ratio": result.ratio,
                     "further_peers": [
                         {"peer": each.peer, "ratio": each.ratio}
-                        for each in _against_further(result, comparison)
+                        for each in _further_peer_results(result, comparison)
                     ],
                     "verdict": result.verdict,
                 }

@@ -85,7 +85,7 @@ def pycluster_command() -> tuple[str, ...]:
     raise BenchError("the pycluster command is not installed")
 
 
-def stand_in() -> ServerKind:
+def drop_in_server() -> ServerKind:
     """Return this installation's `pycluster-server`, the drop-in replacement for `redis-server`."""
     script = Path(sys.executable).parent / "pycluster-server"
     argv = (str(script),) if script.exists() else (sys.executable, "-m", "pycluster.server")
@@ -116,7 +116,7 @@ def pinned(core: int | None) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def running(
+def running_server(
     kind: ServerKind, *, core: int | None, options: Iterable[str] = (), directory: Path | None = None
 ) -> Iterator[Server]:
     """Start a server on a free port, wait until it responds, and stop it when the block exits.
@@ -143,12 +143,15 @@ def running(
             process = subprocess.Popen(argv, cwd=directory, stdout=output, stderr=output)
         try:
             wait_until(
-                lambda: ask(port, b"PING") == b"+PONG", what=f"{kind.name} to serve", process=process, log=log
+                lambda: send_inline(port, b"PING") == b"+PONG",
+                what=f"{kind.name} to serve",
+                process=process,
+                log=log,
             )
-            answering = info(port, "server").get("process_id", str(process.pid))
-            if answering != str(process.pid):
+            serving_pid = info(port, "server").get("process_id", str(process.pid))
+            if serving_pid != str(process.pid):
                 raise BenchError(
-                    f"port {port} is served by process {answering}, not by the {kind.name} that was "
+                    f"port {port} is served by process {serving_pid}, not by the {kind.name} that was "
                     "just started"
                 )
             yield Server(kind=kind, port=port, pid=process.pid)
@@ -176,17 +179,17 @@ def wait_until(ready: Callable[[], bool], *, what: str, process: subprocess.Pope
     while not ready():
         if process.poll() is not None or clock.monotonic_ms() > deadline_ms:
             lines = log.read_text(errors="replace").split("\n") if log.exists() else []
-            said = " / ".join(line.strip() for line in lines[-6:] if line.strip())
+            log_tail = " / ".join(line.strip() for line in lines[-6:] if line.strip())
             state = (
                 f"the process exited with status {process.returncode}"
                 if process.returncode is not None
                 else "timed out"
             )
-            raise BenchError(f"waiting for {what}: {state}: {said}")
+            raise BenchError(f"waiting for {what}: {state}: {log_tail}")
         time.sleep(POLL_INTERVAL_S)
 
 
-def ask(port: int, *args: bytes) -> bytes:
+def send_inline(port: int, *args: bytes) -> bytes:
     """Send an inline command and return the first chunk of the reply, or empty bytes if there is no reply."""
     try:
         with socket.create_connection(("127.0.0.1", port), timeout=1.0) as connection:
@@ -198,7 +201,7 @@ def ask(port: int, *args: bytes) -> bytes:
 
 def info(port: int, section: str) -> dict[str, str]:
     """Return the fields of an INFO section, or an empty dict if the server does not respond."""
-    lines = lines_of(ask(port, b"INFO", section.encode()).decode(errors="replace"))
+    lines = lines_of(send_inline(port, b"INFO", section.encode()).decode(errors="replace"))
     return dict(line.split(":", 1) for line in lines if ":" in line)
 
 
@@ -212,7 +215,7 @@ def describe(kind: ServerKind) -> str:
         return subprocess.run(
             [*kind.argv, "--version"], capture_output=True, text=True, check=True
         ).stdout.strip()
-    with running(kind, core=None) as server:
+    with running_server(kind, core=None) as server:
         fields = info(server.port, "server")
     version = next((fields[name] for name in VERSION_FIELDS if name in fields), "")
     return f"{kind.name} {version}".strip()

@@ -31,20 +31,23 @@ class TlsPort:
         program = shutil.which("openssl")
         if program is None:
             raise BenchError("openssl is not installed (Debian: apt-get install openssl)")
-        made = cls(
+        tls_port = cls(
             port=free_ports(1, start=FIRST_PORT, end=LAST_PORT),
             certificate=directory / "tls.crt",
             key=directory / "tls.key",
         )
-        kind = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "2")
+        key_options = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "2")
         name = ("-subj", "/CN=localhost", "-addext", "subjectAltName=IP:127.0.0.1,DNS:localhost")
-        files = ("-out", str(made.certificate), "-keyout", str(made.key))
-        done = subprocess.run(
-            (program, "req", "-x509", *kind, *name, *files), capture_output=True, text=True, check=False
+        files = ("-out", str(tls_port.certificate), "-keyout", str(tls_port.key))
+        completed = subprocess.run(
+            (program, "req", "-x509", *key_options, *name, *files),
+            capture_output=True,
+            text=True,
+            check=False,
         )
-        if done.returncode != 0:
-            raise BenchError(f"openssl: {done.stderr.strip()}")
-        return made
+        if completed.returncode != 0:
+            raise BenchError(f"openssl: {completed.stderr.strip()}")
+        return tls_port
 
     @property
     def server_options(self) -> tuple[str, ...]:

@@ -48,7 +48,7 @@ class Connection:
             else:
                 replies -= 1
 
-    def receive_waiting(self) -> list[object]:
+    def receive_available(self) -> list[object]:
         """Block until data arrives, then return all complete replies and pub/sub messages."""
         self._reader.feed(self._read())
         received: list[object] = []
@@ -56,7 +56,7 @@ class Connection:
             received.append(reply)
         return received
 
-    def sum(self, replies: int) -> int:
+    def sum_replies(self, replies: int) -> int:
         """Read ``replies`` integer replies and return their sum."""
         total = 0
         while replies:
@@ -82,7 +82,7 @@ class Connection:
             self.send(encode(command))
             self.receive(1)
 
-    def ask(self, request: bytes) -> object:
+    def call(self, request: bytes) -> object:
         """Send one command and return its reply, which may be a ``hiredis.ReplyError``."""
         self.send(request)
         while (reply := self._reader.gets()) is False:

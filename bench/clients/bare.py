@@ -15,11 +15,11 @@ from pycluster.client import AsyncCluster, Cluster
 
 REQUEST = f"*2\r\n$3\r\nGET\r\n${len(KEYS[0])}\r\n{KEYS[0]}\r\n".encode()
 REPLY = f"${len(VALUE)}\r\n{VALUE}\r\n".encode()
-CLIENTS_WORK_S = 10e-6
+CLIENT_THINK_TIME_S = 10e-6
 """Approximate time our client spends between a reply and its next request, during which the server sleeps."""
 
 
-class _Unparsed(asyncio.BufferedProtocol):
+class _RawReplyProtocol(asyncio.BufferedProtocol):
     """A protocol that treats any received data as the complete reply, without parsing it."""
 
     reply: asyncio.Future[int]
@@ -34,12 +34,12 @@ class _Unparsed(asyncio.BufferedProtocol):
         self.reply.set_result(nbytes)
 
 
-async def _by_a_bare_protocol(node: Node, count: int) -> float:
+async def _cpu_ratio_to_bare_protocol(node: Node, count: int) -> float:
     """Return the CPU time of our async GET divided by that of a bare write and future, both over TCP."""
-    with Cluster(*node) as finder:
-        primary, _replica = primary_and_replica(finder, KEYS[0])
+    with Cluster(*node) as cluster:
+        primary, _replica = primary_and_replica(cluster, KEYS[0])
     loop = asyncio.get_running_loop()
-    transport, protocol = await loop.create_connection(_Unparsed, node[0], primary.port)
+    transport, protocol = await loop.create_connection(_RawReplyProtocol, node[0], primary.port)
     ours_ns = bare_ns = 0
     try:
         async with AsyncCluster(*node, unix_sockets=False) as client:
@@ -60,7 +60,7 @@ async def _by_a_bare_protocol(node: Node, count: int) -> float:
     return ours_ns / bare_ns
 
 
-def _answer(connection: socket.socket, cores: set[int]) -> None:
+def _serve_fixed_reply(connection: socket.socket, cores: set[int]) -> None:
     os.sched_setaffinity(0, cores)
     with select.epoll() as epoll:
         epoll.register(connection, select.EPOLLIN)
@@ -68,27 +68,29 @@ def _answer(connection: socket.socket, cores: set[int]) -> None:
             connection.send(REPLY)
 
 
-def _echo_ns(client: socket.socket, served: socket.socket, count: int) -> int:
+def _echo_ns(client: socket.socket, server_socket: socket.socket, count: int) -> int:
     """Return the CPU time a child process needs to answer ``count`` requests without parsing them."""
     cores = os.sched_getaffinity(os.getppid())
-    others = cores - os.sched_getaffinity(0) or cores
-    server = multiprocessing.get_context("fork").Process(target=_answer, args=(served, others))
+    server_cores = cores - os.sched_getaffinity(0) or cores
+    server = multiprocessing.get_context("fork").Process(
+        target=_serve_fixed_reply, args=(server_socket, server_cores)
+    )
     server.start()
-    with client, served:
+    with client, server_socket:
         assert server.pid is not None
         client.send(REQUEST)
         client.recv(len(REPLY))
         start_ns = cpu_ns(server.pid)
         for _ in range(count):
-            until_s = time.perf_counter() + CLIENTS_WORK_S
+            until_s = time.perf_counter() + CLIENT_THINK_TIME_S
             while time.perf_counter() < until_s:
                 pass
             client.send(REQUEST)
             client.recv(len(REPLY))
-        taken_ns = cpu_ns(server.pid) - start_ns
+        used_ns = cpu_ns(server.pid) - start_ns
         client.shutdown(socket.SHUT_RDWR)
     server.join()
-    return taken_ns
+    return used_ns
 
 
 def _tcp_pair() -> tuple[socket.socket, socket.socket]:
@@ -96,15 +98,15 @@ def _tcp_pair() -> tuple[socket.socket, socket.socket]:
         return socket.create_connection(listener.getsockname()), listener.accept()[0]
 
 
-def _echo_by_tcp(_node: Node, count: int) -> float:
-    near_ns = far_ns = 0
+def _echo_unix_to_tcp_ratio(_node: Node, count: int) -> float:
+    unix_ns = tcp_ns = 0
     for _ in range(LAPS):
-        near_ns += _echo_ns(*socket.socketpair(), count // LAPS)
-        far_ns += _echo_ns(*_tcp_pair(), count // LAPS)
-    return near_ns / far_ns
+        unix_ns += _echo_ns(*socket.socketpair(), count // LAPS)
+        tcp_ns += _echo_ns(*_tcp_pair(), count // LAPS)
+    return unix_ns / tcp_ns
 
 
 BARE_LOADS: dict[str, tuple[Load, dict[str, Load]]] = {
-    "client-async-bare": (lambda node, count: asyncio.run(_by_a_bare_protocol(node, count)), {}),
-    "client-unix-bare": (_echo_by_tcp, {}),
+    "client-async-bare": (lambda node, count: asyncio.run(_cpu_ratio_to_bare_protocol(node, count)), {}),
+    "client-unix-bare": (_echo_unix_to_tcp_ratio, {}),
 }

@@ -12,8 +12,8 @@ from pycluster.bench.clients.loads import KEYS, LOADS, PIPELINE_DEPTH, TASKS, VA
 from pycluster.bench.clients.patterns import CALLERS, PATTERN_LOADS, PROCESSES, RING_NODES
 from pycluster.bench.clients.unix_socket import UNIX_SOCKET_LOADS
 from pycluster.bench.compare import UnknownRowError
-from pycluster.bench.rows.kinds import Better, Figure, Limits, Work
-from pycluster.bench.runners.cluster.failover import cluster_of
+from pycluster.bench.rows.kinds import Benchmark, Better, Limits, Metric
+from pycluster.bench.runners.cluster.failover import running_cluster
 from pycluster.bench.runners.measure import choose_cores
 from pycluster.client import Cluster
 
@@ -22,7 +22,7 @@ OUTPUT_WIDTH = 160
 
 
 @attrs.frozen(kw_only=True)
-class ClientWork(Work):
+class ClientBenchmark(Benchmark):
     """A client benchmark. ``operations`` is the number of operations per round."""
 
     operations: int
@@ -36,14 +36,14 @@ def _row(
     operations: int,
     limits: tuple[float, float] | tuple[None, None],
     kind: Limits = "ratio",
-) -> ClientWork:
+) -> ClientBenchmark:
     better: Better = "higher" if unit == "op/s" else "lower"
     floor, target = limits
-    figures = (Figure(name=figure, unit=unit, better=better, limits=kind, floor=floor, target=target),)
-    return ClientWork(name=name, title=title, figures=figures, operations=operations)
+    figures = (Metric(name=figure, unit=unit, better=better, limits=kind, floor=floor, target=target),)
+    return ClientBenchmark(name=name, title=title, figures=figures, operations=operations)
 
 
-WORKS = (
+BENCHMARKS = (
     _row("client-get", "GET, blocking", "client's cpu", "us", 5_000, (0.4, 0.3)),
     _row("client-pipeline", "pipeline of 1,000 GETs over all slots", "time", "ms", 20, (0.33, 0.2)),
     _row("client-mget", "MGET of 1,000 keys over all slots", "time", "ms", 20, (0.33, 0.17)),
@@ -148,19 +148,19 @@ def main(rounds: int, quick: bool, kind: str, only: tuple[str, ...]) -> None:
     if not console.is_terminal:
         console = Console(highlight=False, width=OUTPUT_WIDTH)
     for name in only:
-        if not any(work.name.startswith(name) for work in WORKS):
-            names = ", ".join(work.name for work in WORKS)
+        if not any(benchmark.name.startswith(name) for benchmark in BENCHMARKS):
+            names = ", ".join(benchmark.name for benchmark in BENCHMARKS)
             raise UnknownRowError(f"unknown row {name}; choose from {names}")
-    works = [work for work in WORKS if not only or work.name.startswith(only)]
+    benchmarks = [benchmark for benchmark in BENCHMARKS if not only or benchmark.name.startswith(only)]
     rows = []
     try:
-        with cluster_of(servers.server_kind(kind), 2_000) as ports:
+        with running_cluster(servers.server_kind(kind), 2_000) as ports:
             node = ("127.0.0.1", ports[0])
             with Cluster(*node) as client:
                 client.mset(dict.fromkeys(KEYS, VALUE))
             with servers.pinned(choose_cores(None, None).load):
-                for work in works:
-                    rows.append(_measure(work, node, rounds=rounds, quick=quick, console=console))
+                for benchmark in benchmarks:
+                    rows.append(_measure(benchmark, node, rounds=rounds, quick=quick, console=console))
     except servers.BenchError as exc:
         raise click.ClickException(str(exc)) from exc
     comparison = results.Comparison(
@@ -174,27 +174,29 @@ def main(rounds: int, quick: bool, kind: str, only: tuple[str, ...]) -> None:
 
 
 def _measure(
-    work: ClientWork, node: tuple[str, int], *, rounds: int, quick: bool, console: Console
+    benchmark: ClientBenchmark, node: tuple[str, int], *, rounds: int, quick: bool, console: Console
 ) -> results.RowResult:
     """Run the clients alternately. In each round, the best of the other clients serves as the peer."""
-    ours, others = (LOADS | PATTERN_LOADS | UNIX_SOCKET_LOADS | BARE_LOADS)[work.name]
+    ours, others = (LOADS | PATTERN_LOADS | UNIX_SOCKET_LOADS | BARE_LOADS)[benchmark.name]
     others = {name: load for name, load in others.items() if _is_installed(name)}
-    figure = work.figures[0]
+    figure = benchmark.figures[0]
     best = max if figure.better == "higher" else min
-    count = work.operations // 10 if quick else work.operations
-    mine, peers = [], []
-    shown: dict[str, list[float]] = {name: [] for name in others}
+    count = benchmark.operations // 10 if quick else benchmark.operations
+    our_rounds, peer_rounds = [], []
+    values_by_client: dict[str, list[float]] = {name: [] for name in others}
     for _ in range(rounds):
-        mine.append({figure.name: ours(node, count)})
+        our_rounds.append({figure.name: ours(node, count)})
         for name, load in others.items():
-            shown[name].append(load(node, count))
+            values_by_client[name].append(load(node, count))
         if others:
-            peers.append({figure.name: best(values[-1] for values in shown.values())})
-    medians = ", ".join(f"{name} {results.number(best(values))}" for name, values in shown.items())
-    console.print(
-        f"{work.name}: {work.title}; best rounds of other clients in {figure.unit}: {medians or 'none'}"
+            peer_rounds.append({figure.name: best(values[-1] for values in values_by_client.values())})
+    best_rounds = ", ".join(
+        f"{name} {results.format_number(best(values))}" for name, values in values_by_client.items()
     )
-    return results.row_result(work, mine, peers)
+    console.print(
+        f"{benchmark.name}: {benchmark.title}; best rounds of other clients in {figure.unit}: {best_rounds or 'none'}"
+    )
+    return results.row_result(benchmark, our_rounds, peer_rounds)
 
 
 def _is_installed(distribution: str) -> bool:

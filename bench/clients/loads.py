@@ -36,9 +36,9 @@ def _blocking(
         start = read_clock()
         for _ in range(count):
             operation(client)
-        taken = (read_clock() - start) / count * unit
+        per_operation = (read_clock() - start) / count * unit
         client.close()
-        return taken
+        return per_operation
 
     return load
 
@@ -64,7 +64,7 @@ def _pipeline(client: Any) -> None:
     assert len(pipeline.execute()) == len(KEYS)
 
 
-async def _hammer(get: Callable[[str], Awaitable[Any]], count: int) -> float:
+async def _concurrent_throughput(get: Callable[[str], Awaitable[Any]], count: int) -> float:
     """Return the combined operations per second of ``TASKS`` concurrent tasks."""
 
     async def work(first: int) -> None:
@@ -93,7 +93,7 @@ async def _pipeline_async(client: Any) -> None:
     assert len(await pipeline.execute()) == PIPELINE_DEPTH
 
 
-async def _one_by_one(client: Any, operation: Operation, count: int, commands: int) -> float:
+async def _sequential_cpu_us(client: Any, operation: Operation, count: int, commands: int) -> float:
     """Return the CPU time per command in microseconds, using a single task."""
     await operation(client)  # connects to the nodes
     start = time.process_time()
@@ -102,21 +102,21 @@ async def _one_by_one(client: Any, operation: Operation, count: int, commands: i
     return (time.process_time() - start) / count / commands * 1e6
 
 
-def _ours_alone(operation: Operation, commands: int = 1) -> Load:
+def _ours_single_task(operation: Operation, commands: int = 1) -> Load:
     async def main(node: Node, count: int) -> float:
         async with AsyncCluster(*node) as client:
-            return await _one_by_one(client, operation, count, commands)
+            return await _sequential_cpu_us(client, operation, count, commands)
 
     return lambda node, count: asyncio.run(main(node, count))
 
 
-def _redis_py_alone(operation: Operation, commands: int = 1) -> Load:
+def _redis_py_single_task(operation: Operation, commands: int = 1) -> Load:
     async def main(node: Node, count: int) -> float:
         from redis.asyncio.cluster import RedisCluster
 
         client: Any = RedisCluster(host=node[0], port=node[1])
         try:
-            return await _one_by_one(client, operation, count, commands)
+            return await _sequential_cpu_us(client, operation, count, commands)
         finally:
             await client.aclose()
 
@@ -126,7 +126,7 @@ def _redis_py_alone(operation: Operation, commands: int = 1) -> Load:
 def _ours_async(backend: str) -> Load:
     async def main(node: Node, count: int) -> float:
         async with AsyncCluster(*node) as client:
-            return await _hammer(client.get, count)
+            return await _concurrent_throughput(client.get, count)
 
     return lambda node, count: anyio.run(main, node, count, backend=backend)
 
@@ -137,7 +137,7 @@ def _redis_py_async(node: Node, count: int) -> float:
     async def main() -> float:
         client: Any = RedisCluster(host=node[0], port=node[1])
         try:
-            return await _hammer(client.get, count)
+            return await _concurrent_throughput(client.get, count)
         finally:
             await client.aclose()
 
@@ -149,7 +149,7 @@ def _coredis(backend: str) -> Load:
         import coredis  # type: ignore[import-not-found, unused-ignore]
 
         async with coredis.RedisCluster(*node) as client:
-            return await _hammer(client.get, count)
+            return await _concurrent_throughput(client.get, count)
 
     return lambda node, count: anyio.run(main, node, count, backend=backend)
 
@@ -161,7 +161,7 @@ def _glide(node: Node, count: int) -> float:
         settings = glide.GlideClusterClientConfiguration([glide.NodeAddress(*node)])
         client = await glide.GlideClusterClient.create(settings)
         try:
-            return await _hammer(client.get, count)
+            return await _concurrent_throughput(client.get, count)
         finally:
             await client.close()
 
@@ -183,10 +183,10 @@ LOADS: dict[str, tuple[Load, dict[str, Load]]] = {
         _blocking(_ours, lambda client: client.mget(KEYS), _TIME, unit=1e3),
         {"redis-py": _blocking(_redis_py, lambda client: client.mget_nonatomic(KEYS), _TIME, unit=1e3)},
     ),
-    "client-async-get": (_ours_alone(_get_async), {"redis-py": _redis_py_alone(_get_async)}),
+    "client-async-get": (_ours_single_task(_get_async), {"redis-py": _redis_py_single_task(_get_async)}),
     "client-async-pipeline": (
-        _ours_alone(_pipeline_async, PIPELINE_DEPTH),
-        {"redis-py": _redis_py_alone(_pipeline_async, PIPELINE_DEPTH)},
+        _ours_single_task(_pipeline_async, PIPELINE_DEPTH),
+        {"redis-py": _redis_py_single_task(_pipeline_async, PIPELINE_DEPTH)},
     ),
     "client-asyncio": (
         _ours_async("asyncio"),

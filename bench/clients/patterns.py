@@ -15,7 +15,7 @@ from pycluster.client.patterns import AsyncCache, Cache, NearCache, Ring
 
 PROFILE = {"name": "Ada", "visits": 7}
 PROCESSES, CALLERS = 4, 500
-LOADING_S = 0.1
+LOADER_DELAY_S = 0.1
 RING_NODES = 10
 
 
@@ -23,7 +23,7 @@ async def _profile(user: int) -> dict[str, Any]:
     return PROFILE
 
 
-async def _hits(function: Callable[[int], Awaitable[Any]], count: int) -> float:
+async def _hit_latency_us(function: Callable[[int], Awaitable[Any]], count: int) -> float:
     """Return the time per call on a cache hit, in microseconds."""
     await function(7)
     start = time.perf_counter()
@@ -35,7 +35,7 @@ async def _hits(function: Callable[[int], Awaitable[Any]], count: int) -> float:
 def _ours(node: Node, count: int) -> float:
     async def main() -> float:
         async with AsyncCluster(*node) as cluster:
-            return await _hits(AsyncCache(cluster, prefix="bench:").cached(600)(_profile), count)
+            return await _hit_latency_us(AsyncCache(cluster, prefix="bench:").cached(600)(_profile), count)
 
     return asyncio.run(main())
 
@@ -47,14 +47,14 @@ def _cashews(node: Node, count: int) -> float:
         cache = cashews.Cache()
         cache.setup(f"redis://{node[0]}:{node[1]}", cluster=True)
         try:
-            return await _hits(cache(ttl="10m")(_profile), count)
+            return await _hit_latency_us(cache(ttl="10m")(_profile), count)
         finally:
             await cache.close()
 
     return asyncio.run(main())
 
 
-def _near(node: Node, count: int) -> float:
+def _near_cache_hit_us(node: Node, count: int) -> float:
     with Cluster(*node) as cluster, NearCache(cluster, hot_reads=0) as near:
 
         @Cache(cluster, prefix="bench-near:", near=near).cached(600)
@@ -68,12 +68,15 @@ def _near(node: Node, count: int) -> float:
         return (time.process_time() - start) / count * 1e6
 
 
-def _misses(node: Node, count: int) -> float:
+def _max_loader_calls(node: Node, count: int) -> float:
     """Return the highest number of loader calls in any of ``count`` rounds."""
     spawn = multiprocessing.get_context("spawn")
     start, calls = spawn.Barrier(PROCESSES), spawn.SimpleQueue()
     key = f"bench-misses:{time.monotonic_ns()}"
-    workers = [spawn.Process(target=_miss, args=(node, count, key, start, calls)) for _ in range(PROCESSES)]
+    workers = [
+        spawn.Process(target=_stampede_worker, args=(node, count, key, start, calls))
+        for _ in range(PROCESSES)
+    ]
     for worker in workers:
         worker.start()
     rounds: Counter[int] = Counter()
@@ -85,7 +88,7 @@ def _misses(node: Node, count: int) -> float:
     return max(rounds.values())
 
 
-def _miss(node: Node, count: int, key: str, start: Any, calls: Any) -> None:
+def _stampede_worker(node: Node, count: int, key: str, start: Any, calls: Any) -> None:
     async def main() -> None:
         async with AsyncCluster(*node) as cluster:
             cache, called = AsyncCache(cluster), 0
@@ -93,7 +96,7 @@ def _miss(node: Node, count: int, key: str, start: Any, calls: Any) -> None:
             async def load() -> int:
                 nonlocal called
                 called += 1
-                await anyio.sleep(LOADING_S)
+                await anyio.sleep(LOADER_DELAY_S)
                 return called
 
             for number in range(count):
@@ -107,7 +110,7 @@ def _miss(node: Node, count: int, key: str, start: Any, calls: Any) -> None:
     asyncio.run(main())
 
 
-def _ring(node: Node, count: int) -> float:
+def _ring_imbalance(node: Node, count: int) -> float:
     """Return the percentage by which the fullest of ten servers exceeds an even share of the keys."""
     ring = Ring([f"10.0.0.{number}:6379" for number in range(RING_NODES)])
     shares = Counter(ring.node(f"key:{number}") for number in range(count))
@@ -116,7 +119,7 @@ def _ring(node: Node, count: int) -> float:
 
 PATTERN_LOADS: dict[str, tuple[Load, dict[str, Load]]] = {
     "client-cached": (_ours, {"cashews": _cashews}),
-    "client-near": (_near, {}),
-    "client-misses": (_misses, {}),
-    "client-ring": (_ring, {}),
+    "client-near": (_near_cache_hit_us, {}),
+    "client-misses": (_max_loader_calls, {}),
+    "client-ring": (_ring_imbalance, {}),
 }

@@ -13,31 +13,31 @@ LAPS = 10
 """TCP and the Unix socket alternate this many times, to even out background load on the machine."""
 
 
-def _by_tcp(clock_of: Callable[[int], Callable[[], int]]) -> Load:
+def _unix_to_tcp_ratio(make_clock: Callable[[int], Callable[[], int]]) -> Load:
     """Build a workload that returns the cost of a GET over the Unix socket divided by its cost over TCP.
 
-    ``clock_of`` takes the server's pid and returns the clock to measure with.
+    ``make_clock`` takes the server's pid and returns the clock to measure with.
     """
 
     def load(node: Node, count: int) -> float:
-        near, far = Cluster(*node), Cluster(*node, unix_sockets=False)
-        with near, far:
-            primary, _replica = primary_and_replica(near, KEYS[0])
-            read_clock = clock_of(int(info(primary.port, "server")["process_id"]))
-            taken = {near: 0, far: 0}
-            for client in (near, far) * LAPS:
+        unix_client, tcp_client = Cluster(*node), Cluster(*node, unix_sockets=False)
+        with unix_client, tcp_client:
+            primary, _replica = primary_and_replica(unix_client, KEYS[0])
+            read_clock = make_clock(int(info(primary.port, "server")["process_id"]))
+            elapsed_ns = {unix_client: 0, tcp_client: 0}
+            for client in (unix_client, tcp_client) * LAPS:
                 client.get(KEYS[0])
                 start = read_clock()
                 for _ in range(count // LAPS):
                     client.get(KEYS[0])
-                taken[client] += read_clock() - start
-        return taken[near] / taken[far]
+                elapsed_ns[client] += read_clock() - start
+        return elapsed_ns[unix_client] / elapsed_ns[tcp_client]
 
     return load
 
 
 UNIX_SOCKET_LOADS: dict[str, tuple[Load, dict[str, Load]]] = {
-    "client-unix-server": (_by_tcp(lambda pid: lambda: cpu_ns(pid)), {}),
-    "client-unix-cpu": (_by_tcp(lambda _pid: time.process_time_ns), {}),
-    "client-unix-time": (_by_tcp(lambda _pid: time.perf_counter_ns), {}),
+    "client-unix-server": (_unix_to_tcp_ratio(lambda pid: lambda: cpu_ns(pid)), {}),
+    "client-unix-cpu": (_unix_to_tcp_ratio(lambda _pid: time.process_time_ns), {}),
+    "client-unix-time": (_unix_to_tcp_ratio(lambda _pid: time.perf_counter_ns), {}),
 }

@@ -10,22 +10,22 @@ import click
 from rich.console import Console
 
 from pycluster.bench.hitrate.recorded import read_recording
-from pycluster.bench.hitrate.replay import Served
-from pycluster.bench.hitrate.results import Replayed, draw, table
-from pycluster.bench.hitrate.simulators import LIBCACHESIM_POLICIES, Caffeine, Simulated
+from pycluster.bench.hitrate.replay import ServerCache
+from pycluster.bench.hitrate.results import ReplayResult, draw, table
+from pycluster.bench.hitrate.simulators import LIBCACHESIM_POLICIES, Caffeine, SimulatedCache
 from pycluster.bench.hitrate.traces import Trace, fixed_traces, mixed_traces
 from pycluster.bench.servers import BenchError
 
 _OUTPUT_WIDTH = 200
 _QUICK_SCALE = 0.1
 # Number of concurrent replays. Paced replays sleep most of the time.
-_AT_ONCE = 16
+_CONCURRENT_REPLAYS = 16
 
-Cache: TypeAlias = Served | Simulated | Caffeine
+Cache: TypeAlias = ServerCache | SimulatedCache | Caffeine
 CACHES: tuple[Cache, ...] = (
-    *(Served("pycluster", f"allkeys-{name}") for name in ("s3fifo", "wtinylfu", "lru", "lfu")),
-    *(Served("valkey", f"allkeys-{name}") for name in ("lru", "lfu")),
-    *map(Simulated, LIBCACHESIM_POLICIES),
+    *(ServerCache("pycluster", f"allkeys-{name}") for name in ("s3fifo", "wtinylfu", "lru", "lfu")),
+    *(ServerCache("valkey", f"allkeys-{name}") for name in ("lru", "lfu")),
+    *map(SimulatedCache, LIBCACHESIM_POLICIES),
     Caffeine(),
 )
 
@@ -77,14 +77,17 @@ def main(
     if not console.is_terminal:
         console = Console(highlight=False, width=_OUTPUT_WIDTH)
     caches = _installed(
-        [cache for cache in CACHES if not only or any(_is_meant(cache.name, part) for part in only)], console
+        [cache for cache in CACHES if not only or any(_name_matches(cache.name, part) for part in only)],
+        console,
     )
     if not caches:
         raise click.UsageError(
             f"--only matches no installed cache; choose from {', '.join(cache.name for cache in CACHES)}"
         )
     try:
-        rows = _replay(_named(_traces(files, quick=quick, console=console), names), entries, caches)
+        rows = _replay(
+            _select_traces(_load_traces(files, quick=quick, console=console), names), entries, caches
+        )
         console.print(table(rows, [cache.name for cache in caches]))
         if picture is not None:
             draw(rows, picture)
@@ -92,7 +95,7 @@ def main(
         raise click.ClickException(str(exc)) from exc
 
 
-def _is_meant(name: str, part: str) -> bool:
+def _name_matches(name: str, part: str) -> bool:
     """Return whether ``name`` contains ``part``, ignoring case and dashes: ``s3fifo`` matches ``S3-FIFO``."""
     return part.lower().replace("-", "") in name.lower().replace("-", "")
 
@@ -100,19 +103,19 @@ def _is_meant(name: str, part: str) -> bool:
 def _installed(caches: list[Cache], console: Console) -> list[Cache]:
     """Return the caches that can run, and print the missing dependency of each one that cannot."""
     for cache in caches:
-        if missing := cache.missing():
+        if missing := cache.missing_dependency():
             console.print(f"skipping {cache.name}, which requires {missing}")
-    return [cache for cache in caches if not cache.missing()]
+    return [cache for cache in caches if not cache.missing_dependency()]
 
 
-def _traces(files: Iterable[Path], *, quick: bool, console: Console) -> list[Trace]:
+def _load_traces(files: Iterable[Path], *, quick: bool, console: Console) -> list[Trace]:
     traces = []
     for path in files:
         recording = read_recording(path)
-        if recording.broken_lines:
+        if recording.malformed_lines:
             lines = (
-                f"skipped {recording.broken_lines:,} malformed lines, starting at line "
-                f"{recording.first_broken_line}"
+                f"skipped {recording.malformed_lines:,} malformed lines, starting at line "
+                f"{recording.first_malformed_line}"
             )
             console.print(f"{path}: {lines}")
         traces.append(recording.trace)
@@ -120,7 +123,7 @@ def _traces(files: Iterable[Path], *, quick: bool, console: Console) -> list[Tra
     return traces or [*fixed_traces(scale), *mixed_traces(scale)]
 
 
-def _named(traces: list[Trace], names: tuple[str, ...]) -> list[Trace]:
+def _select_traces(traces: list[Trace], names: tuple[str, ...]) -> list[Trace]:
     """Select the traces that ``--trace`` names, or all of them."""
     known = [trace.name for trace in traces]
     if unknown := [name for name in names if name not in known]:
@@ -128,18 +131,18 @@ def _named(traces: list[Trace], names: tuple[str, ...]) -> list[Trace]:
     return [trace for trace in traces if not names or trace.name in names]
 
 
-def _replay(traces: list[Trace], entries: tuple[int, ...], caches: list[Cache]) -> list[Replayed]:
-    with ThreadPoolExecutor(_AT_ONCE) as threads:
-        begun = [
+def _replay(traces: list[Trace], entries: tuple[int, ...], caches: list[Cache]) -> list[ReplayResult]:
+    with ThreadPoolExecutor(_CONCURRENT_REPLAYS) as threads:
+        submitted = [
             (trace, size, {cache.name: threads.submit(cache.hits, trace, size) for cache in caches})
             for trace in traces
             for size in dict.fromkeys(entries or trace.entries)
         ]
         rows = []
-        for trace, size, results in begun:
+        for trace, size, results in submitted:
             hits = {name: result.result() for name, result in results.items()}
             rates = {name: 100 * count / len(trace.keys) for name, count in hits.items() if count is not None}
-            rows.append(Replayed(trace.name, size, rates))
+            rows.append(ReplayResult(trace.name, size, rates))
         return rows
 
 

@@ -13,11 +13,11 @@ from pycluster.client.protocol.command_table import BUILT_IN, Access, command_na
 from pycluster.client.protocol.resp import encode
 
 # 1766570400.123456 [0 127.0.0.1:50000] "GET" "key"
-_MONITORED = re.compile(rb'\d+\.\d+ \[\d+ \S+\]((?: "(?:[^"\\]|\\.)*")+)')
+_MONITOR_LINE = re.compile(rb'\d+\.\d+ \[\d+ \S+\]((?: "(?:[^"\\]|\\.)*")+)')
 _QUOTED_ARG = re.compile(rb'"((?:[^"\\]|\\.)*)"')
 # Every argument of these commands is a key. For other commands, only the first key is used.
-_MANY_KEYS = frozenset({"MGET", "EXISTS", "TOUCH"})
-BROKEN_SHARE_MAX = 0.5
+_MULTI_KEY_COMMANDS = frozenset({"MGET", "EXISTS", "TOUCH"})
+MALFORMED_FRACTION_MAX = 0.5
 # Smaller caches give no meaningful result for a policy.
 ENTRIES_MIN = 100
 
@@ -27,9 +27,9 @@ class Recording:
     """A trace read from a file, with a count of the malformed lines."""
 
     trace: Trace
-    broken_lines: int
+    malformed_lines: int
     # 1-based; 0 if no line is malformed.
-    first_broken_line: int
+    first_malformed_line: int
 
 
 def read_recording(path: Path) -> Recording:
@@ -49,32 +49,32 @@ def read_recording(path: Path) -> Recording:
 
 
 def _read(name: str, lines: Iterable[bytes]) -> Recording:
-    numbers: dict[bytes, int] = {}
+    key_ids: dict[bytes, int] = {}
     keys = array("I")
-    broken: list[int] = []
-    monitored, count = None, 0
+    malformed: list[int] = []
+    is_monitor_output, count = None, 0
     for count, line in enumerate(lines, 1):
         text = line.strip()
         # MONITOR output starts with OK.
         if not text or (count == 1 and text == b"OK"):
             continue
-        command = _MONITORED.fullmatch(text)
-        if monitored is None:
-            monitored = command is not None
-        if monitored and command is None:
-            broken.append(count)
+        command = _MONITOR_LINE.fullmatch(text)
+        if is_monitor_output is None:
+            is_monitor_output = command is not None
+        if is_monitor_output and command is None:
+            malformed.append(count)
             continue
-        for key in _keys_read(command[1]) if monitored and command else [text]:
-            keys.append(numbers.setdefault(key, len(numbers)))
-    if len(broken) > BROKEN_SHARE_MAX * count:
+        for key in _keys_read(command[1]) if is_monitor_output and command else [text]:
+            keys.append(key_ids.setdefault(key, len(key_ids)))
+    if len(malformed) > MALFORMED_FRACTION_MAX * count:
         raise BenchError(
-            f"{name}: {len(broken):,} of {count:,} lines are not MONITOR output, starting at line {broken[0]}"
+            f"{name}: {len(malformed):,} of {count:,} lines are not MONITOR output, starting at line {malformed[0]}"
         )
     if not keys:
         raise BenchError(f"{name}: the file contains no key reads to replay")
-    title = f"{len(keys):,} requests for {len(numbers):,} keys"
-    sizes = max(len(numbers) // 100, ENTRIES_MIN), max(len(numbers) // 10, ENTRIES_MIN)
-    return Recording(Trace(name, title, keys, sizes), len(broken), broken[0] if broken else 0)
+    title = f"{len(keys):,} requests for {len(key_ids):,} keys"
+    sizes = max(len(key_ids) // 100, ENTRIES_MIN), max(len(key_ids) // 10, ENTRIES_MIN)
+    return Recording(Trace(name, title, keys, sizes), len(malformed), malformed[0] if malformed else 0)
 
 
 def _keys_read(quoted_args: bytes) -> list[bytes]:
@@ -84,7 +84,7 @@ def _keys_read(quoted_args: bytes) -> list[bytes]:
     spec = BUILT_IN.get(name)
     if spec is None or spec.access is not Access.READ:
         return []
-    if name in _MANY_KEYS:
+    if name in _MULTI_KEY_COMMANDS:
         return args[1:]
     key = spec.first_key(args)
     return [] if key is None else [encode(key)]

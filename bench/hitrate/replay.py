@@ -9,10 +9,10 @@ from collections.abc import Iterator
 import attrs
 
 from pycluster.bench.hitrate.traces import Trace
-from pycluster.bench.servers import Server, info, running, server_kind
+from pycluster.bench.servers import Server, info, running_server, server_kind
 from pycluster.bench.wire import Connection, encode
 
-_STARTS = threading.Lock()
+_START_LOCK = threading.Lock()
 _OPTIONS = ("--bind", "127.0.0.1")
 # Requests per script call. Eviction runs before each script, not during it.
 _BATCH = 10
@@ -39,7 +39,7 @@ _SHA = hashlib.sha1(_GET_OR_SET.encode()).hexdigest()
 
 
 @attrs.frozen
-class Served:
+class ServerCache:
     """A real server with an eviction policy, limited to the memory pycluster needs for a number of
     entries.
     """
@@ -52,7 +52,7 @@ class Served:
         """The name shown in tables."""
         return f"{self.server} {self.policy}"
 
-    def missing(self) -> str:
+    def missing_dependency(self) -> str:
         """Return an empty string: both servers are installed with the test dependencies."""
         return ""
 
@@ -62,22 +62,22 @@ class Served:
         Raises:
             BenchError: The server failed to start or rejected a request.
         """
-        with _started("pycluster") as server:
-            room_bytes = measure_room(connect(server.port), server.port, trace, entries)
-        with _started(self.server) as server:
+        with _running_server("pycluster") as server:
+            capacity_bytes = measure_capacity(connect(server.port), server.port, trace, entries)
+        with _running_server(self.server) as server:
             connection = connect(server.port)
-            limit(connection, server.port, room_bytes, self.policy)
+            set_memory_limit(connection, server.port, capacity_bytes, self.policy)
             duration_s = _PACED_S if self.policy.endswith(_PACED_POLICIES) else 0.0
             return replay(connection, trace, duration_s=duration_s)
 
 
 @contextlib.contextmanager
-def _started(name: str) -> Iterator[Server]:
+def _running_server(name: str) -> Iterator[Server]:
     """Run a server for the duration of the block. Safe to call from several threads at once."""
     with contextlib.ExitStack() as stack:
         # Concurrent searches for a free port would pick the same one.
-        with _STARTS:
-            server = stack.enter_context(running(server_kind(name), core=None, options=_OPTIONS))
+        with _START_LOCK:
+            server = stack.enter_context(running_server(server_kind(name), core=None, options=_OPTIONS))
         yield server
 
 
@@ -85,18 +85,18 @@ def connect(port: int) -> Connection:
     """Return a connection for :func:`replay`, after the server has made its one-time allocations."""
     connection = Connection(port)
     connection.run([("SCRIPT", "LOAD", _GET_OR_SET)])
-    empty(connection)
+    reset_server(connection)
     return connection
 
 
-def empty(connection: Connection) -> None:
+def reset_server(connection: Connection) -> None:
     """Remove all keys and the memory limit, then trigger the allocations that the first key causes."""
     settings = ("maxmemory", "0", "maxmemory-policy", "noeviction", "slowlog-log-slower-than", "10000")
-    used_once = ("EVALSHA", _SHA, "1", "key", "1000", "0")
-    connection.run([("CONFIG", "SET", *settings), ("FLUSHALL", "SYNC"), *[used_once] * 100, ("DEL", "key")])
+    warmup_call = ("EVALSHA", _SHA, "1", "key", "1000", "0")
+    connection.run([("CONFIG", "SET", *settings), ("FLUSHALL", "SYNC"), *[warmup_call] * 100, ("DEL", "key")])
 
 
-def measure_room(connection: Connection, port: int, trace: Trace, entries: int) -> int:
+def measure_capacity(connection: Connection, port: int, trace: Trace, entries: int) -> int:
     """Store the first ``entries`` distinct keys of ``trace`` and return their bytes. The keys remain
     stored.
     """
@@ -106,11 +106,11 @@ def measure_room(connection: Connection, port: int, trace: Trace, entries: int) 
     return (_used_bytes(port) - before) * entries // len(keys)
 
 
-def limit(connection: Connection, port: int, room_bytes: int, policy: str) -> None:
+def set_memory_limit(connection: Connection, port: int, capacity_bytes: int, policy: str) -> None:
     """Set the eviction policy of an empty server, and ``maxmemory`` to its current usage plus
-    ``room_bytes``.
+    ``capacity_bytes``.
     """
-    limit_bytes = str(_used_bytes(port) + room_bytes)
+    limit_bytes = str(_used_bytes(port) + capacity_bytes)
     # Disable the slow log: on a busy machine it fills with scripts and would use a fifth of a small cache.
     settings = ("maxmemory", limit_bytes, "maxmemory-policy", policy, "slowlog-log-slower-than", "-1")
     connection.run([("CONFIG", "SET", *settings)])
@@ -131,7 +131,7 @@ def replay(connection: Connection, trace: Trace, *, duration_s: float = 0.0) -> 
         connection.send(
             b"".join(_script_call(trace, range(at, min(at + _BATCH, requests))) for at in batches)
         )
-        hits += connection.sum(len(batches))
+        hits += connection.sum_replies(len(batches))
         ahead_s = duration_s * start / requests - (time.monotonic() - start_s)
         if ahead_s > 0:
             time.sleep(ahead_s)
@@ -139,13 +139,13 @@ def replay(connection: Connection, trace: Trace, *, duration_s: float = 0.0) -> 
 
 
 def _script_call(trace: Trace, positions: range) -> bytes:
-    numbers = trace.keys[positions.start : positions.stop]
+    key_ids = trace.keys[positions.start : positions.stop]
     arguments = (
         argument
-        for position, number in zip(positions, numbers, strict=True)
+        for position, number in zip(positions, key_ids, strict=True)
         for argument in (str(trace.value_bytes(number)), "1" if position in trace.writes else "0")
     )
-    return encode(("EVALSHA", _SHA, str(len(numbers)), *map(_key, numbers), *arguments))
+    return encode(("EVALSHA", _SHA, str(len(key_ids)), *map(_key, key_ids), *arguments))
 
 
 def _key(number: int) -> str:

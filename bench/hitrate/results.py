@@ -9,7 +9,7 @@ import attrs
 from rich.table import Table
 
 # Only these caches are plotted, to keep the chart readable. The table has all of them.
-_DRAWN = {
+_PLOT_STYLES = {
     "pycluster allkeys-s3fifo": ("#0072b2", "o"),
     "pycluster allkeys-wtinylfu": ("#56b4e9", "D"),
     "valkey allkeys-lru": ("#d55e00", "s"),
@@ -20,7 +20,7 @@ _LINE_INCHES = 0.24
 
 
 @attrs.frozen
-class Replayed:
+class ReplayResult:
     """Hit rates in percent by cache name, for one trace and cache size.
 
     Caches that cannot replay the trace are omitted.
@@ -31,22 +31,24 @@ class Replayed:
     rates: dict[str, float]
 
 
-def table(rows: Sequence[Replayed], caches: Sequence[str]) -> Table:
+def table(rows: Sequence[ReplayResult], caches: Sequence[str]) -> Table:
     """Build a table with a row per trace and size, plus the mean of the rows that every cache could
     replay.
     """
-    shown = Table("trace", "entries", *caches, box=None, header_style="bold")
-    for column in shown.columns[1:]:
+    output = Table("trace", "entries", *caches, box=None, header_style="bold")
+    for column in output.columns[1:]:
         column.justify = "right"
     for row in rows:
         rates = (f"{row.rates[name]:.1f}" if name in row.rates else "-" for name in caches)
-        shown.add_row(row.trace, f"{row.entries:,}", *rates)
-    if whole := [row.rates for row in rows if len(row.rates) == len(caches)]:
-        shown.add_row("mean", "", *(f"{mean(rates[name] for rates in whole):.1f}" for name in caches))
-    return shown
+        output.add_row(row.trace, f"{row.entries:,}", *rates)
+    if complete_rows := [row.rates for row in rows if len(row.rates) == len(caches)]:
+        output.add_row(
+            "mean", "", *(f"{mean(rates[name] for rates in complete_rows):.1f}" for name in caches)
+        )
+    return output
 
 
-def draw(rows: Sequence[Replayed], path: Path) -> None:
+def draw(rows: Sequence[ReplayResult], path: Path) -> None:
     """Save a dot plot with a line per trace and size. The file extension selects the format.
 
     Raises:
@@ -58,7 +60,7 @@ def draw(rows: Sequence[Replayed], path: Path) -> None:
         (8, 1.4 + _LINE_INCHES * len(rows)), layout="constrained"
     )
     axes = figure.subplots()
-    for name, (colour, marker) in _DRAWN.items():
+    for name, (colour, marker) in _PLOT_STYLES.items():
         if lines := [line for line, row in enumerate(rows) if name in row.rates]:
             rates = [rows[line].rates[name] for line in lines]
             axes.plot(rates, lines, marker, color=colour, label=name, alpha=0.85, clip_on=False)

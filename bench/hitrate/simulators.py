@@ -28,12 +28,12 @@ _TIMEOUT_S = 300.0
 
 
 @attrs.frozen
-class Simulated:
+class SimulatedCache:
     """An eviction policy simulated by libcachesim."""
 
     name: str
 
-    def missing(self) -> str:
+    def missing_dependency(self) -> str:
         """Return the dependency to install, or an empty string if none is missing."""
         return "" if find_spec("libcachesim") else "pip install libcachesim"
 
@@ -57,7 +57,7 @@ class Caffeine:
 
     name: str = "Caffeine"
 
-    def missing(self) -> str:
+    def missing_dependency(self) -> str:
         """Return the dependency to install, or an empty string if none is missing."""
         if shutil.which("java") is None:
             return "Java 11 (Debian: default-jdk-headless)"

@@ -43,11 +43,11 @@ class Trace:
     def oracle_general(self) -> bytes:
         """The trace in libcachesim's binary format: time, key, size and next access time of each request."""
         never = -1
-        following, seen = array("q", bytes(8 * len(self.keys))), dict[int, int]()
+        next_access, seen = array("q", bytes(8 * len(self.keys))), dict[int, int]()
         for position in range(len(self.keys) - 1, -1, -1):
-            following[position] = seen.get(self.keys[position], never)
+            next_access[position] = seen.get(self.keys[position], never)
             seen[self.keys[position]] = position
-        return b"".join(map(Struct("<IQIq").pack, count(), self.keys, repeat(1), following))
+        return b"".join(map(Struct("<IQIq").pack, count(), self.keys, repeat(1), next_access))
 
     def value_bytes(self, key: int) -> int:
         """Return the size of a key's value in bytes, which is deterministic."""
@@ -67,8 +67,8 @@ def fixed_traces(scale: float = 1.0) -> Iterator[Trace]:
     yield Trace("loop", "a loop over 30 % of the keys", loop, sizes)
     shifting = _with_shifts(keys, requests)
     yield Trace("shifts", "Zipf 1.0, the hot keys change in each of ten phases", shifting, sizes)
-    asked_once = _with_one_hits(keys, requests)
-    yield Trace("one-hits", "Zipf 1.0, a quarter of the requests are one-hit wonders", asked_once, sizes)
+    one_hit_keys = _with_one_hits(keys, requests)
+    yield Trace("one-hits", "Zipf 1.0, a quarter of the requests are one-hit wonders", one_hit_keys, sizes)
     yield Trace("bursts", "each key requested five times in a short burst", _in_bursts(requests), sizes)
 
 
@@ -170,5 +170,5 @@ def _small_or_large_bytes(key: int) -> int:
 
 def mixed_bytes(key: int) -> int:
     """Return a size between 50 and 4096 bytes, distributed log-uniformly over the keys."""
-    share = key * 2_654_435_761 % 2**32 / 2**32
-    return round(50 * math.pow(4096 / 50, share))
+    fraction = key * 2_654_435_761 % 2**32 / 2**32
+    return round(50 * math.pow(4096 / 50, fraction))

@@ -14,7 +14,7 @@ KEY_RANGE = 100_000
 
 
 @attrs.frozen(kw_only=True)
-class Figure:
+class Metric:
     """One metric of a benchmark.
 
     ``floor`` and ``target`` apply to the subject's median (``limits="value"``) or to its ratio to the peer's
@@ -32,7 +32,7 @@ class Figure:
 
 
 @attrs.frozen(kw_only=True)
-class Work:
+class Benchmark:
     """Base class of all benchmarks. ``extra`` benchmarks run only when named, or with ``--all``.
 
     A benchmark that needs fresh servers for every round runs at most ``fresh_rounds_max`` rounds, because
@@ -41,13 +41,13 @@ class Work:
 
     name: str
     title: str
-    figures: tuple[Figure, ...]
+    figures: tuple[Metric, ...]
     extra: bool = False
     fresh_rounds_max: int = 3
 
 
 @attrs.frozen(kw_only=True)
-class ClosedLoop(Work):
+class ClosedLoop(Benchmark):
     """redis-benchmark against a standalone server.
 
     Attributes:
@@ -78,7 +78,7 @@ class ClosedLoop(Work):
 
 
 @attrs.frozen(kw_only=True)
-class OpenLoop(Work):
+class OpenLoop(Benchmark):
     """Our load generator at a fixed rate against a standalone server. ``reads`` and ``writes`` are
     weights.
     """
@@ -95,7 +95,7 @@ class OpenLoop(Work):
 
 
 @attrs.frozen(kw_only=True)
-class MemoryPerKey(Work):
+class MemoryPerKey(Benchmark):
     """RSS growth per key, excluding key and value, when a fresh server is filled with distinct keys."""
 
     keys: int
@@ -106,7 +106,7 @@ class MemoryPerKey(Work):
 
 
 @attrs.frozen(kw_only=True)
-class ClusterStart(Work):
+class ClusterStart(Benchmark):
     """Time for ``pycluster up`` in a new directory until all nodes serve, then their idle cost. No peer."""
 
     nodes: int
@@ -116,7 +116,7 @@ class ClusterStart(Work):
 
 
 @attrs.frozen(kw_only=True)
-class ServerStart(Work):
+class ServerStart(Benchmark):
     """Time from process start to the first PONG, as the median of ``starts``. We run `pycluster-server`."""
 
     starts: int = 11
@@ -124,7 +124,7 @@ class ServerStart(Work):
 
 
 @attrs.frozen(kw_only=True)
-class IdleNode(Work):
+class IdleNode(Benchmark):
     """Memory and CPU usage of a freshly started, idle server."""
 
     idle_s: float = 5.0
@@ -132,7 +132,7 @@ class IdleNode(Work):
 
 
 @attrs.frozen(kw_only=True)
-class RequestLoad(Work):
+class RequestLoad(Benchmark):
     """An operation of one or more commands, sent on one connection in pipelines of ``pipeline`` operations.
 
     ``prepare`` runs once beforehand. ``subscribe`` runs on each of ``subscribers`` connections, which then
@@ -149,7 +149,7 @@ class RequestLoad(Work):
 
 
 @attrs.frozen(kw_only=True)
-class CollectionMemory(Work):
+class CollectionMemory(Benchmark):
     """RSS growth per member, excluding the payload, when a fresh server is filled with collections.
 
     There are ``keys`` collections of ``members`` members each. The payload is the key plus its members:
@@ -165,7 +165,7 @@ class CollectionMemory(Work):
 
 
 @attrs.frozen(kw_only=True)
-class Stall(Work):
+class Stall(Benchmark):
     """Maximum latency of a second client while a large collection grows, shrinks and is deleted.
 
     With ``is_control``, the same number of writes goes to a few members only, which shows how much of the
@@ -180,7 +180,7 @@ class Stall(Work):
 
 
 @attrs.frozen(kw_only=True)
-class ExpiryLag(Work):
+class ExpiryLag(Benchmark):
     """Delay of expiry notifications for keys with TTLs spread over ``spread_s``, during the first
     ``heard_s``.
     """
@@ -193,7 +193,7 @@ class ExpiryLag(Work):
 
 
 @attrs.frozen(kw_only=True)
-class ExpiryStorm(Work):
+class ExpiryStorm(Benchmark):
     """Many keys expire in the same second while another client sends GETs continuously."""
 
     keys: int = 1_000_000
@@ -216,14 +216,14 @@ class Dataset:
 
 
 @attrs.frozen(kw_only=True)
-class SaveAndLoad(Work):
+class SaveAndLoad(Benchmark):
     """BGSAVE of a filled server while one client sends GETs, then a restart from that snapshot."""
 
     dataset: Dataset = Dataset()
 
 
 @attrs.frozen(kw_only=True)
-class SaveUnderWrites(Work):
+class SaveUnderWrites(Benchmark):
     """Peak extra memory during a BGSAVE while redis-benchmark overwrites random keys."""
 
     keys: int = 2_000_000
@@ -232,14 +232,14 @@ class SaveUnderWrites(Work):
 
 
 @attrs.frozen(kw_only=True)
-class FullSync(Work):
+class FullSync(Benchmark):
     """Time until the link of a new replica is up. The replica runs the same software, on the load core."""
 
     dataset: Dataset = Dataset()
 
 
 @attrs.frozen(kw_only=True)
-class Acknowledged(Work):
+class SyncReplication(Benchmark):
     """SET throughput with 50 clients and one replica: synchronous relative to asynchronous replication."""
 
     requests: int = 250_000
@@ -247,7 +247,7 @@ class Acknowledged(Work):
 
 
 @attrs.frozen(kw_only=True)
-class PublishAcross(Work):
+class CrossNodePublish(Benchmark):
     """Pipelined PUBLISH on one node of a two-node cluster, with a subscriber on the other node."""
 
     size_bytes: int = 32
@@ -257,7 +257,7 @@ class PublishAcross(Work):
 
 
 @attrs.frozen(kw_only=True)
-class Failover(Work):
+class Failover(Benchmark):
     """One client writes continuously while primaries are killed, paused or asked to switch over.
 
     The cluster holds ``fill_bytes`` of other data, a third in each shard.
@@ -271,7 +271,7 @@ class Failover(Work):
 
 
 @attrs.frozen(kw_only=True)
-class SlotMove(Work):
+class SlotMigration(Benchmark):
     """Migration of slots holding a third of ``keys`` back and forth between two primaries, under load.
 
     One client writes continuously to a key in those slots. Other clients send ``rate`` SETs per second across
@@ -285,7 +285,7 @@ class SlotMove(Work):
 
 
 @attrs.frozen(kw_only=True)
-class PlainPort(Work):
+class PlainPort(Benchmark):
     """redis-benchmark against a cluster's plain port, compared with a standalone node."""
 
     command: Literal["get", "set"]
@@ -294,7 +294,7 @@ class PlainPort(Work):
 
 
 @attrs.frozen(kw_only=True)
-class MemcachedLoad(Work):
+class MemcachedLoad(Benchmark):
     """50 memcached-protocol clients with 100-byte values and a pipeline depth of ``pipeline``."""
 
     command: Literal["get", "set", "mg", "ms"]
@@ -304,7 +304,7 @@ class MemcachedLoad(Work):
 
 
 @attrs.frozen(kw_only=True)
-class MemcachedItems(Work):
+class MemcachedItems(Benchmark):
     """Number of items retained after memcached clients store three times the cache's capacity.
 
     Keys have 30 bytes. Value sizes are log-uniform between 50 B and 4 KiB.
@@ -315,7 +315,7 @@ class MemcachedItems(Work):
 
 
 @attrs.frozen(kw_only=True)
-class MemcachedHits(Work):
+class MemcachedHits(Benchmark):
     """Hit rate of memcached clients on Zipf 1.0 with scans. Each miss stores a 1000 B value."""
 
     memory_mb: int = 32
@@ -323,7 +323,7 @@ class MemcachedHits(Work):
 
 
 @attrs.frozen(kw_only=True)
-class MemcachedFailover(Work):
+class MemcachedFailover(Benchmark):
     """Downtime for pymemcache clients on a cluster's memcached port when the primary is killed."""
 
     times: int = 50
@@ -331,7 +331,7 @@ class MemcachedFailover(Work):
 
 
 @attrs.frozen(kw_only=True)
-class PlainRelay(Work):
+class PlainRelay(Benchmark):
     """redis-benchmark against a plain port, through another host's relay compared with a direct
     connection.
     """
@@ -341,7 +341,7 @@ class PlainRelay(Work):
 
 
 @attrs.frozen(kw_only=True)
-class PlainFailover(Work):
+class PlainFailover(Benchmark):
     """Downtime for redis-py clients on a plain port when its primary is killed."""
 
     times: int = 50
@@ -349,7 +349,7 @@ class PlainFailover(Work):
 
 
 @attrs.frozen(kw_only=True)
-class LargeValue(Work):
+class LargeValue(Benchmark):
     """Time to replicate one large SET in a cluster of three primaries with one replica each."""
 
     size_bytes: int
@@ -357,7 +357,7 @@ class LargeValue(Work):
 
 
 @attrs.frozen(kw_only=True)
-class RollingRestart(Work):
+class RollingRestart(Benchmark):
     """``pycluster restart --rolling`` of ``nodes`` nodes, half of them replicas, holding ``fill_bytes``. No
     peer.
     """
@@ -368,7 +368,7 @@ class RollingRestart(Work):
 
 
 @attrs.frozen(kw_only=True)
-class MemoryChurn(Work):
+class MemoryChurn(Benchmark):
     """Fragmentation (RSS divided by used memory) after value sizes change while the total size stays
     constant.
     """
@@ -379,7 +379,7 @@ class MemoryChurn(Work):
 
 
 @attrs.frozen(kw_only=True)
-class FullCache(Work):
+class FullCache(Benchmark):
     """SET of new keys in a full cache, so that each write evicts a key. Peers use ``allkeys-lru``."""
 
     policy: str
@@ -389,7 +389,7 @@ class FullCache(Work):
 
 
 @attrs.frozen(kw_only=True)
-class Advice(Work):
+class Advice(Benchmark):
     """Error of the hit rate that INFO advice predicts for another policy, over the second half of a trace."""
 
     keys: int = 640_000
@@ -400,7 +400,7 @@ class Advice(Work):
 
 
 @attrs.frozen(kw_only=True)
-class WriteStorm(Work):
+class WriteStorm(Benchmark):
     """Many clients each write several large values to a cache that is full of small values."""
 
     maxmemory_bytes: int = 256 << 20
@@ -411,14 +411,14 @@ class WriteStorm(Work):
 
 
 @attrs.frozen(kw_only=True)
-class Backup(Work):
+class Backup(Benchmark):
     """``pycluster backup`` of a filled server while one client sends GETs. The peer runs BGSAVE instead."""
 
     dataset: Dataset = Dataset()
 
 
 @attrs.frozen(kw_only=True)
-class LargeGet(Work):
+class LargeGet(Benchmark):
     """Maximum latency of a second client while one client GETs a large value and reads it at full speed."""
 
     size_bytes: int = 500_000_000
@@ -426,7 +426,7 @@ class LargeGet(Work):
 
 
 @attrs.frozen(kw_only=True)
-class ReplicaCost(Work):
+class ReplicaCost(Benchmark):
     """SET of 100 B from 50 clients at pipeline 16, alternating between primaries with and without a
     replica.
     """
@@ -436,7 +436,7 @@ class ReplicaCost(Work):
 
 
 @attrs.frozen(kw_only=True)
-class MetricsCost(Work):
+class MetricsCost(Benchmark):
     """CPU cost of a scrape every second plus an open console, after the load of ``get-100-p16``. No peer.
 
     The console requests its lists every six seconds, which is once per ``watched_s``.
@@ -450,7 +450,7 @@ class MetricsCost(Work):
 
 
 @attrs.frozen(kw_only=True)
-class ConsolePage(Work):
+class ConsolePage(Benchmark):
     """Load a cluster's console in ``loads`` new tabs of headless Chromium. No peer."""
 
     nodes: int = 6
@@ -458,7 +458,7 @@ class ConsolePage(Work):
     loads_quick: int = 1
 
 
-FreshWork: TypeAlias = (
+FreshServerBenchmark: TypeAlias = (
     MemoryPerKey
     | MemoryChurn
     | ClusterStart
@@ -471,10 +471,10 @@ FreshWork: TypeAlias = (
     | SaveAndLoad
     | SaveUnderWrites
     | FullSync
-    | Acknowledged
-    | PublishAcross
+    | SyncReplication
+    | CrossNodePublish
     | Failover
-    | SlotMove
+    | SlotMigration
     | LargeValue
     | FullCache
     | Advice
@@ -495,4 +495,4 @@ FreshWork: TypeAlias = (
 )
 """Benchmarks that need a fresh server for every round."""
 
-AnyWork: TypeAlias = ClosedLoop | OpenLoop | RequestLoad | FreshWork
+AnyBenchmark: TypeAlias = ClosedLoop | OpenLoop | RequestLoad | FreshServerBenchmark

@@ -3,12 +3,12 @@
 from typing import Literal
 
 from pycluster.bench.rows.kinds import (
-    AnyWork,
-    Figure,
+    AnyBenchmark,
     MemcachedFailover,
     MemcachedHits,
     MemcachedItems,
     MemcachedLoad,
+    Metric,
 )
 
 
@@ -20,10 +20,10 @@ def _load(
         name=f"memcached-{command}-p{pipeline}",
         title=f"memcached {command}, 100 B, pipeline {pipeline}, 50 clients, random keys",
         figures=(
-            Figure(name="cpu per op", unit="us", floor=floor, target=target),
-            Figure(name="throughput", unit="op/s", better="higher"),
-            Figure(name="p50", unit="us"),
-            Figure(name="p99", unit="us"),
+            Metric(name="cpu per op", unit="us", floor=floor, target=target),
+            Metric(name="throughput", unit="op/s", better="higher"),
+            Metric(name="p50", unit="us"),
+            Metric(name="p99", unit="us"),
         ),
         extra=True,
         command=command,
@@ -33,7 +33,7 @@ def _load(
     )
 
 
-MEMCACHED_WORKS: tuple[AnyWork, ...] = (
+MEMCACHED_BENCHMARKS: tuple[AnyBenchmark, ...] = (
     *(_load(command, 1, floor=1.0, target=0.7) for command in ("get", "set")),
     *(_load(command, 16, floor=1.0, target=0.7) for command in ("get", "set")),
     *(_load(command, 16, floor=0.8, target=0.5) for command in ("mg", "ms")),
@@ -41,8 +41,8 @@ MEMCACHED_WORKS: tuple[AnyWork, ...] = (
         name="memcached-items",
         title="items that fit into the same memory, memcached protocol: key 30 B, values 50 B to 4 KiB",
         figures=(
-            Figure(name="items", unit="items", better="higher", floor=1.1, target=1.3),
-            Figure(name="resident", unit="MB"),
+            Metric(name="items", unit="items", better="higher", floor=1.1, target=1.3),
+            Metric(name="resident", unit="MB"),
         ),
         extra=True,
     ),
@@ -50,8 +50,8 @@ MEMCACHED_WORKS: tuple[AnyWork, ...] = (
         name="memcached-hits",
         title="hit rate with the same memory, memcached protocol: Zipf 1.0 with scans",
         figures=(
-            Figure(name="hit rate", unit="%", better="higher", floor=1.0, target=1.05),
-            Figure(name="resident", unit="MB"),
+            Metric(name="hit rate", unit="%", better="higher", floor=1.0, target=1.05),
+            Metric(name="resident", unit="MB"),
         ),
         extra=True,
     ),
@@ -59,8 +59,8 @@ MEMCACHED_WORKS: tuple[AnyWork, ...] = (
         name="memcached-kill",
         title="pymemcache clients on a cluster's memcached port, primary killed",
         figures=(
-            Figure(name="longest wait", unit="ms", limits="value", floor=500, target=60),
-            Figure(name="median wait", unit="ms"),
+            Metric(name="longest wait", unit="ms", limits="value", floor=500, target=60),
+            Metric(name="median wait", unit="ms"),
         ),
         extra=True,
     ),

@@ -2,7 +2,7 @@
 
 import hashlib
 
-from pycluster.bench.rows.kinds import AnyWork, Command, Figure, RequestLoad
+from pycluster.bench.rows.kinds import AnyBenchmark, Command, Metric, RequestLoad
 
 _SET_AND_GET = "redis.call('SET', KEYS[1], ARGV[1]) return redis.call('GET', KEYS[1])"
 # As in redis-py's locks: release the lock only if the token still matches.
@@ -19,8 +19,8 @@ def _scripted(
         name=name,
         title=title,
         figures=(
-            Figure(name="cpu per op", unit="us", floor=1.1, target=target),
-            Figure(name="throughput", unit="op/s", better="higher"),
+            Metric(name="cpu per op", unit="us", floor=1.1, target=target),
+            Metric(name="throughput", unit="op/s", better="higher"),
         ),
         operation=tuple(tuple(digest if arg == "SHA" else arg for arg in command) for command in operation),
         prepare=(("SCRIPT", "LOAD", script),),
@@ -32,7 +32,7 @@ def _scripted(
     )
 
 
-SCRIPT_WORKS: tuple[AnyWork, ...] = (
+SCRIPT_BENCHMARKS: tuple[AnyBenchmark, ...] = (
     _scripted(
         "evalsha-p16",
         "EVALSHA of a script that runs SET and GET, pipeline 16",

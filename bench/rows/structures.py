@@ -4,12 +4,12 @@ import attrs
 
 from pycluster.bench.rows.kinds import (
     KEY_RANGE,
-    AnyWork,
+    AnyBenchmark,
     ClosedLoop,
     CollectionMemory,
     Command,
-    Figure,
     LargeGet,
+    Metric,
     RequestLoad,
     Stall,
     Structure,
@@ -25,10 +25,10 @@ def _write(test: str, title: str) -> ClosedLoop:
         name=f"{test}-p16",
         title=f"{title}, pipeline 16, 50 clients",
         figures=(
-            Figure(name="cpu per op", unit="us", floor=_WRITE_LIMITS[0], target=_WRITE_LIMITS[1]),
-            Figure(name="throughput", unit="op/s", better="higher"),
-            Figure(name="p50", unit="us"),
-            Figure(name="p99", unit="us"),
+            Metric(name="cpu per op", unit="us", floor=_WRITE_LIMITS[0], target=_WRITE_LIMITS[1]),
+            Metric(name="throughput", unit="op/s", better="higher"),
+            Metric(name="p50", unit="us"),
+            Metric(name="p99", unit="us"),
         ),
         command=("-t", test),
         pipeline=16,
@@ -54,8 +54,8 @@ def _request(
         name=name,
         title=title,
         figures=(
-            Figure(name="cpu per op", unit="us", floor=_READ_LIMITS[0], target=_READ_LIMITS[1]),
-            Figure(name="throughput", unit="op/s", better="higher"),
+            Metric(name="cpu per op", unit="us", floor=_READ_LIMITS[0], target=_READ_LIMITS[1]),
+            Metric(name="throughput", unit="op/s", better="higher"),
         ),
         operation=operation,
         prepare=prepare,
@@ -79,7 +79,7 @@ def _memory(
     return CollectionMemory(
         name=f"memory-{structure}",
         title=f"RSS overhead beyond the payload, {title}",
-        figures=(Figure(name="overhead", unit="B", limits="value", floor=limits[0], target=limits[1]),),
+        figures=(Metric(name="overhead", unit="B", limits="value", floor=limits[0], target=limits[1]),),
         structure=structure,
         keys=sizes[0],
         members=sizes[1],
@@ -92,7 +92,7 @@ def _stall(structure: Structure) -> Stall:
         name=f"stall-{structure}",
         title=f"maximum latency of another client while a {structure} of 10,000,000 members changes",
         figures=tuple(
-            Figure(name=phase, unit="ms", limits="value", floor=3.0, target=1.0)
+            Metric(name=phase, unit="ms", limits="value", floor=3.0, target=1.0)
             for phase in ("grow", "shrink", "delete")
         ),
         structure=structure,
@@ -103,7 +103,7 @@ _MEMBERS = tuple(f"member:{index:03}" for index in range(100))
 _FIELDS = tuple(word for index in range(10) for word in (f"field:{index}", "x" * 16))
 _SCORED = tuple(word for index, member in enumerate(_MEMBERS) for word in (str(index), member))
 
-COLLECTION_WORKS: tuple[AnyWork, ...] = (
+COLLECTION_BENCHMARKS: tuple[AnyBenchmark, ...] = (
     _write("hset", "HSET of one of 100,000 fields"),
     _write("sadd", "SADD of one of 100,000 members"),
     _write("zadd", "ZADD of one of 100,000 members"),
@@ -145,7 +145,7 @@ COLLECTION_WORKS: tuple[AnyWork, ...] = (
     Stall(
         name="stall-control",
         title="control: as many writes as stall-hash, to a hash that does not grow",
-        figures=(Figure(name="longest wait", unit="ms"),),
+        figures=(Metric(name="longest wait", unit="ms"),),
         structure="hash",
         is_control=True,
     ),
@@ -153,8 +153,8 @@ COLLECTION_WORKS: tuple[AnyWork, ...] = (
         name="stall-large-get",
         title="maximum latency of another client during a GET of 500 MB",
         figures=(
-            Figure(name="longest wait", unit="ms", limits="value", floor=3.0, target=1.0),
-            Figure(name="read", unit="MB/s", better="higher"),
+            Metric(name="longest wait", unit="ms", limits="value", floor=3.0, target=1.0),
+            Metric(name="read", unit="MB/s", better="higher"),
         ),
     ),
 )

@@ -1,6 +1,6 @@
 """The table of all benchmarks, with the floor and target of each metric.
 
-To add a benchmark, add an entry to :data:`WORKS` or to the table for its topic. A new benchmark type needs a
+To add a benchmark, add an entry to :data:`BENCHMARKS` or to the table for its topic. A new benchmark type needs a
 class in ``kinds.py`` and a runner in ``runners/``.
 """
 
@@ -8,39 +8,39 @@ from typing import Literal
 
 import attrs
 
-from pycluster.bench.rows.durability import DURABILITY_WORKS
+from pycluster.bench.rows.durability import DURABILITY_BENCHMARKS
 from pycluster.bench.rows.kinds import (
     KEY_RANGE,
     Advice,
-    AnyWork,
+    AnyBenchmark,
     ClosedLoop,
     ClusterStart,
+    CrossNodePublish,
     ExpiryLag,
     ExpiryStorm,
     Failover,
-    Figure,
     FullCache,
     IdleNode,
     LargeValue,
     MemoryChurn,
     MemoryPerKey,
+    Metric,
     OpenLoop,
     PlainFailover,
     PlainPort,
     PlainRelay,
-    PublishAcross,
     RollingRestart,
     ServerStart,
-    SlotMove,
+    SlotMigration,
     WriteStorm,
 )
-from pycluster.bench.rows.memcached import MEMCACHED_WORKS
-from pycluster.bench.rows.monitoring import MONITORING_WORKS
-from pycluster.bench.rows.scripts import SCRIPT_WORKS
-from pycluster.bench.rows.structures import COLLECTION_WORKS
+from pycluster.bench.rows.memcached import MEMCACHED_BENCHMARKS
+from pycluster.bench.rows.monitoring import MONITORING_BENCHMARKS
+from pycluster.bench.rows.scripts import SCRIPT_BENCHMARKS
+from pycluster.bench.rows.structures import COLLECTION_BENCHMARKS
 
 
-def _closed(
+def _closed_loop(
     verb: Literal["get", "set"],
     value: tuple[int, str],
     pipeline: int,
@@ -57,16 +57,16 @@ def _closed(
         title=f"{verb.upper()} {value_size} B, pipeline {pipeline}, 50 clients, "
         + ("one key" if one_key else f"{KEY_RANGE:,} random keys"),
         figures=(
-            Figure(name="cpu per op", unit="us", floor=cpu and cpu[0], target=cpu and cpu[1]),
-            Figure(
+            Metric(name="cpu per op", unit="us", floor=cpu and cpu[0], target=cpu and cpu[1]),
+            Metric(
                 name="throughput",
                 unit="op/s",
                 better="higher",
                 floor=throughput and throughput[0],
                 target=throughput and throughput[1],
             ),
-            Figure(name="p50", unit="us"),
-            Figure(name="p99", unit="us"),
+            Metric(name="p50", unit="us"),
+            Metric(name="p99", unit="us"),
         ),
         extra=one_key,
         command=("-t", verb),
@@ -78,18 +78,18 @@ def _closed(
     )
 
 
-def _open(rate: int) -> OpenLoop:
+def _open_loop(rate: int) -> OpenLoop:
     return OpenLoop(
         name=f"open-{rate // 1000}k",
         title=f"open loop {rate:,}/s, 50 connections, 50 B keys, 1 KiB values, 10 reads per write",
         figures=(
-            Figure(name="p50", unit="us", floor=1.0, target=0.5),
-            Figure(name="p99", unit="us", floor=1.0, target=0.5),
-            Figure(name="p99.9", unit="us"),
-            Figure(name="p99.99", unit="us"),
-            Figure(name="cpu per op", unit="us"),
-            Figure(name="rate reached", unit="op/s", better="higher"),
-            Figure(name="generator late p99", unit="us"),
+            Metric(name="p50", unit="us", floor=1.0, target=0.5),
+            Metric(name="p99", unit="us", floor=1.0, target=0.5),
+            Metric(name="p99.9", unit="us"),
+            Metric(name="p99.99", unit="us"),
+            Metric(name="cpu per op", unit="us"),
+            Metric(name="rate reached", unit="op/s", better="higher"),
+            Metric(name="generator late p99", unit="us"),
         ),
         rate=rate,
         key_size=50,
@@ -110,7 +110,7 @@ def _memory(
         name=f"memory-{name}",
         title=f"RSS overhead beyond key and value, {title}, {keys:,} keys",
         figures=(
-            Figure(name="overhead per key", unit="B", limits="value", floor=limits[0], target=limits[1]),
+            Metric(name="overhead per key", unit="B", limits="value", floor=limits[0], target=limits[1]),
         ),
         keys=keys,
         key_size=sizes[0],
@@ -134,9 +134,9 @@ def _failover(
         name=f"failover-{name}",
         title=title,
         figures=(
-            Figure(name="longest gap", unit="ms", limits="value", floor=worst[0], target=worst[1]),
-            Figure(name="median gap", unit="ms", limits="value", floor=median[0], target=median[1]),
-            Figure(name="writes lost a time", unit="writes"),
+            Metric(name="longest gap", unit="ms", limits="value", floor=worst[0], target=worst[1]),
+            Metric(name="median gap", unit="ms", limits="value", floor=median[0], target=median[1]),
+            Metric(name="writes lost a time", unit="writes"),
         ),
         extra=True,
         fault=fault,
@@ -150,8 +150,8 @@ def _full_cache(policy: str) -> FullCache:
         name=f"set-full-{policy}",
         title=f"SET of new keys, 100 B, pipeline 16, 50 clients, a full cache with allkeys-{policy}",
         figures=(
-            Figure(name="cpu per op", unit="us", floor=1.0, target=0.7),
-            Figure(name="by an empty one", unit="x", limits="value", floor=1.6, target=1.25),
+            Metric(name="cpu per op", unit="us", floor=1.0, target=0.7),
+            Metric(name="by an empty one", unit="x", limits="value", floor=1.6, target=1.25),
         ),
         extra=True,
         policy=f"allkeys-{policy}",
@@ -161,7 +161,7 @@ def _full_cache(policy: str) -> FullCache:
 def _evicting(policy: str) -> ClosedLoop:
     """A full cache under a closed-loop load, which `--guard` can compare between commits."""
     return attrs.evolve(
-        _closed("set", (100, "100"), 16),
+        _closed_loop("set", (100, "100"), 16),
         name=f"evicting-{policy}",
         title=f"SET of new keys, 100 B, pipeline 16, 50 clients, 16 MB with allkeys-{policy}",
         extra=True,
@@ -176,8 +176,8 @@ def _plain(command: Literal["get", "set"]) -> PlainPort:
         name=f"plain-{command}",
         title=f"{command.upper()} on a cluster's plain port, relative to a standalone node",
         figures=(
-            Figure(name="throughput", unit="x", better="higher", limits="value", floor=1.0, target=1.0),
-            Figure(name="cpu per op", unit="x", limits="value", floor=1.0, target=1.0),
+            Metric(name="throughput", unit="x", better="higher", limits="value", floor=1.0, target=1.0),
+            Metric(name="cpu per op", unit="x", limits="value", floor=1.0, target=1.0),
         ),
         extra=True,
         command=command,
@@ -189,7 +189,9 @@ def _tls(verb: Literal["get", "set"], value: tuple[int, str], pipeline: int) -> 
 
     Without pipelining the client is the bottleneck, so throughput has no limits in that case.
     """
-    row = _closed(verb, value, pipeline, cpu=(1.0, 0.75), throughput=(1.0, 1.3) if pipeline > 1 else None)
+    row = _closed_loop(
+        verb, value, pipeline, cpu=(1.0, 0.75), throughput=(1.0, 1.3) if pipeline > 1 else None
+    )
     return attrs.evolve(row, name=f"tls-{row.name}", title=f"{row.title}, over TLS", extra=True, tls=True)
 
 
@@ -198,15 +200,15 @@ _SMALL, _LARGE = (100, "100"), (1024, "1k")
 _MEMORY_MB_LIMITS = (40.0, 20.0)
 _CPU_PERCENT_LIMITS = (1.0, 0.3)
 
-WORKS: tuple[AnyWork, ...] = (
-    *(_closed(verb, _SMALL, 16, cpu=(1.0, 0.65), throughput=(1.0, 1.3)) for verb in ("get", "set")),
-    *(_closed(verb, _SMALL, 1, cpu=(1.05, 0.9)) for verb in ("get", "set")),
-    *(_closed(verb, _LARGE, 16, throughput=(1.0, 1.2)) for verb in ("get", "set")),
-    *(_closed(verb, _SMALL, 16, one_key=True) for verb in ("get", "set")),
-    *(_closed(verb, _SMALL, 1, one_key=True) for verb in ("get", "set")),
-    *(_closed(verb, _LARGE, 16, one_key=True) for verb in ("get", "set")),
+BENCHMARKS: tuple[AnyBenchmark, ...] = (
+    *(_closed_loop(verb, _SMALL, 16, cpu=(1.0, 0.65), throughput=(1.0, 1.3)) for verb in ("get", "set")),
+    *(_closed_loop(verb, _SMALL, 1, cpu=(1.05, 0.9)) for verb in ("get", "set")),
+    *(_closed_loop(verb, _LARGE, 16, throughput=(1.0, 1.2)) for verb in ("get", "set")),
+    *(_closed_loop(verb, _SMALL, 16, one_key=True) for verb in ("get", "set")),
+    *(_closed_loop(verb, _SMALL, 1, one_key=True) for verb in ("get", "set")),
+    *(_closed_loop(verb, _LARGE, 16, one_key=True) for verb in ("get", "set")),
     attrs.evolve(
-        _closed("get", _SMALL, 16, cpu=(1.0, 0.65)),
+        _closed_loop("get", _SMALL, 16, cpu=(1.0, 0.65)),
         name="get-acl-p16",
         title="get-100-p16 as an ACL user with key patterns, to show the cost of access control",
         rules=("~app:*", "~key:*", "-@all", "+@read", "+@connection", "+config|get"),
@@ -215,10 +217,10 @@ WORKS: tuple[AnyWork, ...] = (
         name="tracking",
         title="GET 100 B with client tracking, 100 clients, about 1 % writes",
         figures=(
-            Figure(name="throughput", unit="op/s", better="higher", floor=1.0, target=1.2),
-            Figure(name="cpu per op", unit="us"),
-            Figure(name="p50", unit="us"),
-            Figure(name="p99", unit="us"),
+            Metric(name="throughput", unit="op/s", better="higher", floor=1.0, target=1.2),
+            Metric(name="cpu per op", unit="us"),
+            Metric(name="p50", unit="us"),
+            Metric(name="p99", unit="us"),
         ),
         command=("-3", "--enable-tracking", "-t", "get"),
         pipeline=1,
@@ -228,7 +230,7 @@ WORKS: tuple[AnyWork, ...] = (
         requests_quick=50_000,
         writes_per_s=1_000,
     ),
-    *(_open(rate) for rate in (20_000, 40_000, 60_000)),
+    *(_open_loop(rate) for rate in (20_000, 40_000, 60_000)),
     _memory("50-1k", "50 B + 1 KiB", 500_000, (50, 1024), (64, 32)),
     _memory("16-8", "16 B + 8 B", 1_000_000, (16, 8), (40, 24)),
     _memory("32-100-expiry", "32 B + 100 B with expiry", 1_000_000, (32, 100), (64, 36), expire_s=86_400),
@@ -236,26 +238,26 @@ WORKS: tuple[AnyWork, ...] = (
         name="expiry-lag",
         title="delay of expiry notifications, 1,000,000 keys expiring within 100 s",
         figures=(
-            Figure(name="p50", unit="ms"),
-            Figure(name="p99", unit="ms", limits="value", floor=100, target=10),
+            Metric(name="p50", unit="ms"),
+            Metric(name="p99", unit="ms", limits="value", floor=100, target=10),
         ),
     ),
     ExpiryStorm(
         name="expiry-storm",
         title="1,000,000 keys that expire in the same second",
         figures=(
-            Figure(name="longest GET", unit="ms", limits="value", floor=5, target=2),
-            Figure(name="until all are gone", unit="s"),
+            Metric(name="longest GET", unit="ms", limits="value", floor=5, target=2),
+            Metric(name="until all are gone", unit="s"),
         ),
     ),
     ClusterStart(
         name="up-6",
         title="pycluster up --nodes 6 --replicas 1",
         figures=(
-            Figure(name="until all serve", unit="s", limits="value", floor=3.0, target=1.0),
-            Figure(name="idle node PSS", unit="MB", limits="value", floor=10.0, target=6.0),
-            Figure(name="idle node RSS", unit="MB", limits="value", floor=24.0, target=14.0),
-            Figure(
+            Metric(name="until all serve", unit="s", limits="value", floor=3.0, target=1.0),
+            Metric(name="idle node PSS", unit="MB", limits="value", floor=10.0, target=6.0),
+            Metric(name="idle node RSS", unit="MB", limits="value", floor=24.0, target=14.0),
+            Metric(
                 name="idle node CPU",
                 unit="%",
                 limits="value",
@@ -269,17 +271,17 @@ WORKS: tuple[AnyWork, ...] = (
     ServerStart(
         name="server-start",
         title="pycluster-server, redis-server: from start to first PONG",
-        figures=(Figure(name="until PONG", unit="ms", limits="value", floor=300, target=100),),
+        figures=(Metric(name="until PONG", unit="ms", limits="value", floor=300, target=100),),
     ),
     IdleNode(
         name="idle",
         title="an idle standalone server",
         figures=(
-            Figure(
+            Metric(
                 name="RSS", unit="MB", limits="value", floor=_MEMORY_MB_LIMITS[0], target=_MEMORY_MB_LIMITS[1]
             ),
-            Figure(name="PSS", unit="MB"),
-            Figure(
+            Metric(name="PSS", unit="MB"),
+            Metric(
                 name="CPU",
                 unit="%",
                 limits="value",
@@ -288,14 +290,14 @@ WORKS: tuple[AnyWork, ...] = (
             ),
         ),
     ),
-    PublishAcross(
+    CrossNodePublish(
         name="publish-across",
         title="PUBLISH on one node of a cluster, subscriber on another",
         figures=(
-            Figure(name="throughput", unit="messages/s", better="higher", floor=1.0, target=1.2),
-            Figure(name="cpu per message", unit="us", floor=1.0, target=0.8),
-            Figure(name="latency p50", unit="us", floor=1.0, target=0.8),
-            Figure(name="latency p99", unit="us"),
+            Metric(name="throughput", unit="messages/s", better="higher", floor=1.0, target=1.2),
+            Metric(name="cpu per message", unit="us", floor=1.0, target=0.8),
+            Metric(name="latency p50", unit="us", floor=1.0, target=0.8),
+            Metric(name="latency p99", unit="us"),
         ),
     ),
     _failover("kill", "primary killed with SIGKILL", "kill", 50, worst=(500, 100), median=(100, 40)),
@@ -308,8 +310,8 @@ WORKS: tuple[AnyWork, ...] = (
         name="memory-churn",
         title="RSS relative to used memory after replacing half of the keys with other sizes 24 times",
         figures=(
-            Figure(name="resident by used", unit="x", limits="value", floor=1.4, target=1.15),
-            Figure(name="used", unit="MB"),
+            Metric(name="resident by used", unit="x", limits="value", floor=1.4, target=1.15),
+            Metric(name="used", unit="MB"),
         ),
         extra=True,
     ),
@@ -320,10 +322,10 @@ WORKS: tuple[AnyWork, ...] = (
         title="hit rate that a full cache predicts for another policy, compared with the actual hit rate",
         figures=(
             *(
-                Figure(name=f"off by, {trace}", unit="points", limits="value", floor=3, target=1)
+                Metric(name=f"off by, {trace}", unit="points", limits="value", floor=3, target=1)
                 for trace in ("Zipf", "scans")
             ),
-            Figure(name="cpu", unit="%", limits="value", floor=2, target=0.5),
+            Metric(name="cpu", unit="%", limits="value", floor=2, target=0.5),
         ),
         extra=True,
     ),
@@ -331,17 +333,17 @@ WORKS: tuple[AnyWork, ...] = (
         name="write-storm",
         title="100 clients write 1 MiB values to a full cache of 256 MiB",
         figures=(
-            Figure(name="above maxmemory", unit="%", limits="value", floor=5, target=1),
-            Figure(name="refused", unit="writes", limits="value", floor=0, target=0),
+            Metric(name="above maxmemory", unit="%", limits="value", floor=5, target=1),
+            Metric(name="refused", unit="writes", limits="value", floor=0, target=0),
         ),
         extra=True,
     ),
-    SlotMove(
+    SlotMigration(
         name="slot-move",
         title="5,000 slots with 10 MB migrated to another primary, under load",
         figures=(
-            Figure(name="longest pause", unit="ms", limits="value", floor=50, target=10),
-            Figure(name="median pause", unit="ms", limits="value", floor=50, target=10),
+            Metric(name="longest pause", unit="ms", limits="value", floor=50, target=10),
+            Metric(name="median pause", unit="ms", limits="value", floor=50, target=10),
         ),
         extra=True,
     ),
@@ -349,7 +351,7 @@ WORKS: tuple[AnyWork, ...] = (
         LargeValue(
             name=f"large-value-{megabytes}mb",
             title=f"time to replicate a value of {megabytes} MB",
-            figures=(Figure(name="whole again", unit="s", limits="value", floor=floor, target=target),),
+            figures=(Metric(name="whole again", unit="s", limits="value", floor=floor, target=target),),
             extra=True,
             size_bytes=megabytes * 1_000_000,
         )
@@ -358,7 +360,7 @@ WORKS: tuple[AnyWork, ...] = (
     RollingRestart(
         name="restart-rolling",
         title="restart --rolling of six nodes with 1 GB",
-        figures=(Figure(name="time", unit="s", limits="value", floor=60, target=15),),
+        figures=(Metric(name="time", unit="s", limits="value", floor=60, target=15),),
         extra=True,
     ),
     _plain("get"),
@@ -367,13 +369,13 @@ WORKS: tuple[AnyWork, ...] = (
         name="plain-relay",
         title="GET on a plain port through another host's relay, relative to a direct connection",
         figures=(
-            Figure(name="throughput, pipelined", unit="x", better="higher"),
-            Figure(name="throughput", unit="x", better="higher"),
-            Figure(name="added to a request", unit="us"),
+            Metric(name="throughput, pipelined", unit="x", better="higher"),
+            Metric(name="throughput", unit="x", better="higher"),
+            Metric(name="added to a request", unit="us"),
             *(
-                Figure(name=f"{who}'s cpu per op{suffix}", unit="us")
+                Metric(name=f"{process}'s cpu per op{suffix}", unit="us")
                 for suffix in (", pipelined", "")
-                for who in ("relay", "node", "load")
+                for process in ("relay", "node", "load")
             ),
         ),
         extra=True,
@@ -382,40 +384,42 @@ WORKS: tuple[AnyWork, ...] = (
         name="plain-kill",
         title="redis-py clients on a plain port, primary killed",
         figures=(
-            Figure(name="longest wait", unit="ms", limits="value", floor=1_000, target=150),
-            Figure(name="median wait", unit="ms"),
-            Figure(name="turned away", unit="connections", limits="value", floor=0, target=0),
-            Figure(name="cut behind a command", unit="connections"),
-            Figure(name="new connections", unit="connections", better="higher"),
+            Metric(name="longest wait", unit="ms", limits="value", floor=1_000, target=150),
+            Metric(name="median wait", unit="ms"),
+            Metric(name="turned away", unit="connections", limits="value", floor=0, target=0),
+            Metric(name="cut behind a command", unit="connections"),
+            Metric(name="new connections", unit="connections", better="higher"),
         ),
         extra=True,
     ),
     *(_tls(verb, _SMALL, pipeline) for pipeline in (16, 1) for verb in ("get", "set")),
     *(_tls(verb, _LARGE, 16) for verb in ("get", "set")),
-    *COLLECTION_WORKS,
-    *SCRIPT_WORKS,
-    *DURABILITY_WORKS,
-    *MONITORING_WORKS,
-    *MEMCACHED_WORKS,
+    *COLLECTION_BENCHMARKS,
+    *SCRIPT_BENCHMARKS,
+    *DURABILITY_BENCHMARKS,
+    *MONITORING_BENCHMARKS,
+    *MEMCACHED_BENCHMARKS,
 )
 
 
-def choose(names: tuple[str, ...], *, extra: bool = False) -> tuple[AnyWork, ...]:
+def select_benchmarks(names: tuple[str, ...], *, extra: bool = False) -> tuple[AnyBenchmark, ...]:
     """Return the benchmarks that match these names or name prefixes, or all but the extras if none is given.
 
     Raises:
         ValueError: A name matches no benchmark.
     """
     for name in names:
-        if not any(work.name.startswith(name) for work in WORKS):
+        if not any(benchmark.name.startswith(name) for benchmark in BENCHMARKS):
             raise ValueError(f"unknown row {name}: run `scripts/bench --list` to see the names")
     if not names:
-        return tuple(work for work in WORKS if extra or not work.extra)
+        return tuple(benchmark for benchmark in BENCHMARKS if extra or not benchmark.extra)
     chosen: set[str] = set()
     for name in names:
-        found = [work.name for work in WORKS if work.name.startswith(name)]
-        usual = [work.name for work in WORKS if work.name in found and not work.extra]
+        matches = [benchmark.name for benchmark in BENCHMARKS if benchmark.name.startswith(name)]
+        regular = [
+            benchmark.name for benchmark in BENCHMARKS if benchmark.name in matches and not benchmark.extra
+        ]
         # An extra benchmark is selected by its full name, or by a prefix that matches no regular benchmark.
-        chosen.update(found if extra else usual or ({name} & set(found)) or found)
-        chosen.update({name} & set(found))
-    return tuple(work for work in WORKS if work.name in chosen)
+        chosen.update(matches if extra else regular or ({name} & set(matches)) or matches)
+        chosen.update({name} & set(matches))
+    return tuple(benchmark for benchmark in BENCHMARKS if benchmark.name in chosen)

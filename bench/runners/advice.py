@@ -3,17 +3,17 @@
 import attrs
 
 from pycluster.bench import processes
-from pycluster.bench.hitrate.replay import connect, limit, replay
+from pycluster.bench.hitrate.replay import connect, replay, set_memory_limit
 from pycluster.bench.hitrate.traces import Trace, scanned_zipf, zipf_keys
 from pycluster.bench.rows.kinds import Advice
-from pycluster.bench.servers import BenchError, ServerKind, info, running
+from pycluster.bench.servers import BenchError, ServerKind, info, running_server
 
 # Neither policy depends on a clock, so the replay speed does not matter.
 POLICIES = ("allkeys-s3fifo", "allkeys-wtinylfu")
 
 
 @attrs.frozen(kw_only=True)
-class Run:
+class PolicyResult:
     """The actual hit rate under one policy and the hit rate predicted for the other, in percent."""
 
     hit_rate: float
@@ -21,39 +21,42 @@ class Run:
     cpu_share: float
 
 
-def advice(work: Advice, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
+def advice(benchmark: Advice, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
     """Replay traces under both policies, and compare each prediction with the other policy's actual hit
     rate.
     """
-    requests = work.requests_quick if quick else work.requests
-    zipf = zipf_keys(1.0, work.keys, requests)
+    requests = benchmark.requests_quick if quick else benchmark.requests
+    zipf = zipf_keys(1.0, benchmark.keys, requests)
     scans = scanned_zipf(0.9, keys=requests // 8, requests=requests)
-    numbers, shares = dict[str, float](), list[float]()
+    metrics, cpu_shares = dict[str, float](), list[float]()
     for name, keys in (("off by, Zipf", zipf), ("off by, scans", scans)):
-        trace = Trace(name, name, keys, (0,), value_size=work.value_size)
+        trace = Trace(name, name, keys, (0,), value_size=benchmark.value_size)
         one, other = (
-            _run(work, kind, trace, own, said_of, core) for own, said_of in (POLICIES, POLICIES[::-1])
+            _run(benchmark, kind, trace, policy, predicted_policy, core)
+            for policy, predicted_policy in (POLICIES, POLICIES[::-1])
         )
-        numbers[name] = max(abs(one.estimate - other.hit_rate), abs(other.estimate - one.hit_rate))
-        shares += [one.cpu_share, other.cpu_share]
-    return {**numbers, "cpu": max(shares)}
+        metrics[name] = max(abs(one.estimate - other.hit_rate), abs(other.estimate - one.hit_rate))
+        cpu_shares += [one.cpu_share, other.cpu_share]
+    return {**metrics, "cpu": max(cpu_shares)}
 
 
-def _run(work: Advice, kind: ServerKind, trace: Trace, own: str, said_of: str, core: int | None) -> Run:
+def _run(
+    benchmark: Advice, kind: ServerKind, trace: Trace, policy: str, predicted_policy: str, core: int | None
+) -> PolicyResult:
     half = len(trace.keys) // 2
-    with running(kind, core=core) as server:
+    with running_server(kind, core=core) as server:
         connection = connect(server.port)
-        limit(connection, server.port, work.maxmemory_bytes, own)
+        set_memory_limit(connection, server.port, benchmark.maxmemory_bytes, policy)
         before_ns = processes.cpu_ns(server.pid)
         replay(connection, attrs.evolve(trace, keys=trace.keys[:half]))
         hits = replay(connection, attrs.evolve(trace, keys=trace.keys[half:]))
         cpu_us = (processes.cpu_ns(server.pid) - before_ns) / 1_000
-        said = info(server.port, "advice")
-    estimate = said.get(f"advice_hit_rate_{said_of}")
+        advice_info = info(server.port, "advice")
+    estimate = advice_info.get(f"advice_hit_rate_{predicted_policy}")
     if estimate is None:
-        raise BenchError(f"a server with {own} reports no hit rate estimate for {said_of}")
-    return Run(
+        raise BenchError(f"a server with {policy} reports no hit rate estimate for {predicted_policy}")
+    return PolicyResult(
         hit_rate=100 * hits / (len(trace.keys) - half),
         estimate=float(estimate),
-        cpu_share=100 * int(said["advice_time_us"]) / cpu_us,
+        cpu_share=100 * int(advice_info["advice_time_us"]) / cpu_us,
     )

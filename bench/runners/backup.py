@@ -13,15 +13,15 @@ from pycluster.bench.servers import (
     BenchError,
     Server,
     ServerKind,
-    ask,
     pinned,
     pycluster_command,
-    running,
+    running_server,
+    send_inline,
     stop,
 )
 
 
-def backup(work: Backup, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
+def backup(benchmark: Backup, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
     """Run one round on a fresh server. Our backup command, like the peer's fork, shares the server's core.
 
     Raises:
@@ -29,25 +29,25 @@ def backup(work: Backup, kind: ServerKind, *, quick: bool, core: int | None) -> 
     """
     with (
         tempfile.TemporaryDirectory(prefix="pycluster-bench-") as parent,
-        running(kind, core=core, directory=Path(parent)) as server,
+        running_server(kind, core=core, directory=Path(parent)) as server,
     ):
-        payload_bytes = fill_dataset(server.port, work.dataset, quick=quick)
+        payload_bytes = fill_dataset(server.port, benchmark.dataset, quick=quick)
         if kind.name == "pycluster":
-            taken_s, wait_ms = _by_command(server, Path(parent, "backup"), core)
+            elapsed_s, wait_ms = _time_backup_command(server, Path(parent, "backup"), core)
         else:
-            taken_s, wait_ms = _by_bgsave(server)
+            elapsed_s, wait_ms = _time_bgsave(server)
         size_bytes = sum(file.stat().st_size for file in Path(parent).rglob("*.rdb"))
     return {
-        "speed": payload_bytes / MEGABYTE / taken_s,
+        "speed": payload_bytes / MEGABYTE / elapsed_s,
         "longest GET": wait_ms,
         "size": size_bytes / MEGABYTE,
     }
 
 
-def _by_command(server: Server, folder: Path, core: int | None) -> tuple[float, float]:
+def _time_backup_command(server: Server, folder: Path, core: int | None) -> tuple[float, float]:
     """Run ``pycluster backup``. Return its duration in seconds and another client's maximum latency in ms."""
     argv = [*pycluster_command(), "backup", str(folder), "--from", f"redis://127.0.0.1:{server.port}"]
-    ended: list[tuple[float, bytes]] = []
+    results: list[tuple[float, bytes]] = []
     start_s = time.monotonic()
     # Start it here: from the probe's thread it would inherit idle priority and never compete with the node.
     with pinned(core):
@@ -55,7 +55,7 @@ def _by_command(server: Server, folder: Path, core: int | None) -> tuple[float, 
 
     def wait() -> None:
         output = process.communicate(timeout=SAVE_TIMEOUT_S)[0]
-        ended.append((time.monotonic(), output))
+        results.append((time.monotonic(), output))
 
     try:
         wait_ms = longest_wait_ms(server.port, wait)
@@ -63,17 +63,17 @@ def _by_command(server: Server, folder: Path, core: int | None) -> tuple[float, 
         raise BenchError(f"the backup took longer than {SAVE_TIMEOUT_S:.0f} s") from exc
     finally:
         stop(process)
-    end_s, said = ended[0]
-    keys = ask(server.port, b"DBSIZE").removeprefix(b":")
-    if process.returncode != 0 or b" %b keys in " % keys not in said:
+    end_s, command_output = results[0]
+    keys = send_inline(server.port, b"DBSIZE").removeprefix(b":")
+    if process.returncode != 0 or b" %b keys in " % keys not in command_output:
         raise BenchError(
-            f"the backup did not report all {keys.decode()} keys: {said.decode(errors='replace').strip()}"
+            f"the backup did not report all {keys.decode()} keys: {command_output.decode(errors='replace').strip()}"
         )
     return end_s - start_s, wait_ms
 
 
-def _by_bgsave(server: Server) -> tuple[float, float]:
+def _time_bgsave(server: Server) -> tuple[float, float]:
     """Run BGSAVE. Return its duration in seconds and another client's maximum latency in ms."""
-    taken_s: list[float] = []
-    wait_ms = longest_wait_ms(server.port, lambda: taken_s.append(save(server)))
-    return taken_s[0], wait_ms
+    elapsed_s: list[float] = []
+    wait_ms = longest_wait_ms(server.port, lambda: elapsed_s.append(save(server)))
+    return elapsed_s[0], wait_ms

@@ -13,19 +13,19 @@ from pycluster.bench import _loadgen, processes, redis_benchmark
 from pycluster.bench.fill import fill, fill_dataset
 from pycluster.bench.probe import longest_wait_ms
 from pycluster.bench.rows.kinds import (
-    Acknowledged,
     FullSync,
     SaveAndLoad,
     SaveUnderWrites,
+    SyncReplication,
 )
 from pycluster.bench.servers import (
     BenchError,
     Server,
     ServerKind,
-    ask,
     info,
     pinned,
-    running,
+    running_server,
+    send_inline,
 )
 from pycluster.bench.wire import Connection
 from pycluster.runtime import clock
@@ -34,11 +34,13 @@ POLL_INTERVAL_S = 0.01
 SAVE_TIMEOUT_S = 300.0
 MEGABYTE = 1_000_000
 # Start a full sync immediately instead of waiting for more replicas to connect.
-AT_ONCE = ("--repl-diskless-sync-delay", "0")
-ROOMY = ("--client-output-buffer-limit", "replica 0 0 0")
+NO_SYNC_DELAY = ("--repl-diskless-sync-delay", "0")
+UNLIMITED_REPLICA_BUFFER = ("--client-output-buffer-limit", "replica 0 0 0")
 
 
-def save_and_load(work: SaveAndLoad, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
+def save_and_load(
+    benchmark: SaveAndLoad, kind: ServerKind, *, quick: bool, core: int | None
+) -> dict[str, float]:
     """Run one round: save on a fresh server, then start a second server from its snapshot.
 
     Raises:
@@ -46,20 +48,20 @@ def save_and_load(work: SaveAndLoad, kind: ServerKind, *, quick: bool, core: int
     """
     with tempfile.TemporaryDirectory(prefix="pycluster-bench-") as parent:
         directory = Path(parent)
-        with running(kind, core=core, directory=directory) as server:
-            payload_bytes = fill_dataset(server.port, work.dataset, quick=quick)
-            taken: list[float] = []
-            stall_ms = longest_wait_ms(server.port, lambda: taken.append(save(server)))
+        with running_server(kind, core=core, directory=directory) as server:
+            payload_bytes = fill_dataset(server.port, benchmark.dataset, quick=quick)
+            save_durations_s: list[float] = []
+            stall_ms = longest_wait_ms(server.port, lambda: save_durations_s.append(save(server)))
         file_bytes = (directory / "dump.rdb").stat().st_size
         start_ms = clock.monotonic_ms()
-        with running(kind, core=core, directory=directory) as server:
+        with running_server(kind, core=core, directory=directory) as server:
             wait_for(lambda: info(server.port, "persistence").get("loading") == "0", what="loading")
             load_s = (clock.monotonic_ms() - start_ms) / 1_000
             keys = int(info(server.port, "keyspace").get("db0", "keys=0").split("=")[1].split(",")[0])
     if keys == 0:
         raise BenchError(f"{kind.name} loaded no keys from its snapshot")
     return {
-        "save": payload_bytes / MEGABYTE / taken[0],
+        "save": payload_bytes / MEGABYTE / save_durations_s[0],
         "load": payload_bytes / MEGABYTE / load_s,
         "longest stall": stall_ms,
         "file size": file_bytes / MEGABYTE,
@@ -67,28 +69,28 @@ def save_and_load(work: SaveAndLoad, kind: ServerKind, *, quick: bool, core: int
 
 
 def save_under_writes(
-    work: SaveUnderWrites, kind: ServerKind, *, quick: bool, core: int | None
+    benchmark: SaveUnderWrites, kind: ServerKind, *, quick: bool, core: int | None
 ) -> dict[str, float]:
     """Sample the memory of the server and its children during a BGSAVE while its keys are overwritten.
 
     Raises:
         BenchError: A server or the load failed.
     """
-    keys = work.keys_quick if quick else work.keys
-    with running(kind, core=core) as server:
-        fill(server.port, keys=keys, key_size=16, value_size=work.value_size)
-        with _overwriting(server.port, keys, work.value_size):
+    keys = benchmark.keys_quick if quick else benchmark.keys
+    with running_server(kind, core=core) as server:
+        fill(server.port, keys=keys, key_size=16, value_size=benchmark.value_size)
+        with _overwriting(server.port, keys, benchmark.value_size):
             # Let the load allocate its buffers and larger blocks first, so that they are part of the
             # baseline.
             time.sleep(1.0)
-            before_bytes = _family_bytes(server.pid)
-            with _peak(server.pid) as peak_bytes:
+            before_bytes = _process_tree_pss_bytes(server.pid)
+            with _track_peak_memory(server.pid) as peak_bytes:
                 save_s = save(server)
         return {"extra memory": (peak_bytes[0] - before_bytes) / MEGABYTE, "save time": save_s}
 
 
 def full_sync(
-    work: FullSync, kind: ServerKind, *, quick: bool, core: int | None, replica_core: int | None
+    benchmark: FullSync, kind: ServerKind, *, quick: bool, core: int | None, replica_core: int | None
 ) -> dict[str, float]:
     """Measure the time from REPLICAOF until the replication link is up.
 
@@ -96,20 +98,20 @@ def full_sync(
         BenchError: A server failed, or the link did not come up within ``SAVE_TIMEOUT_S``.
     """
     with (
-        running(kind, core=core, options=(*AT_ONCE, *ROOMY)) as primary,
-        running(kind, core=replica_core) as replica,
+        running_server(kind, core=core, options=(*NO_SYNC_DELAY, *UNLIMITED_REPLICA_BUFFER)) as primary,
+        running_server(kind, core=replica_core) as replica,
     ):
-        fill_dataset(primary.port, work.dataset, quick=quick)
+        fill_dataset(primary.port, benchmark.dataset, quick=quick)
         start_ms = clock.monotonic_ms()
-        follow(replica.port, primary.port)
+        start_replication(replica.port, primary.port)
         wall_s = (clock.monotonic_ms() - start_ms) / 1_000
-        if ask(replica.port, b"DBSIZE") != ask(primary.port, b"DBSIZE"):
+        if send_inline(replica.port, b"DBSIZE") != send_inline(primary.port, b"DBSIZE"):
             raise BenchError(f"the {kind.name} replica and its primary have different key counts")
         return {"wall time": wall_s}
 
 
-def acknowledged(
-    work: Acknowledged, kind: ServerKind, *, quick: bool, core: int | None, load_core: int | None
+def sync_replication(
+    benchmark: SyncReplication, kind: ServerKind, *, quick: bool, core: int | None, load_core: int | None
 ) -> dict[str, float]:
     """Measure throughput in eventual mode and then in acknowledged mode, on the same two servers.
 
@@ -117,16 +119,19 @@ def acknowledged(
         BenchError: A server or the load failed.
     """
     with (
-        running(kind, core=core, options=AT_ONCE) as primary,
-        running(kind, core=load_core) as replica,
+        running_server(kind, core=core, options=NO_SYNC_DELAY) as primary,
+        running_server(kind, core=load_core) as replica,
         pinned(load_core),
     ):
-        follow(replica.port, primary.port)
+        start_replication(replica.port, primary.port)
         rates = []
         for consistency in ("eventual", "acknowledged"):
             with contextlib.closing(Connection(primary.port)) as connection:
                 connection.run((("CONFIG", "SET", "consistency", consistency),))
-            for requests in (work.requests_quick, work.requests_quick if quick else work.requests):
+            for requests in (
+                benchmark.requests_quick,
+                benchmark.requests_quick if quick else benchmark.requests,
+            ):
                 report = redis_benchmark.run(
                     primary.port,
                     command=("-t", "set"),
@@ -140,7 +145,7 @@ def acknowledged(
     return {"share": rates[1] / rates[0], "throughput": rates[1]}
 
 
-def follow(port: int, primary_port: int) -> None:
+def start_replication(port: int, primary_port: int) -> None:
     """Make the server at ``port`` a replica and wait for its initial sync.
 
     Raises:
@@ -217,7 +222,7 @@ def _overwriting(port: int, keys: int, value_size: int) -> Iterator[None]:
         raise BenchError(f"the load failed: {failures[0]}")
 
 
-def _family_bytes(pid: int) -> int:
+def _process_tree_pss_bytes(pid: int) -> int:
     """Return the total PSS of a process and its children, so that copy-on-write pages count once."""
     total = 0
     for process in [pid, *(child.pid for child in psutil.Process(pid).children(recursive=True))]:
@@ -227,13 +232,13 @@ def _family_bytes(pid: int) -> int:
 
 
 @contextlib.contextmanager
-def _peak(pid: int) -> Iterator[list[int]]:
+def _track_peak_memory(pid: int) -> Iterator[list[int]]:
     """Track the peak memory of a process and its children during the block, in a one-element list."""
     done, peak_bytes = threading.Event(), [0]
 
     def sample() -> None:
         while not done.wait(POLL_INTERVAL_S):
-            peak_bytes[0] = max(peak_bytes[0], _family_bytes(pid))
+            peak_bytes[0] = max(peak_bytes[0], _process_tree_pss_bytes(pid))
 
     thread = threading.Thread(target=sample)
     thread.start()

@@ -4,40 +4,40 @@ from statistics import fmean
 
 from pycluster.bench import _loadgen, processes
 from pycluster.bench.rows.kinds import FullCache
-from pycluster.bench.servers import BenchError, Server, ServerKind, running
+from pycluster.bench.servers import BenchError, Server, ServerKind, running_server
 
 # Large enough that a random key almost never repeats, so every key is new.
 KEY_RANGE = 1_000_000_000
 KEY_BYTES = 16
 CONNECTIONS = 50
 PIPELINE = 16
-TURNS = 10
+ALTERNATIONS = 10
 """The two caches alternate this many times, because the machine's speed varies from second to second."""
 PEER_POLICY = "allkeys-lru"
 """Peers run this policy as the baseline for each of the policies measured."""
 
 
-def full_cache(work: FullCache, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
+def full_cache(benchmark: FullCache, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
     """Compare writes of new keys to an empty cache and to one that has been filled twice over."""
-    policy = work.policy if kind.name == "pycluster" else PEER_POLICY
-    limit_bytes = work.maxmemory_bytes_quick if quick else work.maxmemory_bytes
+    policy = benchmark.policy if kind.name == "pycluster" else PEER_POLICY
+    limit_bytes = benchmark.maxmemory_bytes_quick if quick else benchmark.maxmemory_bytes
     # Few enough keys to fit without eviction, whatever the server's per-key overhead.
-    ops = limit_bytes // (2 * (KEY_BYTES + work.value_size))
+    ops = limit_bytes // (2 * (KEY_BYTES + benchmark.value_size))
     options = ("--maxmemory", str(limit_bytes), "--maxmemory-policy", policy)
     with (
-        running(kind, core=core, options=options) as empty,
-        running(kind, core=core, options=options) as full,
+        running_server(kind, core=core, options=options) as empty,
+        running_server(kind, core=core, options=options) as full,
     ):
-        _store(full, work, ops=4 * ops, seed=TURNS + 1)
-        turns = [
-            [_store(server, work, ops=ops // TURNS, seed=turn + 1) for server in (empty, full)]
-            for turn in range(TURNS)
+        _store(full, benchmark, ops=4 * ops, seed=ALTERNATIONS + 1)
+        samples = [
+            [_store(server, benchmark, ops=ops // ALTERNATIONS, seed=turn + 1) for server in (empty, full)]
+            for turn in range(ALTERNATIONS)
         ]
-    empty_us, full_us = map(fmean, zip(*turns, strict=True))
+    empty_us, full_us = map(fmean, zip(*samples, strict=True))
     return {"cpu per op": full_us, "by an empty one": full_us / empty_us}
 
 
-def _store(server: Server, work: FullCache, *, ops: int, seed: int) -> float:
+def _store(server: Server, benchmark: FullCache, *, ops: int, seed: int) -> float:
     """Write ``ops`` keys and return the server's CPU time per write, in microseconds."""
     before_ns = processes.cpu_ns(server.pid)
     report = _loadgen.run(
@@ -46,7 +46,7 @@ def _store(server: Server, work: FullCache, *, ops: int, seed: int) -> float:
         ops=ops,
         keys=KEY_RANGE,
         key_size=KEY_BYTES,
-        value_size=work.value_size,
+        value_size=benchmark.value_size,
         reads=0,
         writes=1,
         connections=CONNECTIONS,

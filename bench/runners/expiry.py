@@ -14,52 +14,56 @@ from pycluster.runtime import clock
 KEYS_PER_BATCH = 1_000
 FILL_PER_S = 40_000
 """Minimum assumed fill rate. The first keys expire once a fill at this rate would be complete."""
-GONE_WITHIN_S = 60.0
+EXPIRY_TIMEOUT_S = 60.0
 POLL_INTERVAL_S = 0.05
 EVENT = "__keyevent@0__:expired"
 
 
-def expiry_lag(work: ExpiryLag, server: Server, *, quick: bool) -> dict[str, float]:
+def expiry_lag(benchmark: ExpiryLag, server: Server, *, quick: bool) -> dict[str, float]:
     """Spread expiry times evenly and measure how late a subscriber receives each notification.
 
     Raises:
         BenchError: The fill was too slow, or no key expired.
     """
-    keys = work.keys_quick if quick else work.keys
-    with contextlib.closing(Connection(server.port)) as listener:
+    keys = benchmark.keys_quick if quick else benchmark.keys
+    with contextlib.closing(Connection(server.port)) as subscriber:
         with contextlib.closing(Connection(server.port)) as connection:
             connection.run((("CONFIG", "SET", "notify-keyspace-events", "Ex"),))
-            listener.run((("SUBSCRIBE", EVENT),))
-            start_ms = _fill(connection, keys, spread_s=work.spread_s)
-        lags_ms = _hear(listener, start_ms + 1_000 * (work.heard_quick_s if quick else work.heard_s))
+            subscriber.run((("SUBSCRIBE", EVENT),))
+            start_ms = _fill(connection, keys, spread_s=benchmark.spread_s)
+        lags_ms = _collect_lags(
+            subscriber, start_ms + 1_000 * (benchmark.heard_quick_s if quick else benchmark.heard_s)
+        )
     if not lags_ms:
         raise BenchError(f"{server.kind.name} sent no expiry notifications")
     lags_ms.sort()
     return {"p50": lags_ms[len(lags_ms) // 2], "p99": lags_ms[len(lags_ms) * 99 // 100]}
 
 
-def expiry_storm(work: ExpiryStorm, server: Server, *, quick: bool) -> dict[str, float]:
+def expiry_storm(benchmark: ExpiryStorm, server: Server, *, quick: bool) -> dict[str, float]:
     """Expire all keys within one second while another client sends GETs.
 
     Raises:
         BenchError: The fill was too slow, or keys remain long after their expiry time.
     """
     with contextlib.closing(Connection(server.port)) as connection:
-        start_ms = _fill(connection, work.keys_quick if quick else work.keys, spread_s=1.0)
+        start_ms = _fill(connection, benchmark.keys_quick if quick else benchmark.keys, spread_s=1.0)
         connection.run((("SET", "key:000000000000", "x"),))
-        gone_ms = 0
+        all_expired_ms = 0
 
-        def wait_until_gone() -> None:
-            nonlocal gone_ms
-            while connection.ask(b"DBSIZE\r\n") != 1:
-                if clock.unix_ms() > start_ms + 1_000 * GONE_WITHIN_S:
-                    raise BenchError(f"{server.kind.name} still has expired keys after {GONE_WITHIN_S:.0f} s")
+        def wait_until_expired() -> None:
+            nonlocal all_expired_ms
+            while connection.call(b"DBSIZE\r\n") != 1:
+                if clock.unix_ms() > start_ms + 1_000 * EXPIRY_TIMEOUT_S:
+                    raise BenchError(
+                        f"{server.kind.name} still has expired keys after {EXPIRY_TIMEOUT_S:.0f} s"
+                    )
                 time.sleep(POLL_INTERVAL_S)
-            gone_ms = clock.unix_ms()
+            all_expired_ms = clock.unix_ms()
 
         time.sleep(max(0.0, start_ms - clock.unix_ms()) / 1_000)
-        longest_ms = longest_wait_ms(server.port, wait_until_gone)
-    return {"longest GET": longest_ms, "until all are gone": (gone_ms - start_ms) / 1_000}
+        longest_ms = longest_wait_ms(server.port, wait_until_expired)
+    return {"longest GET": longest_ms, "until all are gone": (all_expired_ms - start_ms) / 1_000}
 
 
 def _fill(connection: Connection, keys: int, *, spread_s: float) -> int:
@@ -80,12 +84,12 @@ def _fill(connection: Connection, keys: int, *, spread_s: float) -> int:
     return start_ms
 
 
-def _hear(listener: Connection, end_ms: float) -> list[int]:
+def _collect_lags(subscriber: Connection, end_ms: float) -> list[int]:
     """Return the delay in ms of each expiry notification received until the Unix time ``end_ms``."""
     lags_ms: list[int] = []
     while (now_ms := clock.unix_ms()) < end_ms:
-        select.select([listener], [], [], (end_ms - now_ms) / 1_000)
-        messages = listener.receive_waiting()
+        select.select([subscriber], [], [], (end_ms - now_ms) / 1_000)
+        messages = subscriber.receive_available()
         now_ms = clock.unix_ms()
         for message in messages:
             match message:

@@ -15,11 +15,11 @@ from pycluster.bench.rows.kinds import ClusterStart, IdleNode, ServerStart
 from pycluster.bench.servers import (
     BenchError,
     ServerKind,
-    ask,
+    drop_in_server,
     free_ports,
     pycluster_command,
-    running,
-    stand_in,
+    running_server,
+    send_inline,
     stop,
     wait_until,
 )
@@ -30,9 +30,9 @@ IDLE_SETTLE_S = 1.0
 MEGABYTE = 1_000_000
 
 
-def idle_node(work: IdleNode, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
-    with running(kind, core=core) as server:
-        return _idle_cost([server.pid], idle_s=work.idle_quick_s if quick else work.idle_s)
+def idle_node(benchmark: IdleNode, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
+    with running_server(kind, core=core) as server:
+        return _idle_cost([server.pid], idle_s=benchmark.idle_quick_s if quick else benchmark.idle_s)
 
 
 def _idle_cost(pids: list[int], *, idle_s: float) -> dict[str, float]:
@@ -49,29 +49,31 @@ def _idle_cost(pids: list[int], *, idle_s: float) -> dict[str, float]:
     }
 
 
-def server_start(work: ServerStart, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
+def server_start(
+    benchmark: ServerStart, kind: ServerKind, *, quick: bool, core: int | None
+) -> dict[str, float]:
     if kind.name == "pycluster":
-        kind = stand_in()
+        kind = drop_in_server()
     times_ms = []
-    for _ in range(work.starts_quick if quick else work.starts):
+    for _ in range(benchmark.starts_quick if quick else benchmark.starts):
         start_ns = time.monotonic_ns()
-        with running(kind, core=core):
+        with running_server(kind, core=core):
             times_ms.append((time.monotonic_ns() - start_ns) / 1_000_000)
     return {"until PONG": statistics.median(times_ms)}
 
 
-def cluster_start(work: ClusterStart, *, quick: bool) -> dict[str, float]:
-    base = free_ports(work.nodes)
-    ports = range(base, base + work.nodes)
+def cluster_start(benchmark: ClusterStart, *, quick: bool) -> dict[str, float]:
+    base = free_ports(benchmark.nodes)
+    ports = range(base, base + benchmark.nodes)
     with tempfile.TemporaryDirectory(prefix="pycluster-bench-") as parent:
         directory, log = Path(parent) / "cluster", Path(parent) / "output"
         argv = [
             *pycluster_command(),
             "up",
             "--nodes",
-            str(work.nodes),
+            str(benchmark.nodes),
             "--replicas",
-            str(work.replicas),
+            str(benchmark.replicas),
             "--port",
             str(base),
             "--dir",
@@ -80,10 +82,12 @@ def cluster_start(work: ClusterStart, *, quick: bool) -> dict[str, float]:
         start_ms = clock.monotonic_ms()
         with _background(argv, log) as process:
             for port in ports:
-                wait_until(functools.partial(_serves, port), what=f"node {port}", process=process, log=log)
+                wait_until(
+                    functools.partial(_is_serving, port), what=f"node {port}", process=process, log=log
+                )
             started_s = (clock.monotonic_ms() - start_ms) / 1000
             pids = [_node_pid(directory, port) for port in ports]
-            idle = _idle_cost(pids, idle_s=work.idle_quick_s if quick else work.idle_s)
+            idle = _idle_cost(pids, idle_s=benchmark.idle_quick_s if quick else benchmark.idle_s)
     return {
         "until all serve": started_s,
         "idle node PSS": idle["PSS"],
@@ -102,8 +106,8 @@ def _background(argv: list[str], log: Path) -> Iterator[subprocess.Popen[bytes]]
         stop(process)
 
 
-def _serves(port: int) -> bool:
-    return b"cluster_state:ok" in ask(port, b"CLUSTER", b"INFO")
+def _is_serving(port: int) -> bool:
+    return b"cluster_state:ok" in send_inline(port, b"CLUSTER", b"INFO")
 
 
 def _node_pid(directory: Path, port: int) -> int:

@@ -8,25 +8,25 @@ from pycluster.bench.rows.kinds import LargeGet
 from pycluster.bench.servers import Server
 from pycluster.bench.wire import Connection, encode
 
-PIECE_BYTES = 1_000_000
+CHUNK_BYTES = 1_000_000
 SETTLE_S = 0.5
 """Time for the server to free its receive buffer, so that this cost is not attributed to the GET."""
 
 
-def large_get(work: LargeGet, server: Server, *, quick: bool) -> dict[str, float]:
+def large_get(benchmark: LargeGet, server: Server, *, quick: bool) -> dict[str, float]:
     """Store the large value, then read it once while another client keeps reading a small one.
 
     Raises:
         BenchError: A command failed.
     """
-    size_bytes = work.size_bytes_quick if quick else work.size_bytes
+    size_bytes = benchmark.size_bytes_quick if quick else benchmark.size_bytes
     header = b"$%d\r\n" % size_bytes
-    taken_s: list[float] = []
+    elapsed_s: list[float] = []
     with contextlib.closing(Connection(server.port)) as connection:
         connection.run((("SET", "key:000000000000", "x"),))
         connection.send(b"*3\r\n$3\r\nSET\r\n$5\r\nlarge\r\n" + header)
-        for sent_bytes in range(0, size_bytes, PIECE_BYTES):
-            connection.send(b"v" * min(PIECE_BYTES, size_bytes - sent_bytes))
+        for sent_bytes in range(0, size_bytes, CHUNK_BYTES):
+            connection.send(b"v" * min(CHUNK_BYTES, size_bytes - sent_bytes))
         connection.send(b"\r\n")
         connection.receive(1)
         time.sleep(SETTLE_S)
@@ -35,7 +35,7 @@ def large_get(work: LargeGet, server: Server, *, quick: bool) -> dict[str, float
             start_s = time.monotonic()
             connection.send(encode(("GET", "large")))
             connection.skip(len(header) + size_bytes + 2)
-            taken_s.append(time.monotonic() - start_s)
+            elapsed_s.append(time.monotonic() - start_s)
 
         wait_ms = longest_wait_ms(server.port, read)
-    return {"longest wait": wait_ms, "read": size_bytes / 1e6 / taken_s[0]}
+    return {"longest wait": wait_ms, "read": size_bytes / 1e6 / elapsed_s[0]}

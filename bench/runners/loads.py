@@ -25,12 +25,12 @@ LOGIN = ("loader", "secret")
 """User name and password for benchmarks that run as an ACL user."""
 
 
-def fill_for(work: ClosedLoop | OpenLoop | RequestLoad, server: Server) -> None:
+def prepare_server(benchmark: ClosedLoop | OpenLoop | RequestLoad, server: Server) -> None:
     """Populate the keys that the benchmark reads, and create its ACL user if it needs one."""
-    if isinstance(work, ClosedLoop) and work.rules:
+    if isinstance(benchmark, ClosedLoop) and benchmark.rules:
         with contextlib.closing(Connection(server.port)) as connection:
-            connection.run([("ACL", "SETUSER", LOGIN[0], "reset", "on", f">{LOGIN[1]}", *work.rules)])
-    match work:
+            connection.run([("ACL", "SETUSER", LOGIN[0], "reset", "on", f">{LOGIN[1]}", *benchmark.rules)])
+    match benchmark:
         case RequestLoad() | ClosedLoop(fill=False):
             return
         case ClosedLoop(key_range=None):
@@ -40,60 +40,64 @@ def fill_for(work: ClosedLoop | OpenLoop | RequestLoad, server: Server) -> None:
                 requests=1,
                 clients=1,
                 pipeline=1,
-                value_size=work.value_size,
+                value_size=benchmark.value_size,
                 key_range=None,
             )
         case ClosedLoop(key_range=int(keys)):
             # 16-byte keys match the names that `redis-benchmark -r` generates.
-            fill(server.port, keys=keys, key_size=16, value_size=work.value_size)
+            fill(server.port, keys=keys, key_size=16, value_size=benchmark.value_size)
         case OpenLoop():
-            fill(server.port, keys=work.keys, key_size=work.key_size, value_size=work.value_size)
+            fill(
+                server.port, keys=benchmark.keys, key_size=benchmark.key_size, value_size=benchmark.value_size
+            )
 
 
-def load(work: ClosedLoop | OpenLoop | RequestLoad, server: Server, *, quick: bool) -> dict[str, float]:
+def run_load(
+    benchmark: ClosedLoop | OpenLoop | RequestLoad, server: Server, *, quick: bool
+) -> dict[str, float]:
     """Run one round against a running server and return its metrics, including the server's CPU time."""
-    if isinstance(work, RequestLoad):
-        return request_load(work, server, quick=quick)
+    if isinstance(benchmark, RequestLoad):
+        return request_load(benchmark, server, quick=quick)
     before_ns = processes.cpu_ns(server.pid)
-    match work:
+    match benchmark:
         case ClosedLoop():
-            ops = work.requests_quick if quick else work.requests
-            with _written_to(work, server):
-                closed = redis_benchmark.run(
+            ops = benchmark.requests_quick if quick else benchmark.requests
+            with _background_writes(benchmark, server):
+                result = redis_benchmark.run(
                     server.port if server.tls is None else server.tls.port,
                     options=() if server.tls is None else server.tls.client_options,
-                    command=work.command,
+                    command=benchmark.command,
                     requests=ops,
-                    clients=work.clients,
-                    pipeline=work.pipeline,
-                    value_size=work.value_size,
-                    key_range=work.key_range,
-                    login=LOGIN if work.rules else None,
+                    clients=benchmark.clients,
+                    pipeline=benchmark.pipeline,
+                    value_size=benchmark.value_size,
+                    key_range=benchmark.key_range,
+                    login=LOGIN if benchmark.rules else None,
                 )
-            numbers = {"throughput": closed.throughput_per_s, "p50": closed.p50_us, "p99": closed.p99_us}
+            metrics = {"throughput": result.throughput_per_s, "p50": result.p50_us, "p99": result.p99_us}
         case OpenLoop():
             report = _loadgen.run(
                 "127.0.0.1",
                 server.port,
-                rate=work.rate,
-                connections=work.connections,
-                keys=work.keys,
-                duration_s=work.duration_quick_s if quick else work.duration_s,
-                key_size=work.key_size,
-                value_size=work.value_size,
-                reads=work.reads,
-                writes=work.writes,
+                rate=benchmark.rate,
+                connections=benchmark.connections,
+                keys=benchmark.keys,
+                duration_s=benchmark.duration_quick_s if quick else benchmark.duration_s,
+                key_size=benchmark.key_size,
+                value_size=benchmark.value_size,
+                reads=benchmark.reads,
+                writes=benchmark.writes,
                 spin=True,
                 cluster=False,
             )
             if report["errors"] or report["saturated"]:
                 raise BenchError(
-                    f"{server.kind.name} did not keep up at {work.rate:,.0f}/s:"
+                    f"{server.kind.name} did not keep up at {benchmark.rate:,.0f}/s:"
                     f" {report['ops_shed']} operations shed, errors {report['errors']}"
                 )
             ops = report["ops_done"]
             latency = report["latency"]
-            numbers = {
+            metrics = {
                 "p50": latency["p50_us"],
                 "p99": latency["p99_us"],
                 "p99.9": latency["p999_us"],
@@ -101,15 +105,15 @@ def load(work: ClosedLoop | OpenLoop | RequestLoad, server: Server, *, quick: bo
                 "rate reached": report["rate_per_s"],
                 "generator late p99": report["lateness"]["p99_us"],
             }
-    numbers["cpu per op"] = (processes.cpu_ns(server.pid) - before_ns) / ops / 1000
-    return numbers
+    metrics["cpu per op"] = (processes.cpu_ns(server.pid) - before_ns) / ops / 1000
+    return metrics
 
 
 @contextlib.contextmanager
-def _written_to(work: ClosedLoop, server: Server) -> Iterator[None]:
+def _background_writes(benchmark: ClosedLoop, server: Server) -> Iterator[None]:
     """Write to the keys in the background at ``writes_per_s``, if the benchmark sets it."""
-    keys = work.key_range
-    if not work.writes_per_s or keys is None:
+    keys = benchmark.key_range
+    if not benchmark.writes_per_s or keys is None:
         yield
         return
     done = threading.Event()
@@ -119,12 +123,12 @@ def _written_to(work: ClosedLoop, server: Server) -> Iterator[None]:
             _loadgen.run(
                 "127.0.0.1",
                 server.port,
-                rate=work.writes_per_s,
+                rate=benchmark.writes_per_s,
                 connections=1,
                 keys=keys,
                 duration_s=WRITES_DURATION_S,
                 key_size=16,
-                value_size=work.value_size,
+                value_size=benchmark.value_size,
                 reads=0,
                 writes=1,
             )

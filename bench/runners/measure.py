@@ -10,18 +10,18 @@ from typing import TypeAlias
 import attrs
 
 from pycluster.bench.rows.kinds import (
-    Acknowledged,
     Advice,
-    AnyWork,
+    AnyBenchmark,
     Backup,
     ClosedLoop,
     ClusterStart,
     CollectionMemory,
     ConsolePage,
+    CrossNodePublish,
     ExpiryLag,
     ExpiryStorm,
     Failover,
-    FreshWork,
+    FreshServerBenchmark,
     FullCache,
     FullSync,
     IdleNode,
@@ -38,15 +38,15 @@ from pycluster.bench.rows.kinds import (
     PlainFailover,
     PlainPort,
     PlainRelay,
-    PublishAcross,
     ReplicaCost,
     RequestLoad,
     RollingRestart,
     SaveAndLoad,
     SaveUnderWrites,
     ServerStart,
-    SlotMove,
+    SlotMigration,
     Stall,
+    SyncReplication,
     WriteStorm,
 )
 from pycluster.bench.runners.advice import advice
@@ -56,24 +56,24 @@ from pycluster.bench.runners.cluster.console import console_page
 from pycluster.bench.runners.cluster.failover import failover
 from pycluster.bench.runners.cluster.memcached import memcached_failover
 from pycluster.bench.runners.cluster.metrics import metrics_cost
-from pycluster.bench.runners.cluster.migration import slot_move
+from pycluster.bench.runners.cluster.migration import slot_migration
 from pycluster.bench.runners.cluster.plain_port import plain_failover, plain_port
-from pycluster.bench.runners.cluster.publish import publish_across
+from pycluster.bench.runners.cluster.publish import cross_node_publish
 from pycluster.bench.runners.cluster.relay import plain_relay
 from pycluster.bench.runners.cluster.repair import large_value, rolling_restart
 from pycluster.bench.runners.durability import (
-    AT_ONCE,
-    acknowledged,
-    follow,
+    NO_SYNC_DELAY,
     full_sync,
     save_and_load,
     save_under_writes,
+    start_replication,
+    sync_replication,
 )
 from pycluster.bench.runners.eviction import full_cache
 from pycluster.bench.runners.expiry import expiry_lag, expiry_storm
 from pycluster.bench.runners.idle import cluster_start, idle_node, server_start
 from pycluster.bench.runners.large_get import large_get
-from pycluster.bench.runners.loads import fill_for, load
+from pycluster.bench.runners.loads import prepare_server, run_load
 from pycluster.bench.runners.memcached import memcached_hits, memcached_items, memcached_load
 from pycluster.bench.runners.memory import collection_memory, memory_per_key
 from pycluster.bench.runners.replica import replica_cost
@@ -84,11 +84,11 @@ from pycluster.bench.servers import (
     Server,
     ServerKind,
     pinned,
-    running,
+    running_server,
 )
 from pycluster.bench.tls_port import TlsPort
 
-Numbers: TypeAlias = dict[str, float]
+Measurements: TypeAlias = dict[str, float]
 """Maps a metric name to its value."""
 
 
@@ -101,154 +101,157 @@ class Cores:
 
 
 def measure(
-    work: AnyWork, kinds: tuple[ServerKind, ...], *, rounds: int, quick: bool, cores: Cores
-) -> list[list[Numbers]]:
+    benchmark: AnyBenchmark, kinds: tuple[ServerKind, ...], *, rounds: int, quick: bool, cores: Cores
+) -> list[list[Measurements]]:
     """Run ``rounds`` rounds per server, interleaved (A B A B ...). Return one list of rounds per server.
 
     Raises:
         BenchError: A server or tool failed, or the load got errors.
     """
-    if isinstance(work, ClosedLoop | OpenLoop | RequestLoad):
+    if isinstance(benchmark, ClosedLoop | OpenLoop | RequestLoad):
         with contextlib.ExitStack() as stack:
-            servers = [start(stack, work, kind, cores) for kind in kinds]
-            return measure_running(work, servers, rounds=rounds, quick=quick, cores=cores)
-    results: list[list[Numbers]] = [[] for _ in kinds]
+            servers = [start_server(stack, benchmark, kind, cores) for kind in kinds]
+            return measure_running(benchmark, servers, rounds=rounds, quick=quick, cores=cores)
+    results: list[list[Measurements]] = [[] for _ in kinds]
     for _ in range(rounds):
         for result, kind in zip(results, kinds, strict=True):
-            result.append(_measure_fresh(work, kind, quick=quick, cores=cores))
+            result.append(_measure_fresh(benchmark, kind, quick=quick, cores=cores))
     return results
 
 
 def measure_running(
-    work: ClosedLoop | OpenLoop | RequestLoad,
+    benchmark: ClosedLoop | OpenLoop | RequestLoad,
     servers: Sequence[Server],
     *,
     rounds: int,
     quick: bool,
     cores: Cores,
-) -> list[list[Numbers]]:
-    """Like :func:`measure`, but on servers that :func:`start` started with this benchmark's configuration."""
-    results: list[list[Numbers]] = [[] for _ in servers]
+) -> list[list[Measurements]]:
+    """Like :func:`measure`, but on servers that :func:`start_server` started with this benchmark's configuration."""
+    results: list[list[Measurements]] = [[] for _ in servers]
     with pinned(cores.load):
         for server in servers:
-            fill_for(work, server)
-            load(work, server, quick=True)  # warms up caches, tables and connections; discarded
+            prepare_server(benchmark, server)
+            run_load(benchmark, server, quick=True)  # warms up caches, tables and connections; discarded
         for _ in range(rounds):
             for result, server in zip(results, servers, strict=True):
-                result.append(load(work, server, quick=quick))
+                result.append(run_load(benchmark, server, quick=quick))
     return results
 
 
-def start(
-    stack: contextlib.ExitStack, work: ClosedLoop | OpenLoop | RequestLoad, kind: ServerKind, cores: Cores
+def start_server(
+    stack: contextlib.ExitStack,
+    benchmark: ClosedLoop | OpenLoop | RequestLoad,
+    kind: ServerKind,
+    cores: Cores,
 ) -> Server:
     """Start a server configured for the benchmark. Its replicas share the load generator's core."""
-    if not isinstance(work, ClosedLoop):
-        return stack.enter_context(running(kind, core=cores.server))
-    tls, options = None, (*AT_ONCE, *work.options)
-    if work.tls:
+    if not isinstance(benchmark, ClosedLoop):
+        return stack.enter_context(running_server(kind, core=cores.server))
+    tls, options = None, (*NO_SYNC_DELAY, *benchmark.options)
+    if benchmark.tls:
         directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="pycluster-bench-"))
         tls = TlsPort.make(Path(directory))
         options += tls.server_options
-    server = stack.enter_context(running(kind, core=cores.server, options=options))
-    for _ in range(work.replicas):
-        follow(stack.enter_context(running(kind, core=cores.load)).port, server.port)
+    server = stack.enter_context(running_server(kind, core=cores.server, options=options))
+    for _ in range(benchmark.replicas):
+        start_replication(stack.enter_context(running_server(kind, core=cores.load)).port, server.port)
     return attrs.evolve(server, tls=tls)
 
 
 def _measure_fresh(
-    work: FreshWork,
+    benchmark: FreshServerBenchmark,
     kind: ServerKind,
     *,
     quick: bool,
     cores: Cores,
-) -> Numbers:
-    match work:
+) -> Measurements:
+    match benchmark:
         case MemoryPerKey():
             with pinned(cores.load):
-                return memory_per_key(work, kind, quick=quick, core=cores.server)
+                return memory_per_key(benchmark, kind, quick=quick, core=cores.server)
         case MemoryChurn():
             with pinned(cores.load):
-                return memory_churn(work, kind, quick=quick, core=cores.server)
+                return memory_churn(benchmark, kind, quick=quick, core=cores.server)
         case CollectionMemory():
             with pinned(cores.load):
-                return collection_memory(work, kind, quick=quick, core=cores.server)
+                return collection_memory(benchmark, kind, quick=quick, core=cores.server)
         case Stall():
-            options = ("--huge-pages", "no") if kind.name == "pycluster" and not work.huge_pages else ()
-            with running(kind, core=cores.server, options=options) as server, pinned(cores.load):
-                return stall(work, server, quick=quick)
+            options = ("--huge-pages", "no") if kind.name == "pycluster" and not benchmark.huge_pages else ()
+            with running_server(kind, core=cores.server, options=options) as server, pinned(cores.load):
+                return stall(benchmark, server, quick=quick)
         case ExpiryLag():
-            with running(kind, core=cores.server) as server, pinned(cores.load):
-                return expiry_lag(work, server, quick=quick)
+            with running_server(kind, core=cores.server) as server, pinned(cores.load):
+                return expiry_lag(benchmark, server, quick=quick)
         case ExpiryStorm():
-            with running(kind, core=cores.server) as server, pinned(cores.load):
-                return expiry_storm(work, server, quick=quick)
+            with running_server(kind, core=cores.server) as server, pinned(cores.load):
+                return expiry_storm(benchmark, server, quick=quick)
         case ClusterStart():
-            return cluster_start(work, quick=quick)
+            return cluster_start(benchmark, quick=quick)
         case ServerStart():
-            return server_start(work, kind, quick=quick, core=cores.server)
+            return server_start(benchmark, kind, quick=quick, core=cores.server)
         case IdleNode():
-            return idle_node(work, kind, quick=quick, core=cores.server)
+            return idle_node(benchmark, kind, quick=quick, core=cores.server)
         case SaveAndLoad():
             with pinned(cores.load):
-                return save_and_load(work, kind, quick=quick, core=cores.server)
+                return save_and_load(benchmark, kind, quick=quick, core=cores.server)
         case SaveUnderWrites():
             with pinned(cores.load):
-                return save_under_writes(work, kind, quick=quick, core=cores.server)
+                return save_under_writes(benchmark, kind, quick=quick, core=cores.server)
         case FullSync():
-            return full_sync(work, kind, quick=quick, core=cores.server, replica_core=cores.load)
-        case Acknowledged():
-            return acknowledged(work, kind, quick=quick, core=cores.server, load_core=cores.load)
+            return full_sync(benchmark, kind, quick=quick, core=cores.server, replica_core=cores.load)
+        case SyncReplication():
+            return sync_replication(benchmark, kind, quick=quick, core=cores.server, load_core=cores.load)
         case Failover():
-            return failover(work, kind, quick=quick)
-        case SlotMove():
-            return slot_move(work, kind, quick=quick)
+            return failover(benchmark, kind, quick=quick)
+        case SlotMigration():
+            return slot_migration(benchmark, kind, quick=quick)
         case FullCache():
             with pinned(cores.load):
-                return full_cache(work, kind, quick=quick, core=cores.server)
+                return full_cache(benchmark, kind, quick=quick, core=cores.server)
         case Advice():
             with pinned(cores.load):
-                return advice(work, kind, quick=quick, core=cores.server)
+                return advice(benchmark, kind, quick=quick, core=cores.server)
         case WriteStorm():
             with pinned(cores.load):
-                return write_storm(work, kind, quick=quick, core=cores.server)
+                return write_storm(benchmark, kind, quick=quick, core=cores.server)
         case LargeValue():
-            return large_value(work, kind, quick=quick)
+            return large_value(benchmark, kind, quick=quick)
         case RollingRestart():
-            return rolling_restart(work, quick=quick)
+            return rolling_restart(benchmark, quick=quick)
         case PlainPort():
             with pinned(cores.load):
-                return plain_port(work, kind, quick=quick, core=cores.server)
+                return plain_port(benchmark, kind, quick=quick, core=cores.server)
         case MemcachedLoad():
             with pinned(cores.load):
-                return memcached_load(work, kind, quick=quick, core=cores.server)
+                return memcached_load(benchmark, kind, quick=quick, core=cores.server)
         case MemcachedItems():
             with pinned(cores.load):
-                return memcached_items(work, kind, quick=quick, core=cores.server)
+                return memcached_items(benchmark, kind, quick=quick, core=cores.server)
         case MemcachedHits():
             with pinned(cores.load):
-                return memcached_hits(work, kind, quick=quick, core=cores.server)
+                return memcached_hits(benchmark, kind, quick=quick, core=cores.server)
         case MemcachedFailover():
-            return memcached_failover(work, kind, quick=quick)
+            return memcached_failover(benchmark, kind, quick=quick)
         case PlainRelay():
-            return plain_relay(work, kind, quick=quick)
+            return plain_relay(benchmark, kind, quick=quick)
         case PlainFailover():
-            return plain_failover(work, kind, quick=quick)
+            return plain_failover(benchmark, kind, quick=quick)
         case Backup():
             with pinned(cores.load):
-                return backup(work, kind, quick=quick, core=cores.server)
+                return backup(benchmark, kind, quick=quick, core=cores.server)
         case LargeGet():
-            with running(kind, core=cores.server) as server, pinned(cores.load):
-                return large_get(work, server, quick=quick)
+            with running_server(kind, core=cores.server) as server, pinned(cores.load):
+                return large_get(benchmark, server, quick=quick)
         case ReplicaCost():
             with pinned(cores.load):
-                return replica_cost(work, kind, quick=quick, core=cores.server, replica_core=cores.load)
+                return replica_cost(benchmark, kind, quick=quick, core=cores.server, replica_core=cores.load)
         case MetricsCost():
-            return metrics_cost(work, quick=quick)
+            return metrics_cost(benchmark, quick=quick)
         case ConsolePage():
-            return console_page(work, quick=quick)
-        case PublishAcross():
-            return publish_across(work, kind, quick=quick, core=cores.server, load_core=cores.load)
+            return console_page(benchmark, quick=quick)
+        case CrossNodePublish():
+            return cross_node_publish(benchmark, kind, quick=quick, core=cores.server, load_core=cores.load)
 
 
 def choose_cores(server: int | None, load: int | None) -> Cores:

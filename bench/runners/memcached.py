@@ -12,17 +12,26 @@ from pycluster.bench import _loadgen, processes
 from pycluster.bench.hitrate.traces import mixed_bytes, scanned_zipf
 from pycluster.bench.memcached_wire import MemcachedConnection
 from pycluster.bench.rows.kinds import KEY_RANGE, MemcachedHits, MemcachedItems, MemcachedLoad
-from pycluster.bench.servers import BenchError, ServerKind, ask, free_ports, pinned, running, stop, wait_until
+from pycluster.bench.servers import (
+    BenchError,
+    ServerKind,
+    free_ports,
+    pinned,
+    running_server,
+    send_inline,
+    stop,
+    wait_until,
+)
 
 MEMORY_MB = 1_024
 """Enough to hold all values of a load without eviction."""
-TIMES_STORED = 3
+OVERFILL_FACTOR = 3
 BATCH = 50
 VALUE = b"v" * 1_000
 
 
 @attrs.frozen
-class _Place:
+class _MemcachedServer:
     """The port and pid of a server that speaks the memcached protocol."""
 
     port: int
@@ -30,11 +39,11 @@ class _Place:
 
 
 def memcached_load(
-    work: MemcachedLoad, kind: ServerKind, *, quick: bool, core: int | None
+    benchmark: MemcachedLoad, kind: ServerKind, *, quick: bool, core: int | None
 ) -> dict[str, float]:
     """Run one round on a fresh, prefilled server and return its metrics, including the server's CPU time."""
-    reads = work.command in ("get", "mg")
-    is_meta = work.command in ("mg", "ms")
+    reads = benchmark.command in ("get", "mg")
+    is_meta = benchmark.command in ("mg", "ms")
     with _running(kind, core=core, memory_mb=MEMORY_MB) as server:
         filled = _loadgen.run(
             "127.0.0.1", server.port, ops=KEY_RANGE, reads=0, distribution="sequential", pipeline=100,
@@ -46,8 +55,8 @@ def memcached_load(
         report = _loadgen.run(
             "127.0.0.1",
             server.port,
-            ops=work.requests_quick if quick else work.requests,
-            pipeline=work.pipeline,
+            ops=benchmark.requests_quick if quick else benchmark.requests,
+            pipeline=benchmark.pipeline,
             reads=int(reads),
             writes=int(not reads),
             protocol="memcached-meta" if is_meta else "memcached",
@@ -64,16 +73,16 @@ def memcached_load(
 
 
 def memcached_items(
-    work: MemcachedItems, kind: ServerKind, *, quick: bool, core: int | None
+    benchmark: MemcachedItems, kind: ServerKind, *, quick: bool, core: int | None
 ) -> dict[str, float]:
     """Store more data than the cache can hold, and count the items that remain."""
-    memory_mb = work.memory_mb_quick if quick else work.memory_mb
+    memory_mb = benchmark.memory_mb_quick if quick else benchmark.memory_mb
     with (
         _running(kind, core=core, memory_mb=memory_mb) as server,
         MemcachedConnection(server.port) as connection,
     ):
         key, stored_bytes = 0, 0
-        while stored_bytes < TIMES_STORED * memory_mb << 20:
+        while stored_bytes < OVERFILL_FACTOR * memory_mb << 20:
             sizes = {f"{each:030}".encode(): mixed_bytes(each) for each in range(key, key + BATCH)}
             connection.store((name, b"v" * size) for name, size in sizes.items())
             key, stored_bytes = key + BATCH, stored_bytes + sum(sizes.values())
@@ -82,10 +91,10 @@ def memcached_items(
 
 
 def memcached_hits(
-    work: MemcachedHits, kind: ServerKind, *, quick: bool, core: int | None
+    benchmark: MemcachedHits, kind: ServerKind, *, quick: bool, core: int | None
 ) -> dict[str, float]:
     """Measure the hit rate of a cache-aside workload: get keys and store the ones that miss."""
-    memory_mb = work.memory_mb_quick if quick else work.memory_mb
+    memory_mb = benchmark.memory_mb_quick if quick else benchmark.memory_mb
     # About four times as many keys as the cache can hold.
     keys = scanned_zipf(1.0, keys=memory_mb * 3_500, requests=memory_mb * 35_000)
     hits = 0
@@ -94,23 +103,23 @@ def memcached_hits(
         MemcachedConnection(server.port) as connection,
     ):
         for start in range(0, len(keys), BATCH):
-            wanted = [b"key:%026d" % key for key in keys[start : start + BATCH]]
-            found = connection.fetch(wanted)
-            hits += sum(name in found for name in wanted)
-            connection.store((name, VALUE) for name in dict.fromkeys(wanted) if name not in found)
+            requested = [b"key:%026d" % key for key in keys[start : start + BATCH]]
+            found = connection.fetch(requested)
+            hits += sum(name in found for name in requested)
+            connection.store((name, VALUE) for name in dict.fromkeys(requested) if name not in found)
         resident = processes.memory_use(server.pid).rss_bytes / 1e6
     return {"hit rate": 100 * hits / len(keys), "resident": resident}
 
 
 @contextlib.contextmanager
-def _running(kind: ServerKind, *, core: int | None, memory_mb: int) -> Iterator[_Place]:
+def _running(kind: ServerKind, *, core: int | None, memory_mb: int) -> Iterator[_MemcachedServer]:
     """Run a cache server with ``memory_mb`` of memory. Raises `BenchError` on failure."""
     if kind.name == "pycluster":
         # Use a range separate from the one in which the node's RESP port is chosen.
         port = free_ports(1, start=20_000, end=24_000)
         limits = ("--maxmemory", f"{memory_mb}mb", "--maxmemory-policy", "allkeys-s3fifo")
-        with running(kind, core=core, options=("--memcached-port", str(port), *limits)) as node:
-            yield _Place(port, node.pid)
+        with running_server(kind, core=core, options=("--memcached-port", str(port), *limits)) as node:
+            yield _MemcachedServer(port, node.pid)
         return
     if kind.name != "memcached":
         raise BenchError(f"{kind.name} does not support the memcached protocol: use --peer memcached")
@@ -121,12 +130,12 @@ def _running(kind: ServerKind, *, core: int | None, memory_mb: int) -> Iterator[
             process = subprocess.Popen(_command(kind, port, memory_mb), stdout=output, stderr=output)
         try:
             wait_until(
-                lambda: ask(port, b"version").startswith(b"VERSION"),
+                lambda: send_inline(port, b"version").startswith(b"VERSION"),
                 what="memcached to serve",
                 process=process,
                 log=log,
             )
-            yield _Place(port, process.pid)
+            yield _MemcachedServer(port, process.pid)
         finally:
             stop(process)
 

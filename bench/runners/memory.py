@@ -11,7 +11,7 @@ from pycluster.bench.rows.kinds import (
 from pycluster.bench.runners.structures import fill_collections
 from pycluster.bench.servers import (
     ServerKind,
-    running,
+    running_server,
 )
 
 SETTLE_INTERVAL_S = 0.2
@@ -19,24 +19,28 @@ SETTLE_CHECKS_MAX = 50
 
 
 def memory_per_key(
-    work: MemoryPerKey, kind: ServerKind, *, quick: bool, core: int | None
+    benchmark: MemoryPerKey, kind: ServerKind, *, quick: bool, core: int | None
 ) -> dict[str, float]:
-    keys = work.keys_quick if quick else work.keys
-    with running(kind, core=core) as server:
+    keys = benchmark.keys_quick if quick else benchmark.keys
+    with running_server(kind, core=core) as server:
         before_bytes = settled_rss_bytes(server.pid)
         fill(
-            server.port, keys=keys, key_size=work.key_size, value_size=work.value_size, expire_s=work.expire_s
+            server.port,
+            keys=keys,
+            key_size=benchmark.key_size,
+            value_size=benchmark.value_size,
+            expire_s=benchmark.expire_s,
         )
         grown_bytes = settled_rss_bytes(server.pid) - before_bytes
-    return {"overhead per key": grown_bytes / keys - work.key_size - work.value_size}
+    return {"overhead per key": grown_bytes / keys - benchmark.key_size - benchmark.value_size}
 
 
 def collection_memory(
-    work: CollectionMemory, kind: ServerKind, *, quick: bool, core: int | None
+    benchmark: CollectionMemory, kind: ServerKind, *, quick: bool, core: int | None
 ) -> dict[str, float]:
-    with running(kind, core=core) as server:
+    with running_server(kind, core=core) as server:
         before_bytes = settled_rss_bytes(server.pid)
-        count, payload_bytes = fill_collections(work, server, quick=quick)
+        count, payload_bytes = fill_collections(benchmark, server, quick=quick)
         grown_bytes = settled_rss_bytes(server.pid) - before_bytes
     return {"overhead": (grown_bytes - payload_bytes) / count}
 

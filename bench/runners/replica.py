@@ -6,16 +6,21 @@ import statistics
 from pycluster.bench import processes, redis_benchmark
 from pycluster.bench.fill import fill
 from pycluster.bench.rows.kinds import KEY_RANGE, ReplicaCost
-from pycluster.bench.runners.durability import AT_ONCE, ROOMY, follow, wait_for
-from pycluster.bench.servers import BenchError, Server, ServerKind, info, running
+from pycluster.bench.runners.durability import (
+    NO_SYNC_DELAY,
+    UNLIMITED_REPLICA_BUFFER,
+    start_replication,
+    wait_for,
+)
+from pycluster.bench.servers import BenchError, Server, ServerKind, info, running_server
 
-TURNS = 3
+ALTERNATIONS = 3
 """Alternations between the two primaries per round."""
 VALUE_BYTES = 100
 
 
 def replica_cost(
-    work: ReplicaCost, kind: ServerKind, *, quick: bool, core: int | None, replica_core: int | None
+    benchmark: ReplicaCost, kind: ServerKind, *, quick: bool, core: int | None, replica_core: int | None
 ) -> dict[str, float]:
     """Compare a primary that has a replica with one that does not.
 
@@ -24,24 +29,32 @@ def replica_cost(
     Raises:
         BenchError: A server or the load failed, or the replica lost its link.
     """
-    requests = work.requests_quick if quick else work.requests
+    requests = benchmark.requests_quick if quick else benchmark.requests
     with contextlib.ExitStack() as stack:
-        followed, alone = (
-            stack.enter_context(running(kind, core=core, options=(*AT_ONCE, *ROOMY))) for _ in range(2)
+        replicated, standalone = (
+            stack.enter_context(
+                running_server(kind, core=core, options=(*NO_SYNC_DELAY, *UNLIMITED_REPLICA_BUFFER))
+            )
+            for _ in range(2)
         )
-        replica = stack.enter_context(running(kind, core=replica_core))
-        follow(replica.port, followed.port)
-        for server in (followed, alone):
+        replica = stack.enter_context(running_server(kind, core=replica_core))
+        start_replication(replica.port, replicated.port)
+        for server in (replicated, standalone):
             fill(server.port, keys=KEY_RANGE, value_size=VALUE_BYTES)
-        _catch_up(replica, followed)
-        turns = [(_cpu_us(followed, replica, requests), _cpu_us(alone, None, requests)) for _ in range(TURNS)]
-        stats = info(followed.port, "stats")
+        _catch_up(replica, replicated)
+        samples = [
+            (_cpu_us(replicated, replica, requests), _cpu_us(standalone, None, requests))
+            for _ in range(ALTERNATIONS)
+        ]
+        stats = info(replicated.port, "stats")
         if int(stats["sync_full"]) + int(stats["sync_partial_ok"]) != 1:
             raise BenchError(f"the replica of {kind.name} lost its link")
     return {
-        "cpu per op": statistics.median(one for one, _ in turns),
-        "by that without": statistics.median(one / other for one, other in turns),
-        "cpu per op without": statistics.median(other for _, other in turns),
+        "cpu per op": statistics.median(with_replica for with_replica, _ in samples),
+        "by that without": statistics.median(
+            with_replica / without_replica for with_replica, without_replica in samples
+        ),
+        "cpu per op without": statistics.median(without_replica for _, without_replica in samples),
     }
 
 
@@ -66,5 +79,5 @@ def _catch_up(replica: Server, primary: Server) -> None:
     def offset(server: Server) -> int:
         return int(info(server.port, "replication").get("master_repl_offset", -1))
 
-    written = offset(primary)
-    wait_for(lambda: offset(replica) >= written, what="the replica to catch up")
+    primary_offset = offset(primary)
+    wait_for(lambda: offset(replica) >= primary_offset, what="the replica to catch up")

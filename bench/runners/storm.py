@@ -7,31 +7,33 @@ import hiredis
 
 from pycluster.bench.fill import fill
 from pycluster.bench.rows.kinds import WriteStorm
-from pycluster.bench.servers import ServerKind, info, running
+from pycluster.bench.servers import ServerKind, info, running_server
 from pycluster.bench.wire import Connection, encode
 
 SMALL_BYTES = 200
 
 
-def write_storm(work: WriteStorm, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
+def write_storm(
+    benchmark: WriteStorm, kind: ServerKind, *, quick: bool, core: int | None
+) -> dict[str, float]:
     """Fill the cache with small values, write large ones, and report the peak memory usage."""
-    options = ("--maxmemory", str(work.maxmemory_bytes), "--maxmemory-policy", "allkeys-lru")
-    count = work.values_quick if quick else work.values
-    with running(kind, core=core, options=options) as server:
-        fill(server.port, keys=work.maxmemory_bytes // SMALL_BYTES, value_size=SMALL_BYTES)
+    options = ("--maxmemory", str(benchmark.maxmemory_bytes), "--maxmemory-policy", "allkeys-lru")
+    count = benchmark.values_quick if quick else benchmark.values
+    with running_server(kind, core=core, options=options) as server:
+        fill(server.port, keys=benchmark.maxmemory_bytes // SMALL_BYTES, value_size=SMALL_BYTES)
 
         def write(client: int) -> int:
             """Write values sequentially and return the number of rejected writes."""
             with contextlib.closing(Connection(server.port)) as connection:
-                value = "x" * work.size_bytes
+                value = "x" * benchmark.size_bytes
                 keys = (f"large:{client}:{number}" for number in range(count))
-                replies = [connection.ask(encode(("SET", key, value))) for key in keys]
+                replies = [connection.call(encode(("SET", key, value))) for key in keys]
             return sum(isinstance(reply, hiredis.ReplyError) for reply in replies)
 
-        with ThreadPoolExecutor(work.clients) as pool:
-            refused = sum(pool.map(write, range(work.clients)))
+        with ThreadPoolExecutor(benchmark.clients) as pool:
+            refused = sum(pool.map(write, range(benchmark.clients)))
         peak_bytes = int(info(server.port, "memory")["used_memory_peak"])
     return {
-        "above maxmemory": 100 * max(peak_bytes / work.maxmemory_bytes - 1, 0.0),
+        "above maxmemory": 100 * max(peak_bytes / benchmark.maxmemory_bytes - 1, 0.0),
         "refused": float(refused),
     }

@@ -11,117 +11,127 @@ from pycluster.bench.rows.kinds import CollectionMemory, Command, RequestLoad, S
 from pycluster.bench.servers import Server
 from pycluster.bench.wire import Connection, encode
 
-Numbers: TypeAlias = dict[str, float]
+Measurements: TypeAlias = dict[str, float]
 
 MEMBERS_PER_COMMAND = 50
 COMMANDS_PER_BATCH = 20
 SCORE_BYTES = 8
-FREEING_S = 5.0
-STARTING_S = 0.5
+LAZY_FREE_WAIT_S = 5.0
+STARTUP_WAIT_S = 0.5
 """A node serves requests while it is still importing modules. Wait, so that this is not measured as a
 stall.
 """
 CONTROL_MEMBERS = 1_000
 
-_WRITE_VERBS: dict[Structure, str] = {"hash": "HSET", "set": "SADD", "sorted-set": "ZADD", "list": "RPUSH"}
-_REMOVE_VERBS: dict[Structure, str] = {"hash": "HDEL", "set": "SREM", "sorted-set": "ZREM", "list": "LPOP"}
+_WRITE_COMMANDS: dict[Structure, str] = {"hash": "HSET", "set": "SADD", "sorted-set": "ZADD", "list": "RPUSH"}
+_REMOVE_COMMANDS: dict[Structure, str] = {"hash": "HDEL", "set": "SREM", "sorted-set": "ZREM", "list": "LPOP"}
 
 
-def request_load(work: RequestLoad, server: Server, *, quick: bool) -> Numbers:
+def request_load(benchmark: RequestLoad, server: Server, *, quick: bool) -> Measurements:
     """Run one round of the benchmark's operation against a running server.
 
     Raises:
         BenchError: A command failed.
     """
-    operations = work.operations_quick if quick else work.operations
-    batch = b"".join(map(encode, work.operation)) * work.pipeline
+    operations = benchmark.operations_quick if quick else benchmark.operations
+    batch = b"".join(map(encode, benchmark.operation)) * benchmark.pipeline
     with contextlib.ExitStack() as stack:
         connection = stack.enter_context(contextlib.closing(Connection(server.port)))
-        connection.run((("FLUSHALL",), *work.prepare))
-        audience = []
-        for _ in range(work.subscribers):
-            listener = stack.enter_context(contextlib.closing(Connection(server.port)))
-            listener.run((work.subscribe,))
-            audience.append(listener)
-        replies = len(work.operation) * work.pipeline
-        heard_bytes = _message_bytes(work) * work.pipeline
+        connection.run((("FLUSHALL",), *benchmark.prepare))
+        subscribers = []
+        for _ in range(benchmark.subscribers):
+            subscriber = stack.enter_context(contextlib.closing(Connection(server.port)))
+            subscriber.run((benchmark.subscribe,))
+            subscribers.append(subscriber)
+        replies = len(benchmark.operation) * benchmark.pipeline
+        message_bytes = _message_bytes(benchmark) * benchmark.pipeline
         # Parsing replies would be the bottleneck, so measure their length on the first batch and skip that
         # many bytes afterwards. XADD ids vary in length, so those replies are parsed and counted.
-        fixed = connection.measure_reply(batch, replies) if work.operation[0][0] != "XADD" else None
-        if fixed is None:
+        reply_bytes = (
+            connection.measure_reply(batch, replies) if benchmark.operation[0][0] != "XADD" else None
+        )
+        if reply_bytes is None:
             connection.send(batch)
             connection.receive(replies)
-        for listener in audience:
-            listener.skip(heard_bytes)
+        for subscriber in subscribers:
+            subscriber.skip(message_bytes)
         before_ns, start_ns = processes.cpu_ns(server.pid), time.monotonic_ns()
-        rounds = operations // work.pipeline
+        rounds = operations // benchmark.pipeline
         for _ in range(rounds):
             connection.send(batch)
-            if fixed is None:
+            if reply_bytes is None:
                 connection.receive(replies)
             else:
-                connection.skip(fixed)
-            for listener in audience:
-                listener.skip(heard_bytes)
+                connection.skip(reply_bytes)
+            for subscriber in subscribers:
+                subscriber.skip(message_bytes)
         elapsed_s = (time.monotonic_ns() - start_ns) / 1e9
         used_ns = processes.cpu_ns(server.pid) - before_ns
-    done = rounds * work.pipeline
-    return {"cpu per op": used_ns / done / 1_000, "throughput": done / elapsed_s}
+    completed = rounds * benchmark.pipeline
+    return {"cpu per op": used_ns / completed / 1_000, "throughput": completed / elapsed_s}
 
 
-def _message_bytes(work: RequestLoad) -> int:
+def _message_bytes(benchmark: RequestLoad) -> int:
     """Return the RESP2 bytes that a subscriber receives per operation."""
-    if not work.subscribers:
+    if not benchmark.subscribers:
         return 0
-    _, channel, payload = work.operation[0]
+    _, channel, payload = benchmark.operation[0]
     return len(encode(("message", channel, payload)))
 
 
-def fill_collections(work: CollectionMemory, server: Server, *, quick: bool) -> tuple[int, int]:
+def fill_collections(benchmark: CollectionMemory, server: Server, *, quick: bool) -> tuple[int, int]:
     """Fill a server. Return the divisor for the overhead (keys or members) and the payload in bytes.
 
     Raises:
         BenchError: A command failed.
     """
-    keys, members = work.keys, work.members
+    keys, members = benchmark.keys, benchmark.members
     if quick:
         keys, members = (
-            (max(1, keys // work.shrink_quick), members) if keys > 1 else (1, members // work.shrink_quick)
+            (max(1, keys // benchmark.shrink_quick), members)
+            if keys > 1
+            else (1, members // benchmark.shrink_quick)
         )
     names = [f"key:{index:08}" for index in range(keys)]
     with contextlib.closing(Connection(server.port)) as connection:
         for batch, replies in _batches(
-            command for name in names for command in _writes(work.structure, name, members)
+            command for name in names for command in _writes(benchmark.structure, name, members)
         ):
             connection.send(batch)
             connection.receive(replies)
-    payload = keys * (len(names[0]) + members * _member_bytes(work.structure))
-    return (keys if work.per_key else keys * members), payload
+    payload = keys * (len(names[0]) + members * _member_bytes(benchmark.structure))
+    return (keys if benchmark.per_key else keys * members), payload
 
 
-def stall(work: Stall, server: Server, *, quick: bool) -> Numbers:
+def stall(benchmark: Stall, server: Server, *, quick: bool) -> Measurements:
     """Grow, shrink and delete one large collection while another client sends GETs continuously.
 
     Raises:
         BenchError: A command failed.
     """
-    members = work.members_quick if quick else work.members
+    members = benchmark.members_quick if quick else benchmark.members
     with contextlib.closing(Connection(server.port)) as connection:
         connection.run((("FLUSHALL",), ("SET", "key:000000000000", "x")))
-        time.sleep(STARTING_S)
-        if work.is_control:
-            same = list(_writes(work.structure, "small", CONTROL_MEMBERS)) * (members // CONTROL_MEMBERS)
-            return {"longest wait": longest_wait_ms(server.port, lambda: _send_all(connection, iter(same)))}
-        numbers = {}
-        commands = _writes(work.structure, "large", members)
-        numbers["grow"] = longest_wait_ms(server.port, lambda: _send_all(connection, commands))
-        removals = _removals(work.structure, "large", members // 2)
-        numbers["shrink"] = longest_wait_ms(server.port, lambda: _send_all(connection, removals))
+        time.sleep(STARTUP_WAIT_S)
+        if benchmark.is_control:
+            repeated_writes = list(_writes(benchmark.structure, "small", CONTROL_MEMBERS)) * (
+                members // CONTROL_MEMBERS
+            )
+            return {
+                "longest wait": longest_wait_ms(
+                    server.port, lambda: _send_all(connection, iter(repeated_writes))
+                )
+            }
+        metrics = {}
+        commands = _writes(benchmark.structure, "large", members)
+        metrics["grow"] = longest_wait_ms(server.port, lambda: _send_all(connection, commands))
+        removals = _removals(benchmark.structure, "large", members // 2)
+        metrics["shrink"] = longest_wait_ms(server.port, lambda: _send_all(connection, removals))
         # The members may be freed long after the reply.
-        numbers["delete"] = longest_wait_ms(
-            server.port, lambda: connection.run((("DEL", "large"),)), after_s=FREEING_S
+        metrics["delete"] = longest_wait_ms(
+            server.port, lambda: connection.run((("DEL", "large"),)), after_s=LAZY_FREE_WAIT_S
         )
-    return numbers
+    return metrics
 
 
 def _send_all(connection: Connection, commands: Iterator[Command]) -> None:
@@ -167,7 +177,7 @@ def _writes(structure: Structure, key: str, members: int) -> Iterator[Command]:
                     args += (str(scattered), f"m{index:015}")
                 case "set" | "list":
                     args.append(f"m{scattered:015}")
-        yield (_WRITE_VERBS[structure], key, *args)
+        yield (_WRITE_COMMANDS[structure], key, *args)
 
 
 def _removals(structure: Structure, key: str, members: int) -> Iterator[Command]:
@@ -183,4 +193,4 @@ def _removals(structure: Structure, key: str, members: int) -> Iterator[Command]
                 args = args[::2]
             case "sorted-set":
                 args = args[1::2]
-        yield (_REMOVE_VERBS[structure], key, *args)
+        yield (_REMOVE_COMMANDS[structure], key, *args)

@@ -7,7 +7,7 @@ import pytest
 import redis
 from differential.server import Server
 
-from pycluster.bench.hitrate.replay import connect, empty, limit, measure_room, replay
+from pycluster.bench.hitrate.replay import connect, measure_capacity, replay, reset_server, set_memory_limit
 from pycluster.bench.hitrate.traces import Trace, fixed_traces
 from pycluster.bench.wire import Connection
 
@@ -37,7 +37,7 @@ def traces() -> list[Trace]:
 @pytest.fixture(scope="module")
 def room_bytes(subject: Server, traces: list[Trace]) -> int:
     """What ``ENTRIES`` keys take."""
-    return measure_room(connect(subject.port), subject.port, traces[0], ENTRIES)
+    return measure_capacity(connect(subject.port), subject.port, traces[0], ENTRIES)
 
 
 @pytest.fixture
@@ -45,14 +45,14 @@ def cache(subject: Server) -> Iterator[Connection]:
     """A node that has no limit again afterwards."""
     connection = connect(subject.port)
     yield connection
-    empty(connection)
+    reset_server(connection)
 
 
 def _rates(cache: Connection, port: int, traces: list[Trace], room_bytes: int, policy: str) -> list[float]:
     rates = []
     for trace in traces:
-        empty(cache)
-        limit(cache, port, room_bytes, policy)
+        reset_server(cache)
+        set_memory_limit(cache, port, room_bytes, policy)
         rates.append(100 * replay(cache, trace) / len(trace.keys))
     return rates
 
@@ -72,8 +72,8 @@ def test_s3fifo_hits_as_often_as_libcachesims(
 def test_large_values_that_nobody_reads_do_not_push_out_small_ones_that_are_read(
     subject: Server, cache: Connection, policy: str, command: str
 ) -> None:
-    empty(cache)
-    limit(cache, subject.port, 16 << 20, policy)
+    reset_server(cache)
+    set_memory_limit(cache, subject.port, 16 << 20, policy)
     used, misses = [f"used:{number}" for number in range(2_000)], 0
     with redis.Redis(port=subject.port) as client:
         client.mset(dict.fromkeys(used, "v" * 300))
@@ -91,8 +91,8 @@ def test_large_values_that_nobody_reads_do_not_push_out_small_ones_that_are_read
 def test_new_small_keys_survive_in_a_cache_full_of_large_values(
     subject: Server, cache: Connection, policy: str
 ) -> None:
-    empty(cache)
-    limit(cache, subject.port, 16 << 20, policy)
+    reset_server(cache)
+    set_memory_limit(cache, subject.port, 16 << 20, policy)
     sessions = [f"session:{number}" for number in range(2_000)]
     with redis.Redis(port=subject.port) as client:
         for number in range(700):

@@ -2,25 +2,27 @@
 
 import statistics
 
-from pycluster.bench.browser import browsing, find_chromium
+from pycluster.bench.browser import find_chromium, launch_browser
 from pycluster.bench.rows.kinds import ConsolePage
-from pycluster.bench.runners.cluster.watched import get, reader, watched_cluster
+from pycluster.bench.runners.cluster.watched import get, http_connection, monitored_cluster
 
 
-def console_page(work: ConsolePage, *, quick: bool) -> dict[str, float]:
+def console_page(benchmark: ConsolePage, *, quick: bool) -> dict[str, float]:
     """Run one round with a fresh cluster and browser. The page size includes its inline CSS and JavaScript.
 
     Raises:
         BenchError: Chromium is not installed, or Chromium or the console failed.
     """
     program = find_chromium()
-    with watched_cluster(nodes=work.nodes, replicas=1) as cluster, browsing(program) as browser:
-        with reader(cluster.console_port) as connection:
+    with monitored_cluster(nodes=benchmark.nodes, replicas=1) as cluster, launch_browser(program) as browser:
+        with http_connection(cluster.console_port) as connection:
             page, data = get(connection, "/"), get(connection, "/data")
         url = f"http://127.0.0.1:{cluster.console_port}/"
         # The first page load includes the browser's startup time.
         first_ms = browser.first_paint_ms(url)
-        paints_ms = [browser.first_paint_ms(url) for _ in range(work.loads_quick if quick else work.loads)]
+        paints_ms = [
+            browser.first_paint_ms(url) for _ in range(benchmark.loads_quick if quick else benchmark.loads)
+        ]
     return {
         "page": len(page) / 1_000,
         "first contentful paint": statistics.median(paints_ms),

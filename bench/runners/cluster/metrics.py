@@ -7,17 +7,17 @@ import time
 from pycluster.bench import processes, redis_benchmark
 from pycluster.bench.fill import fill
 from pycluster.bench.rows.kinds import KEY_RANGE, MetricsCost
-from pycluster.bench.runners.cluster.watched import Watched, get, reader, watched_cluster
+from pycluster.bench.runners.cluster.watched import MonitoredCluster, get, http_connection, monitored_cluster
 from pycluster.bench.servers import info
 
-CONSOLE_EVERY_S = 2
+CONSOLE_POLL_INTERVAL_S = 2
 """Polling interval of the console page."""
 VALUE_BYTES = 100
 SETTLE_S = 5.0
 """Time for the node's background big-key scan of the new keys, which costs more than the scrapes do."""
 
 
-def metrics_cost(work: MetricsCost, *, quick: bool) -> dict[str, float]:
+def metrics_cost(benchmark: MetricsCost, *, quick: bool) -> dict[str, float]:
     """Measure the CPU time of a node that only serves monitoring requests, minus its idle CPU time.
 
     Under load, this cost is far below the noise between runs. The load therefore runs first, to populate the
@@ -26,30 +26,36 @@ def metrics_cost(work: MetricsCost, *, quick: bool) -> dict[str, float]:
     Raises:
         BenchError: The load or an HTTP request failed.
     """
-    with watched_cluster(nodes=1, replicas=0) as cluster:
+    with monitored_cluster(nodes=1, replicas=0) as cluster:
         node_pid = int(info(cluster.node_port, "server")["process_id"])
         fill(cluster.node_port, keys=KEY_RANGE, value_size=VALUE_BYTES)
         redis_benchmark.run(
             cluster.node_port,
             command=("-t", "get"),
-            requests=work.requests_quick if quick else work.requests,
+            requests=benchmark.requests_quick if quick else benchmark.requests,
             clients=50,
             pipeline=16,
             value_size=VALUE_BYTES,
             key_range=KEY_RANGE,
         )
         time.sleep(SETTLE_S)
-        before = _unasked_percent(cluster, node_pid, work.rest_s)
-        node, metrics = _watched_percent(cluster, node_pid, work.watched_quick_s if quick else work.watched_s)
+        before = _idle_cpu_percent(cluster, node_pid, benchmark.rest_s)
+        node, metrics = _monitored_cpu_percent(
+            cluster, node_pid, benchmark.watched_quick_s if quick else benchmark.watched_s
+        )
         # Use the lower baseline, so that unrelated work on the node is never subtracted from the result.
-        at_rest = min(before, _unasked_percent(cluster, node_pid, work.rest_s))
-    return {"node's cpu": node - at_rest, "metrics process's cpu": metrics, "node's cpu at rest": at_rest}
+        idle_percent = min(before, _idle_cpu_percent(cluster, node_pid, benchmark.rest_s))
+    return {
+        "node's cpu": node - idle_percent,
+        "metrics process's cpu": metrics,
+        "node's cpu at rest": idle_percent,
+    }
 
 
-def _watched_percent(cluster: Watched, node_pid: int, seconds: int) -> tuple[float, float]:
+def _monitored_cpu_percent(cluster: MonitoredCluster, node_pid: int, seconds: int) -> tuple[float, float]:
     """Return the CPU usage of the node and of the metrics process while both pages are polled, in percent."""
     pids = (node_pid, cluster.metrics_pid)
-    with reader(cluster.metrics_port) as scraper, reader(cluster.console_port) as browser:
+    with http_connection(cluster.metrics_port) as scraper, http_connection(cluster.console_port) as browser:
         # Warm up: the first requests open connections and authenticate.
         get(scraper, "/metrics")
         get(browser, "/data")
@@ -57,7 +63,7 @@ def _watched_percent(cluster: Watched, node_pid: int, seconds: int) -> tuple[flo
         for second in range(1, seconds + 1):
             time.sleep(max(start_s + second - time.monotonic(), 0))
             get(scraper, "/metrics")
-            if second % CONSOLE_EVERY_S == 0:
+            if second % CONSOLE_POLL_INTERVAL_S == 0:
                 get(browser, "/data")
         node, metrics = (
             _percent(processes.cpu_ns(pid) - before, seconds)
@@ -66,7 +72,7 @@ def _watched_percent(cluster: Watched, node_pid: int, seconds: int) -> tuple[flo
     return node, metrics
 
 
-def _unasked_percent(cluster: Watched, node_pid: int, seconds: float) -> float:
+def _idle_cpu_percent(cluster: MonitoredCluster, node_pid: int, seconds: float) -> float:
     """Return the node's idle CPU usage. The metrics process is paused, as it would keep polling for its
     charts.
     """

@@ -17,140 +17,146 @@ import attrs
 from pycluster.bench import processes, redis_benchmark
 from pycluster.bench.rows.kinds import PlainFailover, PlainPort
 from pycluster.bench.runners.durability import wait_for
-from pycluster.bench.servers import BenchError, ServerKind, info, running
+from pycluster.bench.servers import BenchError, ServerKind, info, running_server
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
-TURNS = 20
+ALTERNATIONS = 20
 """Alternations per round. Each is short, because the machine's speed varies within seconds."""
-SERVED_S = 3.3
+MIN_UPTIME_S = 3.3
 """Each primary serves for more than three seconds before it is killed."""
 WATCH_S = 0.7
 CLIENTS = 4
 
 
-def plain_port(work: PlainPort, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
+def plain_port(benchmark: PlainPort, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
     """Alternate the same load between a plain port and a standalone node, and return the ratios.
 
     Neither has a replica, because replication costs the same for both.
     """
-    _check(kind)
-    requests = work.requests_quick if quick else work.requests
+    _require_pycluster(kind)
+    requests = benchmark.requests_quick if quick else benchmark.requests
     ratios: list[tuple[float, float]] = []
-    with _cluster(replicas=0) as port, running(kind, core=core) as alone:
+    with _cluster(replicas=0) as port, running_server(kind, core=core) as standalone:
         pid = int(info(port, "server")["process_id"])
         if core is not None:
             os.sched_setaffinity(pid, {core})
-        run = partial(_load, work, requests)
-        for turn in range(TURNS):
+        run = partial(_load, benchmark, requests)
+        for turn in range(ALTERNATIONS):
             if turn % 2:
-                (other, other_cpu), (one, one_cpu) = run(alone.port, alone.pid), run(port, pid)
+                (standalone_throughput, standalone_cpu), (plain_throughput, plain_cpu) = (
+                    run(standalone.port, standalone.pid),
+                    run(port, pid),
+                )
             else:
-                (one, one_cpu), (other, other_cpu) = run(port, pid), run(alone.port, alone.pid)
-            ratios.append((one / other, one_cpu / other_cpu))
+                (plain_throughput, plain_cpu), (standalone_throughput, standalone_cpu) = (
+                    run(port, pid),
+                    run(standalone.port, standalone.pid),
+                )
+            ratios.append((plain_throughput / standalone_throughput, plain_cpu / standalone_cpu))
     throughputs, cpus = zip(*ratios, strict=True)
     return {"throughput": statistics.median(throughputs), "cpu per op": statistics.median(cpus)}
 
 
-def _load(work: PlainPort, requests: int, port: int, pid: int) -> tuple[float, float]:
+def _load(benchmark: PlainPort, requests: int, port: int, pid: int) -> tuple[float, float]:
     """Run the load and return the throughput and the CPU time of process ``pid``."""
     before_ns = processes.cpu_ns(pid)
-    done = redis_benchmark.run(
+    result = redis_benchmark.run(
         port,
-        command=("-t", work.command),
+        command=("-t", benchmark.command),
         requests=requests,
         clients=50,
         pipeline=16,
         value_size=100,
         key_range=100_000,
     )
-    return done.throughput_per_s, processes.cpu_ns(pid) - before_ns
+    return result.throughput_per_s, processes.cpu_ns(pid) - before_ns
 
 
 @attrs.define
-class _Seen:
+class _ClientStats:
     """Statistics collected by the clients.
 
-    ``cut`` counts connections that closed after sending their first command. ``turned_away`` counts
+    ``dropped`` counts connections that closed after sending their first command. ``refused`` counts
     connections that were refused, or reset before they sent a command.
     """
 
     longest_s: float = 0.0
     errors: int = 0
     connections: int = 0
-    cut: int = 0
-    turned_away: int = 0
+    dropped: int = 0
+    refused: int = 0
 
 
-def plain_failover(work: PlainFailover, kind: ServerKind, *, quick: bool) -> dict[str, float]:
+def plain_failover(benchmark: PlainFailover, kind: ServerKind, *, quick: bool) -> dict[str, float]:
     """Kill the primary repeatedly while some clients write and another keeps opening new connections.
 
     Raises:
         BenchError: A redis-py client exhausted its retries.
     """
-    _check(kind)
-    gaps_ms, is_over, seen = [], threading.Event(), _Seen()
+    _require_pycluster(kind)
+    gaps_ms, stop_event, stats = [], threading.Event(), _ClientStats()
     with _cluster(replicas=1) as port, ThreadPoolExecutor(CLIENTS + 1) as pool:
-        jobs = [pool.submit(_write, port, seen, is_over) for _ in range(CLIENTS)]
-        jobs.append(pool.submit(_connect, port, seen, is_over))
+        jobs = [pool.submit(_write, port, stats, stop_event) for _ in range(CLIENTS)]
+        jobs.append(pool.submit(_connect, port, stats, stop_event))
         try:
-            for _ in range(work.times_quick if quick else work.times):
-                time.sleep(SERVED_S)
+            for _ in range(benchmark.times_quick if quick else benchmark.times):
+                time.sleep(MIN_UPTIME_S)
                 wait_for(partial(_has_replica, port), what="the replica")
-                seen.longest_s = 0.0
+                stats.longest_s = 0.0
                 os.kill(int(info(port, "server")["process_id"]), signal.SIGKILL)
                 time.sleep(WATCH_S)
-                gaps_ms.append(1_000 * seen.longest_s)
+                gaps_ms.append(1_000 * stats.longest_s)
         finally:
-            is_over.set()
+            stop_event.set()
         for job in jobs:
             job.result()
-    if seen.errors:
-        raise BenchError(f"redis-py clients got {seen.errors} errors despite their default retries")
+    if stats.errors:
+        raise BenchError(f"redis-py clients got {stats.errors} errors despite their default retries")
     return {
         "longest wait": max(gaps_ms),
         "median wait": statistics.median(gaps_ms),
-        "turned away": seen.turned_away,
-        "cut behind a command": seen.cut,
-        "new connections": seen.connections,
+        "turned away": stats.refused,
+        "cut behind a command": stats.dropped,
+        "new connections": stats.connections,
     }
 
 
-def _write(port: int, seen: _Seen, is_over: threading.Event) -> None:
+def _write(port: int, stats: _ClientStats, stop_event: threading.Event) -> None:
     """Write with redis-py, the most widely used client, at its default settings."""
     try:
         import redis
     except ImportError as exc:
         raise BenchError("redis-py is not installed (pip install redis)") from exc
     with contextlib.closing(redis.Redis(port=port)) as client:
-        while not is_over.is_set():
-            began = time.perf_counter()
+        while not stop_event.is_set():
+            start_s = time.perf_counter()
             try:
                 client.incr("count")
             except redis.RedisError:
-                seen.errors += 1
-            seen.longest_s = max(seen.longest_s, time.perf_counter() - began)
+                stats.errors += 1
+            stats.longest_s = max(stats.longest_s, time.perf_counter() - start_s)
 
 
-def _connect(port: int, seen: _Seen, is_over: threading.Event) -> None:
+def _connect(port: int, stats: _ClientStats, stop_event: threading.Event) -> None:
     """Open a new connection for each command."""
-    while not is_over.is_set():
+    while not stop_event.is_set():
         try:
             connection = socket.create_connection(("127.0.0.1", port))
         except OSError:
-            seen.turned_away += 1
+            stats.refused += 1
             continue
         with connection:
-            seen.connections += 1
+            stats.connections += 1
             try:
                 connection.sendall(b"PING\r\n")
             except OSError:
-                seen.turned_away += 1
+                stats.refused += 1
                 continue
             with contextlib.suppress(OSError):
                 if connection.recv(64) == b"+PONG\r\n":
                     continue
-            seen.cut += 1
+            stats.dropped += 1
 
 
 def _has_replica(port: int) -> bool:
@@ -168,7 +174,7 @@ def _cluster(*, replicas: int) -> Iterator[int]:
 
 
 @contextlib.contextmanager
-def only_plain_cluster() -> Iterator[tuple[int, ClusterDirectory]]:
+def plain_port_cluster() -> Iterator[tuple[int, ClusterDirectory]]:
     """Run a cluster without replicas, and yield its plain port and directory."""
     with LocalCluster(nodes=1, replicas=0, plain_port=0) as cluster:
         yield _port_of(cluster), ClusterDirectory(cluster.directory)
@@ -180,6 +186,6 @@ def _port_of(cluster: LocalCluster) -> int:
     return port
 
 
-def _check(kind: ServerKind) -> None:
+def _require_pycluster(kind: ServerKind) -> None:
     if kind.name != "pycluster":
         raise BenchError(f"{kind.name} has no plain port")

@@ -8,26 +8,26 @@ import time
 from collections.abc import Iterator
 
 from pycluster.bench import processes
-from pycluster.bench.rows.kinds import PublishAcross
+from pycluster.bench.rows.kinds import CrossNodePublish
 from pycluster.bench.runners.durability import wait_for
-from pycluster.bench.servers import ServerKind, ask, free_ports, pinned, running
+from pycluster.bench.servers import ServerKind, free_ports, pinned, running_server, send_inline
 from pycluster.bench.wire import Connection, encode
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 CHANNEL = "news"
 
 
-def publish_across(
-    work: PublishAcross, kind: ServerKind, *, quick: bool, core: int | None, load_core: int | None
+def cross_node_publish(
+    benchmark: CrossNodePublish, kind: ServerKind, *, quick: bool, core: int | None, load_core: int | None
 ) -> dict[str, float]:
     """Run one round on a fresh cluster: single messages for latency, then pipelined ones for throughput.
 
     Raises:
         BenchError: A server or the load failed.
     """
-    messages = work.messages_quick if quick else work.messages
-    publish = encode(("PUBLISH", CHANNEL, "x" * work.size_bytes))
-    message_bytes = len(encode(("message", CHANNEL, "x" * work.size_bytes)))
+    messages = benchmark.messages_quick if quick else benchmark.messages
+    publish = encode(("PUBLISH", CHANNEL, "x" * benchmark.size_bytes))
+    message_bytes = len(encode(("message", CHANNEL, "x" * benchmark.size_bytes)))
     with contextlib.ExitStack() as stack:
         nodes = stack.enter_context(_cluster(kind, core))
         stack.enter_context(pinned(load_core))
@@ -36,29 +36,29 @@ def publish_across(
         )
         subscriber.run((("SUBSCRIBE", CHANNEL),))
         latencies_us = []
-        for _ in range(messages // work.pipeline):
+        for _ in range(messages // benchmark.pipeline):
             start_ns = time.monotonic_ns()
             publisher.send(publish)
             subscriber.skip(message_bytes)
             latencies_us.append((time.monotonic_ns() - start_ns) / 1_000)
             publisher.receive(1)
-        batch, heard_bytes = publish * work.pipeline, message_bytes * work.pipeline
+        batch, batch_bytes = publish * benchmark.pipeline, message_bytes * benchmark.pipeline
         before_ns, start_ns = _cpu_ns(nodes), time.monotonic_ns()
-        rounds = messages // work.pipeline
+        rounds = messages // benchmark.pipeline
         # The subscriber stays one batch behind, so that both nodes are always busy.
         publisher.send(batch)
-        more_bytes = 0
+        surplus_bytes = 0
         for index in range(rounds):
             if index < rounds - 1:
                 publisher.send(batch)
-            publisher.receive(work.pipeline)
-            more_bytes = subscriber.skip(heard_bytes - more_bytes)
+            publisher.receive(benchmark.pipeline)
+            surplus_bytes = subscriber.skip(batch_bytes - surplus_bytes)
         elapsed_s = (time.monotonic_ns() - start_ns) / 1e9
         used_ns = _cpu_ns(nodes) - before_ns
-    done = rounds * work.pipeline
+    published = rounds * benchmark.pipeline
     return {
-        "throughput": done / elapsed_s,
-        "cpu per message": used_ns / done / 1_000,
+        "throughput": published / elapsed_s,
+        "cpu per message": used_ns / published / 1_000,
         "latency p50": statistics.median(latencies_us),
         "latency p99": statistics.quantiles(latencies_us, n=100)[-1],
     }
@@ -84,7 +84,7 @@ def _cluster(kind: ServerKind, core: int | None) -> Iterator[list[tuple[int, int
         for _ in range(2):
             bus_ports.append(free_ports(1, start=20_000, end=24_000))
             options = ("--cluster-enabled", "yes", "--cluster-port", str(bus_ports[-1]))
-            servers.append(stack.enter_context(running(kind, core=core, options=options)))
+            servers.append(stack.enter_context(running_server(kind, core=core, options=options)))
         first, second = (server.port for server in servers)
         with contextlib.closing(Connection(first)) as connection:
             connection.run(
@@ -96,10 +96,10 @@ def _cluster(kind: ServerKind, core: int | None) -> Iterator[list[tuple[int, int
         with contextlib.closing(Connection(second)) as connection:
             connection.run((("CLUSTER", "ADDSLOTSRANGE", "8192", "16383"),))
         for port in (first, second):
-            wait_for(functools.partial(_is_whole, port), what=f"the {kind.name} cluster to become healthy")
+            wait_for(functools.partial(_is_healthy, port), what=f"the {kind.name} cluster to become healthy")
         yield [(server.port, server.pid) for server in servers]
 
 
-def _is_whole(port: int) -> bool:
-    reply = ask(port, b"CLUSTER", b"INFO")
+def _is_healthy(port: int) -> bool:
+    reply = send_inline(port, b"CLUSTER", b"INFO")
     return b"cluster_state:ok" in reply and b"cluster_known_nodes:2" in reply

@@ -10,54 +10,58 @@ from functools import partial
 
 from pycluster.bench import processes, redis_benchmark
 from pycluster.bench.rows.kinds import PlainRelay
-from pycluster.bench.runners.cluster.plain_port import only_plain_cluster
+from pycluster.bench.runners.cluster.plain_port import plain_port_cluster
 from pycluster.bench.servers import BenchError, ServerKind, info
 from pycluster.bus.plain.relay import relay_token
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.processes.relay import PROGRAM
 
-TURNS = 3
+ALTERNATIONS = 3
 """Alternations between relayed and direct load per round."""
 CONNECTIONS = 50
 PIPELINE = 16
 
 
-def plain_relay(work: PlainRelay, kind: ServerKind, *, quick: bool) -> dict[str, float]:
+def plain_relay(benchmark: PlainRelay, kind: ServerKind, *, quick: bool) -> dict[str, float]:
     """Alternate the same load on a plain port between direct and relayed connections.
 
     Everything runs on this machine, so there is no network latency and the relay's relative cost is higher.
     """
     if kind.name != "pycluster":
         raise BenchError(f"{kind.name} has no plain port")
-    requests = work.requests_quick if quick else work.requests
-    with only_plain_cluster() as (direct, directory), _relay(direct, directory) as (relayed, relay_pid):
+    requests = benchmark.requests_quick if quick else benchmark.requests
+    with plain_port_cluster() as (direct, directory), _relay(direct, directory) as (relayed, relay_pid):
         node_pid = int(info(direct, "server")["process_id"])
         clocks: dict[str, Callable[[], int]] = {
             "relay": partial(processes.cpu_ns, relay_pid),
             "node": partial(processes.cpu_ns, node_pid),
             "load": _children_cpu_ns,
         }
-        turns = [_turn(relayed, direct, requests, clocks) for _ in range(TURNS)]
-    return {name: statistics.median(turn[name] for turn in turns) for name in turns[0]}
+        samples = [_measure_once(relayed, direct, requests, clocks) for _ in range(ALTERNATIONS)]
+    return {name: statistics.median(sample[name] for sample in samples) for name in samples[0]}
 
 
-def _turn(
+def _measure_once(
     relayed: int, direct: int, requests: int, clocks: Mapping[str, Callable[[], int]]
 ) -> dict[str, float]:
     """Run each load against both ports. ``clocks`` return the CPU time of each process on the relayed
     path.
     """
-    numbers = {}
+    metrics = {}
     for suffix, count, pipeline in ((", pipelined", requests, PIPELINE), ("", requests // 4, 1)):
-        before_ns = {who: read() for who, read in clocks.items()}
-        one = _run(relayed, count, CONNECTIONS, pipeline)
-        for who, read in clocks.items():
-            numbers[f"{who}'s cpu per op{suffix}"] = (read() - before_ns[who]) / count / 1_000
-        other = _run(direct, count, CONNECTIONS, pipeline)
-        numbers[f"throughput{suffix}"] = one.throughput_per_s / other.throughput_per_s
-    one, other = (_run(port, requests // 20, 1, 1) for port in (relayed, direct))
-    numbers["added to a request"] = 1e6 / one.throughput_per_s - 1e6 / other.throughput_per_s
-    return numbers
+        before_ns = {process_name: read() for process_name, read in clocks.items()}
+        relayed_result = _run(relayed, count, CONNECTIONS, pipeline)
+        for process_name, read in clocks.items():
+            metrics[f"{process_name}'s cpu per op{suffix}"] = (
+                (read() - before_ns[process_name]) / count / 1_000
+            )
+        direct_result = _run(direct, count, CONNECTIONS, pipeline)
+        metrics[f"throughput{suffix}"] = relayed_result.throughput_per_s / direct_result.throughput_per_s
+    relayed_result, direct_result = (_run(port, requests // 20, 1, 1) for port in (relayed, direct))
+    metrics["added to a request"] = (
+        1e6 / relayed_result.throughput_per_s - 1e6 / direct_result.throughput_per_s
+    )
+    return metrics
 
 
 def _children_cpu_ns() -> int:

@@ -8,7 +8,12 @@ import time
 
 from pycluster.bench.fill import fill
 from pycluster.bench.rows.kinds import LargeValue, RollingRestart
-from pycluster.bench.runners.cluster.failover import PRIMARIES, client_of, cluster_of, primary_and_replica
+from pycluster.bench.runners.cluster.failover import (
+    PRIMARIES,
+    connect_cluster,
+    primary_and_replica,
+    running_cluster,
+)
 from pycluster.bench.runners.durability import wait_for
 from pycluster.bench.servers import BenchError, ServerKind, info
 from pycluster.bench.wire import Connection, encode
@@ -21,48 +26,52 @@ VALUE_BYTES = 1_000
 RESTART_TIMEOUT_S = 600.0
 
 
-def large_value(work: LargeValue, kind: ServerKind, *, quick: bool) -> dict[str, float]:
+def large_value(benchmark: LargeValue, kind: ServerKind, *, quick: bool) -> dict[str, float]:
     """Measure the time from the reply to one large SET until the replica has the value."""
-    size_bytes = work.size_bytes_quick if quick else work.size_bytes
-    with cluster_of(kind, NODE_TIMEOUT_MS) as ports, client_of(ports, CLIENT_TIMEOUT_S) as client:
+    size_bytes = benchmark.size_bytes_quick if quick else benchmark.size_bytes
+    with running_cluster(kind, NODE_TIMEOUT_MS) as ports, connect_cluster(ports, CLIENT_TIMEOUT_S) as client:
         # Valkey nodes learn about replicas through gossip.
         wait_for(lambda: all(map(_knows_replicas, ports)), what="all nodes to discover the replicas")
         primary, replica = (node.port for node in primary_and_replica(client, KEY))
         with contextlib.closing(Connection(primary)) as connection:
-            reply = connection.ask(encode(("SET", KEY, "x" * size_bytes)))
+            reply = connection.call(encode(("SET", KEY, "x" * size_bytes)))
         if reply != b"OK":
             raise BenchError(f"unexpected reply to SET from {kind.name}: {reply!r}")
         start = time.monotonic()
         end_offset = int(info(primary, "replication")["master_repl_offset"])
-        wait_for(functools.partial(_has, replica, end_offset), what="the replica to catch up")
+        wait_for(functools.partial(_has_reached_offset, replica, end_offset), what="the replica to catch up")
         return {"whole again": time.monotonic() - start}
 
 
 def _knows_replicas(port: int) -> bool:
     with contextlib.closing(Connection(port)) as connection:
-        shown = connection.ask(encode(("CLUSTER", "SLOTS")))
-    return isinstance(shown, list) and len(shown) == PRIMARIES and all(len(slots) > 3 for slots in shown)
+        slot_ranges = connection.call(encode(("CLUSTER", "SLOTS")))
+    return (
+        isinstance(slot_ranges, list)
+        and len(slot_ranges) == PRIMARIES
+        and all(len(slots) > 3 for slots in slot_ranges)
+    )
 
 
-def _has(port: int, offset: int) -> bool:
+def _has_reached_offset(port: int, offset: int) -> bool:
     """Return whether the replica's link is up and it has reached ``offset``."""
     state = info(port, "replication")
     is_up = state.get("master_link_status") == "up"
     return is_up and int(state.get("slave_repl_offset", "0")) >= offset
 
 
-def rolling_restart(work: RollingRestart, *, quick: bool) -> dict[str, float]:
+def rolling_restart(benchmark: RollingRestart, *, quick: bool) -> dict[str, float]:
     """Measure the duration of ``pycluster restart --rolling`` on a cluster that holds data.
 
     Raises:
         BenchError: The command failed.
     """
-    keys = (work.fill_bytes_quick if quick else work.fill_bytes) // VALUE_BYTES
-    with LocalCluster(nodes=work.nodes, replicas=1) as cluster:
+    keys = (benchmark.fill_bytes_quick if quick else benchmark.fill_bytes) // VALUE_BYTES
+    with LocalCluster(nodes=benchmark.nodes, replicas=1) as cluster:
         fill(cluster.address[1], keys=keys, value_size=VALUE_BYTES, cluster=True)
         command = (sys.executable, "-m", "pycluster.supervisor", "restart", "--rolling")
         start = time.monotonic()
-        done = subprocess.run(
+        completed = subprocess.run(
             (*command, "--dir", str(cluster.directory)),
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -71,8 +80,8 @@ def rolling_restart(work: RollingRestart, *, quick: bool) -> dict[str, float]:
             check=False,
         )
         elapsed_s = time.monotonic() - start
-    if done.returncode:
+    if completed.returncode:
         raise BenchError(
-            f"restart --rolling exited with status {done.returncode}: {done.stdout.strip()[-500:]}"
+            f"restart --rolling exited with status {completed.returncode}: {completed.stdout.strip()[-500:]}"
         )
     return {"time": elapsed_s}

@@ -18,7 +18,7 @@ TIMEOUT_S = 20.0
 
 
 @attrs.frozen(kw_only=True)
-class Watched:
+class MonitoredCluster:
     """The ports of a monitored cluster, and the pid of the process that serves both pages."""
 
     node_port: int
@@ -28,23 +28,23 @@ class Watched:
 
 
 @contextlib.contextmanager
-def watched_cluster(*, nodes: int, replicas: int) -> Iterator[Watched]:
+def monitored_cluster(*, nodes: int, replicas: int) -> Iterator[MonitoredCluster]:
     """Start a monitored cluster and wait for its console to respond. Raises `BenchError` on timeout."""
     port = free_port_range(nodes + 2)
     metrics_port, console_port = port + nodes, port + nodes + 1
     # `LocalCluster` passes settings to `up` as options.
     options = {"metrics-port": str(metrics_port), "console-port": str(console_port)}
     with LocalCluster(nodes=nodes, replicas=replicas, port=port, settings=options) as cluster:
-        wait_for(lambda: _serves(console_port), what="the console")
+        wait_for(lambda: _is_serving(console_port), what="the console")
         process = adoption.owner(ClusterDirectory(cluster.directory).metrics_pid_file)
         if process is None:
             raise BenchError("the process that serves the console has exited")
-        yield Watched(
+        yield MonitoredCluster(
             node_port=port, metrics_port=metrics_port, console_port=console_port, metrics_pid=process.pid
         )
 
 
-def reader(port: int) -> contextlib.closing[http.client.HTTPConnection]:
+def http_connection(port: int) -> contextlib.closing[http.client.HTTPConnection]:
     """Return a keep-alive HTTP connection, as Prometheus and browsers use."""
     return contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_S))
 
@@ -64,7 +64,7 @@ def get(connection: http.client.HTTPConnection, path: str) -> bytes:
     return body
 
 
-def _serves(port: int) -> bool:
-    with contextlib.suppress(BenchError), reader(port) as connection:
+def _is_serving(port: int) -> bool:
+    with contextlib.suppress(BenchError), http_connection(port) as connection:
         return bool(get(connection, "/"))
     return False

@@ -5,15 +5,15 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from pycluster.bench.cli import Address, bench, read_address
+from pycluster.bench.cli import Address, bench, parse_address
 from pycluster.bench.compare import main
-from pycluster.bench.servers import Server, running, server_kind
+from pycluster.bench.servers import Server, running_server, server_kind
 
 
 @pytest.fixture(scope="module")
 def valkey() -> Iterator[Server]:
     """A Valkey that the tests of this module share."""
-    with running(server_kind("valkey"), core=None) as server:
+    with running_server(server_kind("valkey"), core=None) as server:
         yield server
 
 
@@ -41,9 +41,9 @@ def test_wrong_input_is_status_2(arguments: list[str]) -> None:
 
 def test_an_address_may_bring_a_login() -> None:
     context = click.Context(bench)
-    address = read_address(context, bench.params[0], "redis://ann:p%40ss@[::1]:7000")
+    address = parse_address(context, bench.params[0], "redis://ann:p%40ss@[::1]:7000")
     assert address == Address(host="::1", port=7000, username="ann", password="p@ss")
-    assert read_address(context, bench.params[0], "there:1") == Address("there", 1, None, None)
+    assert parse_address(context, bench.params[0], "there:1") == Address("there", 1, None, None)
 
 
 def test_a_load_fills_first_and_prints_json(valkey: Server) -> None:

@@ -5,12 +5,12 @@ import attrs
 import pytest
 
 from pycluster.bench import results
-from pycluster.bench.results import Comparison, FigureResult, row_result
-from pycluster.bench.rows.kinds import Figure, IdleNode
+from pycluster.bench.results import Comparison, MetricResult, row_result
+from pycluster.bench.rows.kinds import IdleNode, Metric
 
 
-def figure_result(subject: tuple[float, ...], peer: tuple[float, ...], **figure: Any) -> FigureResult:
-    return FigureResult(figure=Figure(name="f", unit="us", **figure), subject=subject, peer=peer)
+def figure_result(subject: tuple[float, ...], peer: tuple[float, ...], **figure: Any) -> MetricResult:
+    return MetricResult(figure=Metric(name="f", unit="us", **figure), subject=subject, peer=peer)
 
 
 def test_the_ratio_is_one_of_medians() -> None:
@@ -46,11 +46,11 @@ def test_what_cannot_be_judged_has_no_verdict() -> None:
     [(None, "-"), (1_234_567.8, "1,234,568"), (12.34, "12.3"), (1.234, "1.23"), (0.1234, "0.123")],
 )
 def test_numbers_keep_about_three_digits(value: float | None, text: str) -> None:
-    assert results.number(value) == text
+    assert results.format_number(value) == text
 
 
 def comparison() -> Comparison:
-    figures = (Figure(name="RSS", unit="MB", limits="value", floor=40.0), Figure(name="CPU", unit="%"))
+    figures = (Metric(name="RSS", unit="MB", limits="value", floor=40.0), Metric(name="CPU", unit="%"))
     work = IdleNode(name="idle", title="a node, idle", figures=figures)
     row = row_result(work, [{"RSS": 20.0, "CPU": 1.0}], [{"RSS": 10.0, "CPU": 1.0}])
     return Comparison(
@@ -73,15 +73,15 @@ def test_json_keeps_every_round() -> None:
 
 def test_markdown_has_a_figure_without_limits_if_that_is_documented() -> None:
     figures = (
-        Figure(name="RSS", unit="MB", limits="value", floor=40.0),
-        Figure(name="CPU", unit="%", is_documented=True),
+        Metric(name="RSS", unit="MB", limits="value", floor=40.0),
+        Metric(name="CPU", unit="%", is_documented=True),
     )
     row = row_result(IdleNode(name="idle", title="", figures=figures), [{"RSS": 20.0, "CPU": 1.0}], [])
     assert "| CPU (%) | 1.00 |" in results.to_markdown(attrs.evolve(comparison(), rows=(row,)))
 
 
 def with_two_peers() -> Comparison:
-    work = IdleNode(name="idle", title="t", figures=(Figure(name="RSS", unit="MB", floor=1.0),))
+    work = IdleNode(name="idle", title="t", figures=(Metric(name="RSS", unit="MB", floor=1.0),))
     both = row_result(work, [{"RSS": 20.0}], [{"RSS": 40.0}], [{"RSS": 10.0}])
     return attrs.evolve(comparison(), further_peers=("c 3",), rows=(both, row_result(work, [{"RSS": 20.0}])))
 

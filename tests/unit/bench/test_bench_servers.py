@@ -3,7 +3,15 @@ import socket
 
 import pytest
 
-from pycluster.bench.servers import BenchError, ServerKind, free_ports, info, pinned, running, server_kind
+from pycluster.bench.servers import (
+    BenchError,
+    ServerKind,
+    free_ports,
+    info,
+    pinned,
+    running_server,
+    server_kind,
+)
 
 
 def test_pinning_ends_with_its_block() -> None:
@@ -29,7 +37,7 @@ def test_a_program_that_is_not_there_is_an_error() -> None:
 
 def test_a_server_runs_on_its_core_and_ends_with_its_block() -> None:
     core = max(os.sched_getaffinity(0))
-    with running(server_kind("valkey"), core=core) as server:
+    with running_server(server_kind("valkey"), core=core) as server:
         assert os.sched_getaffinity(server.pid) == {core}
         assert info(server.port, "server")["valkey_version"].startswith("9.")
     assert info(server.port, "server") == {}
@@ -38,14 +46,17 @@ def test_a_server_runs_on_its_core_and_ends_with_its_block() -> None:
 def test_a_server_that_ends_at_once_is_an_error_with_what_it_said() -> None:
     with (
         pytest.raises(BenchError, match=r"waiting for false to serve: it ended with 1"),
-        running(server_kind("false"), core=None),
+        running_server(server_kind("false"), core=None),
     ):
         pass
 
 
 def test_another_server_at_the_port_is_not_taken_for_ours(monkeypatch: pytest.MonkeyPatch) -> None:
     slow = ServerKind(name="slow", argv=("sh", "-c", "exec sleep 60"))
-    with running(server_kind("valkey"), core=None) as other:
+    with running_server(server_kind("valkey"), core=None) as other:
         monkeypatch.setattr("pycluster.bench.servers.free_ports", lambda *_, **__: other.port)
-        with pytest.raises(BenchError, match=f"served by process {other.pid}"), running(slow, core=None):
+        with (
+            pytest.raises(BenchError, match=f"served by process {other.pid}"),
+            running_server(slow, core=None),
+        ):
             pass

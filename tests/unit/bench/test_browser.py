@@ -2,7 +2,7 @@ from pathlib import Path
 
 import pytest
 
-from pycluster.bench.browser import browsing, find_chromium
+from pycluster.bench.browser import find_chromium, launch_browser
 from pycluster.bench.servers import BenchError
 
 
@@ -18,5 +18,5 @@ def test_a_browser_that_ends_is_an_error_with_its_last_words(tmp_path: Path) -> 
     program = tmp_path / "chromium"
     program.write_text("#!/bin/sh\necho a library is missing >&2\n")
     program.chmod(0o755)
-    with browsing(str(program)) as browser, pytest.raises(BenchError, match="a library is missing"):
+    with launch_browser(str(program)) as browser, pytest.raises(BenchError, match="a library is missing"):
         browser.first_paint_ms("about:blank")

@@ -2,12 +2,12 @@ import redis
 
 from pycluster.bench.fill import fill_dataset
 from pycluster.bench.rows.kinds import Dataset
-from pycluster.bench.servers import running, server_kind
+from pycluster.bench.servers import running_server, server_kind
 
 
 def test_a_dataset_has_all_its_keys_and_each_value_differs() -> None:
     dataset = Dataset(strings_100=10, strings_1k=10, hashes=1_201, sorted_sets=3)
-    with running(server_kind("valkey"), core=None) as server, redis.Redis(port=server.port) as client:
+    with running_server(server_kind("valkey"), core=None) as server, redis.Redis(port=server.port) as client:
         fill_dataset(server.port, dataset, quick=False)
         assert client.dbsize() == 1_224
         assert client.hget("hash:00000001200", "field:9") == b"000000000012009v"

@@ -2,26 +2,26 @@ import random
 
 import pytest
 
-from pycluster.bench.guard import COST, LAPS_MIN, LIMITS_PERCENT, THROUGHPUT, change, describe
-from pycluster.bench.rows.table import WORKS
+from pycluster.bench.guard import COST, LAPS_MIN, LIMITS_PERCENT, THROUGHPUT, describe, median_change
+from pycluster.bench.rows.table import BENCHMARKS
 
 
 def test_all_rows_of_the_guard_exist() -> None:
-    assert LIMITS_PERCENT.keys() <= {work.name for work in WORKS}
+    assert LIMITS_PERCENT.keys() <= {work.name for work in BENCHMARKS}
 
 
 def test_a_change_is_the_median_between_ranks() -> None:
-    few = change([1.05, 1.01, 1.02, 1.03, 1.04, 1.00])
+    few = median_change([1.05, 1.01, 1.02, 1.03, 1.04, 1.00])
     assert (few.percent, few.low, few.high) == pytest.approx((2.5, 0, 5))
     # One that is far off on either side no longer matters.
-    more = change([0.5, 1.01, 1.02, 1.03, 1.04, 1.05, 1.06, 1.07, 2.0])
+    more = median_change([0.5, 1.01, 1.02, 1.03, 1.04, 1.05, 1.06, 1.07, 2.0])
     assert (more.percent, more.low, more.high) == pytest.approx((4, 1, 7))
 
 
 def test_the_interval_misses_the_truth_as_seldom_as_it_says() -> None:
     rng = random.Random(1)
     for laps in (LAPS_MIN, 9, 20):
-        found = [change([rng.lognormvariate(0, 0.1) for _ in range(laps)]) for _ in range(2_000)]
+        found = [median_change([rng.lognormvariate(0, 0.1) for _ in range(laps)]) for _ in range(2_000)]
         assert sum(not each.low <= 0 <= each.high for each in found) / len(found) < 0.06
 
 

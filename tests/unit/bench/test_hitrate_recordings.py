@@ -28,13 +28,13 @@ def _write(folder: Path, content: bytes) -> Path:
 def test_a_recording_has_a_key_a_line(tmp_path: Path) -> None:
     recording = read_recording(_write(tmp_path, b"one\ntwo words\n\none\n\xff\n"))
     assert list(recording.trace.keys) == [0, 1, 0, 2]
-    assert recording.broken_lines == 0
+    assert recording.malformed_lines == 0
 
 
 def test_of_what_monitor_prints_keys_count_that_are_read(tmp_path: Path) -> None:
     recording = read_recording(_write(tmp_path, MONITORED))
     assert list(recording.trace.keys) == [0, 1, 2, 3, 0]
-    assert (recording.broken_lines, recording.first_broken_line) == (1, 7)
+    assert (recording.malformed_lines, recording.first_malformed_line) == (1, 7)
 
 
 @pytest.mark.parametrize(

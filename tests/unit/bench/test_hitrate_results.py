@@ -8,15 +8,15 @@ from rich.console import Console
 
 from pycluster.bench.hitrate import command
 from pycluster.bench.hitrate.command import main
-from pycluster.bench.hitrate.replay import Served
-from pycluster.bench.hitrate.results import Replayed, table
+from pycluster.bench.hitrate.replay import ServerCache
+from pycluster.bench.hitrate.results import ReplayResult, table
 
 
 def test_the_mean_is_of_the_traces_that_all_caches_have_replayed() -> None:
     rows = [
-        Replayed("one", 1_000, {"ours": 10.0, "theirs": 20.0}),
-        Replayed("two", 1_000, {"ours": 30.0, "theirs": 50.0}),
-        Replayed("sizes", 1_000, {"ours": 90.0}),
+        ReplayResult("one", 1_000, {"ours": 10.0, "theirs": 20.0}),
+        ReplayResult("two", 1_000, {"ours": 30.0, "theirs": 50.0}),
+        ReplayResult("sizes", 1_000, {"ours": 90.0}),
     ]
     console = Console(width=80)
     with console.capture() as shown:
@@ -32,7 +32,7 @@ def test_a_picture_that_cannot_be_drawn_is_refused_before_anything_is_replayed()
 
 
 def test_trace_option_selects_traces_and_rejects_unknown_names(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Served, "hits", lambda *_: 1)
+    monkeypatch.setattr(ServerCache, "hits", lambda *_: 1)
     monkeypatch.setattr(command, "_QUICK_SCALE", 0.01)
     options = ["--quick", "--only", "allkeys-s3fifo", "--trace"]
     _, *rows = CliRunner().invoke(main, [*options, "small-new"]).output.splitlines()
@@ -47,7 +47,7 @@ def test_caches_are_found_however_they_are_spelt_and_equal_sizes_are_one_row(
     part: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for kind in {type(cache) for cache in command.CACHES}:
-        monkeypatch.setattr(kind, "missing", lambda _self: "")
+        monkeypatch.setattr(kind, "missing_dependency", lambda _self: "")
         monkeypatch.setattr(kind, "hits", lambda *_: 1)
     (tmp_path / "tiny").write_text("a\nb\na\n")
     head, *rows = CliRunner().invoke(main, [str(tmp_path / "tiny"), "--only", part]).output.splitlines()

@@ -10,13 +10,13 @@ from support.ports import free_port
 from support.waiting import WAIT_TIMEOUT_S
 
 from pycluster.bench import _loadgen
-from pycluster.bench.servers import Server, ask, info, running, server_kind
+from pycluster.bench.servers import Server, info, running_server, send_inline, server_kind
 
 
 @pytest.fixture(scope="module")
 def valkey() -> Iterator[Server]:
     """A Valkey that the tests of this module share."""
-    with running(server_kind("valkey"), core=None) as server:
+    with running_server(server_kind("valkey"), core=None) as server:
         yield server
 
 
@@ -33,12 +33,12 @@ def test_every_key_filled_is_found_again(valkey: Server) -> None:
 
 def test_all_connections_log_in(valkey: Server) -> None:
     writes = partial(_loadgen.run, "127.0.0.1", valkey.port, ops=100, keys=10, reads=0, connections=3)
-    ask(valkey.port, b"ACL SETUSER loader on >secret +@all ~*")
-    ask(valkey.port, b"ACL SETUSER default -set")
+    send_inline(valkey.port, b"ACL SETUSER loader on >secret +@all ~*")
+    send_inline(valkey.port, b"ACL SETUSER default -set")
     try:
         done = writes(username="loader", password="secret")
     finally:
-        ask(valkey.port, b"ACL SETUSER default +@all")
+        send_inline(valkey.port, b"ACL SETUSER default +@all")
     assert (done["ops_done"], done["errors"]) == (100, {})
     with pytest.raises(ConnectionError, match="refuses the login: WRONGPASS"):
         writes(username="loader", password="wrong")
@@ -57,8 +57,8 @@ def test_writes_have_the_sizes_and_the_expiry_asked_for(valkey: Server) -> None:
         connections=1,
     )
     key = b"key:" + b"0" * 16
-    assert ask(valkey.port, b"STRLEN", key) == b":37"
-    assert ask(valkey.port, b"TTL", key) == b":600"
+    assert send_inline(valkey.port, b"STRLEN", key) == b":37"
+    assert send_inline(valkey.port, b"TTL", key) == b":600"
 
 
 def test_connections_are_as_many_as_asked_for(valkey: Server) -> None:
