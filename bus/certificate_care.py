@@ -12,7 +12,7 @@ from pycluster.runtime.own_tls_files import FOLDER_NAME
 
 log = logging.getLogger(__name__)
 
-LOOK_S = 10.0
+CHECK_INTERVAL_S = 10.0
 
 
 async def keep_new(directory: Path, secret: str, names: tuple[str, ...]) -> None:
@@ -21,12 +21,12 @@ async def keep_new(directory: Path, secret: str, names: tuple[str, ...]) -> None
     The nodes and the bus detect the new certificate files on their own.
     """
     certificate = OwnCertificate(folder=directory / FOLDER_NAME, secret=secret, names=names)
-    complaints = LimitedLog(log)
+    limited_log = LimitedLog(log)
     while True:
         try:
             if await trio.to_thread.run_sync(certificate.refresh, clock.unix_ms()):
                 log.info("renewed this host's TLS certificate")
         except OSError as exc:
             # Not fatal: the current certificate is valid for another year.
-            complaints.warning("cannot renew the certificate: %s", exc)
-        await trio.sleep(LOOK_S)
+            limited_log.warning("cannot renew the certificate: %s", exc)
+        await trio.sleep(CHECK_INTERVAL_S)

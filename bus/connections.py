@@ -9,14 +9,14 @@ from pycluster.bus.hosts import Peers
 from pycluster.bus.peers.handshake import PeerError
 from pycluster.bus.peers.stream import PeerStream
 from pycluster.bus.pubsub.hub import Frames, PubSubHub
-from pycluster.bus.requests.conversations import Conversations, answer_on
-from pycluster.bus.requests.host_release import release_host
+from pycluster.bus.requests.conversations import SessionManager, reply_sender
+from pycluster.bus.requests.host_release import remove_host
 from pycluster.bus.requests.member_handler import MemberHandler
 from pycluster.bus.requests.node_links import NodeLinks
-from pycluster.bus.requests.question_handler import QuestionHandler
-from pycluster.bus.requests.request_handler import Conversation, Request
-from pycluster.bus.requests.run_requests import hand_over, move
-from pycluster.bus.requests.settings_handler import tell_settings
+from pycluster.bus.requests.question_handler import HostQueryHandler
+from pycluster.bus.requests.request_handler import Request, Session
+from pycluster.bus.requests.run_requests import handle_switchover, move
+from pycluster.bus.requests.settings_handler import stream_settings
 from pycluster.bus.runner.runner import HostRunner
 from pycluster.cluster.care.charter_view import missed_data
 from pycluster.cluster.care.replication_report import acknowledgement_waits, replication_stalls
@@ -74,10 +74,10 @@ class Bus:
         self.peers: Peers | None = None
         """Links to other hosts, or None if there is no bus port."""
         self._members = MemberHandler(self.runner)
-        self.conversations = Conversations(
-            self.runner, lambda: None if self.peers is None else self.peers.call
+        self.conversations = SessionManager(
+            self.runner, lambda: None if self.peers is None else self.peers.connect
         )
-        self._questions = QuestionHandler(host.host_id, state_file.path.parent, has_supervisor=has_supervisor)
+        self._queries = HostQueryHandler(host.host_id, state_file.path.parent, has_supervisor=has_supervisor)
         publishing = [
             member
             for member in host.cluster_map.members
@@ -89,12 +89,16 @@ class Bus:
             {member.host_id for member in publishing} - {host.host_id},
         )
         self._has_supervisor = has_supervisor
-        self.gives_way = trio.Event()
+        self.replacement_requested = trio.Event()
         self._nodes = NodeLinks(
-            self.runner, self.conversations, self.pubsub, self.gives_way, self._questions.tried
+            self.runner,
+            self.conversations,
+            self.pubsub,
+            self.replacement_requested,
+            self._queries.validated_changes,
         )
-        self.successor: GiveWay | None = None
-        """The program that replaces this process once ``gives_way`` is set."""
+        self.replacement: GiveWay | None = None
+        """The program that replaces this process once ``replacement_requested`` is set."""
         self._connections_count = 0
 
     async def serve_connection(self, stream: trio.SocketStream) -> None:
@@ -106,7 +110,7 @@ class Bus:
         self._connections_count += 1
         try:
             async with FrameStream(stream) as frames:
-                await self._converse(frames)
+                await self._serve_frames(frames)
         except (MessageError, FrameError, UnknownNodeError) as exc:
             log.warning("closed a connection: %s", exc)
         except trio.BrokenResourceError as exc:
@@ -114,16 +118,16 @@ class Bus:
         finally:
             self._connections_count -= 1
 
-    async def _converse(self, frames: FrameStream) -> None:
+    async def _serve_frames(self, frames: FrameStream) -> None:
         # The first message identifies the peer: only nodes send `NodeHello`.
         frame = await frames.receive()
         message = None if frame is None else decode(frame)
         if isinstance(message, NodeHello):
             await self._nodes.serve(frames, message)
             return
-        with self.conversations.open(answer_on(frames)) as takes:
+        with self.conversations.open(reply_sender(frames)) as try_handle:
             while message is not None:
-                if not takes(message):
+                if not try_handle(message):
                     await self._handle_client_message(frames, message)
                 message = await self.conversations.receive_known(frames)
 
@@ -131,7 +135,7 @@ class Bus:
         """Serve requests from another host's node or supervisor until that host's bus disconnects."""
         async with trio.open_nursery() as tasks:
             try:
-                with self.conversations.requests_of(answer_on(stream)) as requests:
+                with self.conversations.open_local(reply_sender(stream)) as requests:
                     while (frame := await stream.receive()) is not None:
                         await self._handle_host_request(stream, incarnation, decode(frame), requests, tasks)
             except (PeerError, FrameError, MessageError, trio.BrokenResourceError) as exc:
@@ -143,32 +147,32 @@ class Bus:
         stream: PeerStream,
         incarnation: Incarnation | None,
         message: object,
-        requests: Conversation,
+        requests: Session,
         tasks: trio.Nursery,
     ) -> None:
         match message:
             case message if isinstance(message, Request):
                 requests.handle(message)
             case SwitchoverRequest() if incarnation is not None:
-                tasks.start_soon(hand_over, self.runner, stream, incarnation, message)
+                tasks.start_soon(handle_switchover, self.runner, stream, incarnation, message)
             case MoveRequest() if incarnation is not None:
                 tasks.start_soon(move, self.runner, stream, incarnation, message)
             case message if isinstance(message, MemberRequest):
                 await self._change_members(stream, message, stream.peer.host_id)
             case message if isinstance(message, HostQuestion):
-                await stream.send(encode(await self._questions.answer(message, None)))
+                await stream.send(encode(await self._queries.handle(message, None)))
             case _:
                 raise MessageError(f"{type(message).__name__} is only accepted from the local host")
 
     async def _change_members(self, frames: Frames, request: MemberRequest, host_id: HostId) -> None:
         if isinstance(request, AdmitNodes):
-            problem = await self._members.admit(request, host_id)
+            problem = await self._members.add_nodes(request, host_id)
         elif isinstance(request, ReleaseHost):
-            problem = await release_host(self.runner, request.host_id)
+            problem = await remove_host(self.runner, request.host_id)
         elif isinstance(request, MoveReplica):
             problem = await self._members.move(request.node_id, request.shard_id)
         else:
-            problem = await self._members.release(request)
+            problem = await self._members.remove_nodes(request)
         await frames.send(encode(MembersChanged(problem=problem)))
 
     async def _handle_client_message(self, frames: FrameStream, message: object) -> None:
@@ -195,13 +199,13 @@ class Bus:
             case GiveWay() if not self._has_supervisor:
                 await frames.send(encode(RequestEnded(number=0)))
                 log.info("exiting to be replaced by %s", message.words[0])
-                self.successor = message
-                self.gives_way.set()
+                self.replacement = message
+                self.replacement_requested.set()
             case message if isinstance(message, HostQuestion):
-                call = None if self.peers is None else self.peers.call
-                await frames.send(encode(await self._questions.answer(message, call)))
+                call = None if self.peers is None else self.peers.connect
+                await frames.send(encode(await self._queries.handle(message, call)))
             case FollowSettings():
-                await tell_settings(self.runner, frames)
+                await stream_settings(self.runner, frames)
             case VersionsQuestion():
                 await frames.send(encode(self._versions()))
             case BusStatusRequest(with_nodes=with_nodes):
@@ -211,14 +215,16 @@ class Bus:
 
     def _versions(self) -> Versions:
         host = self.runner.host
-        heard = {} if self.peers is None else self.peers.versions
+        reported = {} if self.peers is None else self.peers.versions
         hosts = {
-            host_id: version for host_id, version in heard.items() if host_id in host.cluster_map.hosts_by_id
+            host_id: version
+            for host_id, version in reported.items()
+            if host_id in host.cluster_map.hosts_by_id
         }
         # Assume that the last known coordinator is still active, unless it was this host.
-        is_led = host.leads or host.coordinator != host.host_id
+        has_coordinator = host.leads or host.coordinator != host.host_id
         problems = {} if self.peers is None else dict(self.peers.problems)
-        return Versions(hosts=hosts, is_led=is_led, problems=problems)
+        return Versions(hosts=hosts, is_led=has_coordinator, problems=problems)
 
     def _status(self, *, with_nodes: bool) -> BusStatus:
         view, lives = self.runner.published.view, self.runner.host.nodes.lives

@@ -6,16 +6,16 @@ from functools import partial
 
 import trio
 
-from pycluster.bus.peers.guests import Guests
+from pycluster.bus.peers.guests import PasswordAuthenticator
 from pycluster.bus.peers.handshake import VERSION_CHARS_MAX, PeerError, PeerIdentity
 from pycluster.bus.peers.links import Address, PeerLinks
-from pycluster.bus.peers.reception import PeerReception
+from pycluster.bus.peers.reception import PeerListener
 from pycluster.bus.peers.stream import PeerStream, call
 from pycluster.bus.peers.tls import HostTls
-from pycluster.bus.pubsub.hosts import PubSubHosts, PubSubRequest
+from pycluster.bus.pubsub.hosts import PubSubBridge, PubSubRequest
 from pycluster.bus.pubsub.hub import PubSubHub
-from pycluster.bus.requests.forwarding import AskedFor
-from pycluster.bus.requests.host_handler import HostHandler, HostRequest
+from pycluster.bus.requests.forwarding import RequestOrigin
+from pycluster.bus.requests.host_handler import HostRequest, JoinHandler
 from pycluster.bus.runner.runner import HostRunner
 from pycluster.bus.spec import BusSpec
 from pycluster.cluster.charter.charter import HostId, Incarnation
@@ -37,11 +37,11 @@ from pycluster.runtime.release import VERSION
 
 log = logging.getLogger(__name__)
 
-FROM_STRANGERS = Beat | CharterNews | CharterAmended | CharterMissing | LeaseRequest
+ACCEPTED_FROM_NON_MEMBERS = Beat | CharterNews | CharterAmended | CharterMissing | LeaseRequest
 """Messages accepted from hosts that have left or are not yet known here. Such a host either needs the latest
 cluster map or has a newer one.
 """
-ADDRESSES_S = 0.25
+ADDRESS_UPDATE_INTERVAL_S = 0.25
 """Minimum interval between proposals that write changed host addresses to the cluster map."""
 
 
@@ -60,15 +60,15 @@ class Peers:
         spec: BusSpec,
         runner: HostRunner,
         hub: PubSubHub,
-        answer: Callable[[PeerStream, Incarnation | None], Awaitable[None]],
+        serve_requests: Callable[[PeerStream, Incarnation | None], Awaitable[None]],
     ) -> None:
         host = runner.host
         self._spec = spec
         self._runner = runner
         self._secret = spec.secret
         self._tls = HostTls(spec.tls)
-        self._answer = answer
-        self._me = PeerIdentity(
+        self._serve_requests = serve_requests
+        self._identity = PeerIdentity(
             host_id=host.host_id,
             cluster_id=spec.cluster_id,
             incarnation=host.incarnation,
@@ -80,13 +80,15 @@ class Peers:
         )
         self.versions: dict[HostId, str] = {}
         """The pycluster version that each host has reported."""
-        self._said: dict[HostId, tuple[Address, Address | None]] = {}
+        self._announced_addresses: dict[HostId, tuple[Address, Address | None]] = {}
         """For each host, the address it last announced and its address in the cluster map at that time."""
-        self._links = PeerLinks(self._me, spec.secret, self._tls, self._address_of, clock.new_rng())
-        self._reception = PeerReception(self._me, spec.secret, self._tls, self._serve, Guests(spec.directory))
-        self._pubsub = PubSubHosts(hub, runner, spec.directory, self.call, clock.new_rng())
-        self._handler = HostHandler(runner, spec.directory, spec.bus_port)
-        self._complaints = LimitedLog(log)
+        self._links = PeerLinks(self._identity, spec.secret, self._tls, self._address_of, clock.new_rng())
+        self._listener = PeerListener(
+            self._identity, spec.secret, self._tls, self._serve, PasswordAuthenticator(spec.directory)
+        )
+        self._pubsub = PubSubBridge(hub, runner, spec.directory, self.connect, clock.new_rng())
+        self._handler = JoinHandler(runner, spec.directory, spec.bus_port)
+        self._limited_log = LimitedLog(log)
         runner.send = self._links.send
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -98,8 +100,8 @@ class Peers:
         listeners = await listen_at(self._spec.bus_bind, self._spec.bus_port)
         async with trio.open_nursery() as tasks:
             await tasks.start(self._links.run)
-            tasks.start_soon(partial(trio.serve_listeners, self._reception.serve_connection, listeners))
-            tasks.start_soon(self._keep_addresses)
+            tasks.start_soon(partial(trio.serve_listeners, self._listener.serve_connection, listeners))
+            tasks.start_soon(self._update_addresses)
             tasks.start_soon(self._pubsub.run)
             log.info("reachable by other hosts at %s:%d", self._spec.bus_host, self._spec.bus_port)
             task_status.started()
@@ -109,21 +111,21 @@ class Peers:
         """The connection error for each unreachable host."""
         return self._links.problems
 
-    async def call(self, host_id: HostId) -> PeerStream:
+    async def connect(self, host_id: HostId) -> PeerStream:
         """Connect to another host's bus. Raises `PeerError` or `OSError` on failure."""
         address = self._address_of(host_id)
         if address is None:
             raise PeerError(f"the address of host {host_id:.8} is unknown")
-        return await call(*address, self._me, self._secret, self._tls)
+        return await call(*address, self._identity, self._secret, self._tls)
 
     def _address_of(self, host_id: HostId) -> Address | None:
-        known = self._entered(host_id)
-        said, known_before = self._said.get(host_id, (None, None))
-        if said is not None and known == known_before:
-            return said
+        known = self._address_in_map(host_id)
+        announced, known_when_announced = self._announced_addresses.get(host_id, (None, None))
+        if announced is not None and known == known_when_announced:
+            return announced
         return known
 
-    def _entered(self, host_id: HostId) -> Address | None:
+    def _address_in_map(self, host_id: HostId) -> Address | None:
         """Return a host's bus address according to the cluster map."""
         record = self._runner.host.cluster_map.hosts_by_id.get(host_id)
         return None if record is None or not record.bus_port else (record.bus_host, record.bus_port)
@@ -136,50 +138,53 @@ class Peers:
                 message = decode(frame)
             except MessageError as exc:
                 # A host running a newer version may send unknown message types.
-                self._complaints.warning("ignored a message from host %.8s: %s", peer.host_id, exc)
+                self._limited_log.warning("ignored a message from host %.8s: %s", peer.host_id, exc)
                 continue
             if isinstance(message, HostRequest):
-                await stream.send(encode(await self._handler.answer(stream, message)))
+                await stream.send(encode(await self._handler.handle(stream, message)))
             elif peer.cluster_id is None:
                 raise PeerError("the peer sent a message that is not allowed before joining the cluster")
-            elif isinstance(message, AskedFor):
-                await self._answer(stream, message.incarnation)
+            elif isinstance(message, RequestOrigin):
+                await self._serve_requests(stream, message.incarnation)
                 return
             elif isinstance(message, PubSubRequest):
                 await self._pubsub.serve(stream, message)
                 return
             else:
-                self._reception.note_heard(peer)
-                self._hear(peer, message)
+                self._listener.record_activity(peer)
+                self._handle_message(peer, message)
 
-    def _hear(self, peer: PeerIdentity, message: object) -> None:
+    def _handle_message(self, peer: PeerIdentity, message: object) -> None:
         hosts = self._runner.host.cluster_map.hosts_by_id
         if peer.host_id in hosts:
             self.versions[peer.host_id] = peer.version
         if peer.bus_port:
-            self._said[peer.host_id] = (peer.bus_host, peer.bus_port), self._entered(peer.host_id)
-        if peer.host_id in hosts or isinstance(message, FROM_STRANGERS):
+            self._announced_addresses[peer.host_id] = (
+                (peer.bus_host, peer.bus_port),
+                self._address_in_map(peer.host_id),
+            )
+        if peer.host_id in hosts or isinstance(message, ACCEPTED_FROM_NON_MEMBERS):
             with self._runner.events() as host:
                 host.handle_message(peer.host_id, message, now_ms=clock.boottime_ms())
 
-    async def _keep_addresses(self) -> None:
+    async def _update_addresses(self) -> None:
         """While this host is the coordinator, write changed host addresses to the cluster map."""
         while True:
-            await self._runner.until(lambda: self._runner.host.leads and any(self._moved()))
+            await self._runner.wait_until(lambda: self._runner.host.leads and any(self._address_changes()))
             with self._runner.events() as host:
-                for change in self._moved():
+                for change in self._address_changes():
                     host.propose(change, now_ms=clock.boottime_ms())
-            await trio.sleep(ADDRESSES_S)
+            await trio.sleep(ADDRESS_UPDATE_INTERVAL_S)
 
-    def _moved(self) -> Iterator[ChangeHostAddress]:
+    def _address_changes(self) -> Iterator[ChangeHostAddress]:
         for record in self._runner.host.cluster_map.hosts:
-            if record.host_id != self._me.host_id:
+            if record.host_id != self._identity.host_id:
                 address = self._address_of(record.host_id)
-            elif self._me.bus_host in WILDCARD_HOSTS:
+            elif self._identity.bus_host in WILDCARD_HOSTS:
                 # Bound to a wildcard address: a joining host reports the address at which it reached this
                 # host.
                 address = None
             else:
-                address = self._me.bus_host, self._me.bus_port
+                address = self._identity.bus_host, self._identity.bus_port
             if address is not None and address != (record.bus_host, record.bus_port):
                 yield ChangeHostAddress(host_id=record.host_id, bus_host=address[0], bus_port=address[1])

@@ -16,10 +16,10 @@ import trio
 
 from pycluster.bus.connections import Bus
 from pycluster.bus.hosts import Peers
-from pycluster.bus.plain.reception import PlainReception
-from pycluster.bus.plain.relay import RelayGuide
+from pycluster.bus.plain.reception import LoadingResponder
+from pycluster.bus.plain.relay import RelayRouteSender
 from pycluster.bus.runner.runner import HostRunner
-from pycluster.bus.runner.shared_lease import SharedLease, name_of
+from pycluster.bus.runner.shared_lease import SharedLease, host_display_name
 from pycluster.bus.spec import NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN, BusSpec
 from pycluster.cluster.host import Host
 from pycluster.cluster.messages.questions import GiveWay
@@ -37,7 +37,7 @@ log = logging.getLogger(__name__)
 
 SOCKET_NAME = "bus.sock"
 
-LAST_CHANGE_S = 2.0
+FINAL_SYNC_TIMEOUT_S = 2.0
 """How long a stopping bus waits for the other hosts to acknowledge its last change. They acknowledge every
 250 ms.
 """
@@ -75,7 +75,7 @@ async def serve(
         BusError: the bus cannot start.
         OSError: the directory is not writable, or the socket cannot be bound.
     """
-    state_file, memory = open_state(spec)
+    state_file, persistent_state = open_state(spec)
     node_timeout_ms = spec.node_timeout_ms
     if spec.bus_port:
         node_timeout_ms = max(node_timeout_ms, NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN)
@@ -85,7 +85,7 @@ async def serve(
         node_timeout_ms=node_timeout_ms,
         min_replicas_kept=spec.copies_kept,
     )
-    host = Host(memory, rules, clock.new_rng(), now_ms=clock.boottime_ms())
+    host = Host(persistent_state, rules, clock.new_rng(), now_ms=clock.boottime_ms())
     bus = Bus(host, state_file, node_timeout_ms=node_timeout_ms, has_supervisor=spec.has_supervisor)
     if spec.bus_port or host.lease_until_ms is not None:
         # Even without a bus port, nodes need a lease whenever other hosts are voters.
@@ -100,15 +100,15 @@ async def serve(
             memcached = {port: plain_port for port, (plain_port, _) in spec.memcached_ports.items()}
             if spec.plain_sockets:
                 tasks.start_soon(offer, offer_path(spec.directory, "bus"), spec.plain_sockets)
-                reception = PlainReception(
+                responder = LoadingResponder(
                     spec.plain_sockets,
                     lambda: bus.runner.published.view,
                     lambda: bus.runner.newly_published,
                     memcached,
                 )
-                tasks.start_soon(reception.run)
+                tasks.start_soon(responder.run)
             if spec.plain_sockets and spec.bus_port:
-                guide = RelayGuide(
+                route_sender = RelayRouteSender(
                     spec.directory,
                     spec.node_secret,
                     host.host_id,
@@ -116,7 +116,7 @@ async def serve(
                     lambda: bus.runner.newly_published,
                     memcached,
                 )
-                tasks.start_soon(guide.run)
+                tasks.start_soon(route_sender.run)
             if spec.certificate_names:
                 # Imported lazily: most clusters do not generate certificates, and imports slow down every
                 # start.
@@ -130,31 +130,32 @@ async def serve(
             await tasks.start(partial(trio.serve_listeners, bus.serve_connection, [listener]))
             log.info("the bus is serving %d nodes", len(host.cluster_map.members))
             task_status.started()
-            tasks.start_soon(_end_when, bus.gives_way, tasks.cancel_scope)
+            tasks.start_soon(_cancel_when_set, bus.replacement_requested, tasks.cancel_scope)
             async for signum in signals:
                 log.info("stopping on %s", signal.Signals(signum).name)
-                await _say_last_change(bus.runner)
+                await _wait_for_map_propagation(bus.runner)
                 break
             tasks.cancel_scope.cancel()
     (spec.directory / SOCKET_NAME).unlink(missing_ok=True)
-    return bus.successor
+    return bus.replacement
 
 
-async def _say_last_change(runner: HostRunner) -> None:
+async def _wait_for_map_propagation(runner: HostRunner) -> None:
     """Wait until all hosts have the latest cluster map, which may name new primaries in place of this host's
     nodes.
 
     Otherwise they would only learn it once a new coordinator is elected.
     """
-    with trio.move_on_after(LAST_CHANGE_S):
-        await runner.until(lambda: not runner.host.uninformed)
-    if late := runner.host.uninformed:
+    with trio.move_on_after(FINAL_SYNC_TIMEOUT_S):
+        await runner.wait_until(lambda: not runner.host.uninformed)
+    if lagging := runner.host.uninformed:
         log.warning(
-            "stopping before %s acknowledged the last cluster map change", ", ".join(map(name_of, late))
+            "stopping before %s acknowledged the last cluster map change",
+            ", ".join(map(host_display_name, lagging)),
         )
 
 
-async def _end_when(event: trio.Event, scope: trio.CancelScope) -> None:
+async def _cancel_when_set(event: trio.Event, scope: trio.CancelScope) -> None:
     await event.wait()
     scope.cancel()
 
@@ -174,10 +175,10 @@ def open_state(spec: BusSpec) -> tuple[StateFile, Memory]:
         raise BusError(f"{path} is missing") from exc
     except StateFileError as exc:
         raise BusError(f"{path}: {exc}") from exc
-    memory = memory_of(saved, clock.new_node_id)
-    if memory.known.cluster_id != spec.cluster_id:
-        raise BusError(f"{path} belongs to cluster {memory.known.cluster_id}")
-    return state_file, memory
+    persistent_state = memory_of(saved, clock.new_node_id)
+    if persistent_state.known.cluster_id != spec.cluster_id:
+        raise BusError(f"{path} belongs to cluster {persistent_state.known.cluster_id}")
+    return state_file, persistent_state
 
 
 def _listen(path: Path) -> trio.SocketListener:

@@ -69,7 +69,7 @@ class BusSpec:
     has_supervisor: bool = True
 
 
-def rules_of(settings: Mapping[str, str]) -> dict[str, int | bool]:
+def spec_fields_from_settings(settings: Mapping[str, str]) -> dict[str, int | bool]:
     """Return the :class:`BusSpec` fields that are derived from the node settings.
 
     Args:
@@ -104,7 +104,7 @@ TLS_SETTINGS = (
 """The node settings that also apply to links between hosts."""
 
 
-def tls_of(settings: Mapping[str, str]) -> dict[str, str]:
+def tls_settings_of(settings: Mapping[str, str]) -> dict[str, str]:
     """Return the node settings that configure TLS between hosts, or an empty dict if there is no
     certificate.
     """

@@ -18,7 +18,7 @@ from pathlib import Path
 import attrs
 import psutil
 
-from pycluster.bus.spec import rules_of
+from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.chaos.faults import Faults
 from pycluster.client import Cluster, ClusterError
 from pycluster.cluster.slots import key_slot
@@ -62,7 +62,7 @@ class Stage:
     @property
     def needs_all_replicas(self) -> bool:
         """Whether writes block while a single replica is down."""
-        return self.config.replicas <= int(rules_of(self.config.settings)["ack_replicas"])
+        return self.config.replicas <= int(spec_fields_from_settings(self.config.settings)["ack_replicas"])
 
     def play(self, name: str) -> None:
         """Run the named scenario and wait until the cluster is healthy again."""
@@ -120,7 +120,7 @@ def stopped_past_its_timeout(stage: Stage) -> None:
     """Pause a primary until it fails over. The old incarnation must never serve again."""
     victim = stage.primaries()[0]
     process = process_of(victim)
-    timeout_ms = int(rules_of(stage.config.settings)["node_timeout_ms"])
+    timeout_ms = int(spec_fields_from_settings(stage.config.settings)["node_timeout_ms"])
     stage.strike(victim, signal.SIGSTOP, within_ms=timeout_ms + 2 * OUTAGE_MS_MAX)
     if process.send_signal(signal.SIGCONT):
         raise UnexpectedError(f"the old process of {victim.name} is still running after the failover")
@@ -156,7 +156,7 @@ def everything_at_once(stage: Stage) -> None:
     replica = next(
         (n for n in stage.faults.look().nodes if n.role == "replica" and n.primary != first.name), None
     )
-    timeout_ms = int(rules_of(stage.config.settings)["node_timeout_ms"])
+    timeout_ms = int(spec_fields_from_settings(stage.config.settings)["node_timeout_ms"])
     stage.say(stage.faults.kill_bus(), is_fault=True)
     process_of(second).send_signal(signal.SIGSTOP)
     stage.say(f"paused the primary {second.name}", is_fault=True)

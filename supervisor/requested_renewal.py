@@ -23,11 +23,11 @@ def main(path: Path) -> None:
     record = RestartRecord(path, identity)
     try:
         with supervisor_needed(path, "this host cannot be restarted"):
-            renew_host(*open_cluster(path), record.say, record.say)
+            renew_host(*open_cluster(path), record.add_line, record.add_line)
     except (SupervisorError, OSError) as exc:
-        record.end(str(exc))
+        record.finish(str(exc))
     else:
-        record.end()
+        record.finish()
 
 
 if __name__ == "__main__":

@@ -8,11 +8,11 @@ from pycluster.bus.peers.handshake import PeerError
 from pycluster.bus.peers.password_exchange import PasswordExchange
 from pycluster.runtime.supervisor_request import RefusedError, ask
 
-GUEST_INTERVAL_S = 0.1
+ATTEMPT_INTERVAL_S = 0.1
 """Minimum interval between password attempts, across all peers. This rate-limits guessing."""
 
 
-class Guests:
+class PasswordAuthenticator:
     """Serializes and rate-limits password authentication attempts.
 
     Args:
@@ -21,18 +21,18 @@ class Guests:
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
-        self._one_at_a_time = trio.Lock()
+        self._lock = trio.Lock()
 
-    async def exchange(self, address: str) -> PasswordExchange:
+    async def start_exchange(self, address: str) -> PasswordExchange:
         """Create the local side of a password exchange with the peer at `address`.
 
         Raises:
             PeerError: password authentication from that address is not allowed.
         """
-        async with self._one_at_a_time:
-            await trio.sleep(GUEST_INTERVAL_S)
+        async with self._lock:
+            await trio.sleep(ATTEMPT_INTERVAL_S)
             try:
-                answer = await ask(self._directory, {"t": "GuestPassword", "address": address})
+                reply = await ask(self._directory, {"t": "GuestPassword", "address": address})
             except RefusedError as exc:
                 raise PeerError(str(exc)) from exc
-            return await trio.to_thread.run_sync(PasswordExchange, str(answer["password"]))
+            return await trio.to_thread.run_sync(PasswordExchange, str(reply["password"]))

@@ -30,12 +30,12 @@ from pycluster.runtime.frames import (
 )
 from pycluster.runtime.member_login import secrets_of
 
-STRANGER_BYTES_MAX = 1_024
+UNAUTHENTICATED_FRAME_BYTES_MAX = 1_024
 """Maximum frame size before the peer has authenticated."""
 NONCE_BYTES = 32
 MAC_BYTES = 16
 SHARE_BYTES_MAX = 100
-HIDING_NONCE_BYTES = 12
+ENCRYPTION_NONCE_BYTES = 12
 VERSION_CHARS_MAX = 40
 
 WRONG_SECRET = "the secret is another one"
@@ -54,7 +54,7 @@ class PeerIdentity:
     ``cluster_id`` is None until the host joins a cluster. ``incarnation`` increases with each bus start and
     ``token`` is random; together they distinguish two buses with the same host id. ``knows`` is the protocol
     level (``MESSAGES_KNOWN``). ``version`` is the pycluster version, for display only. ``reads_hidden`` is
-    true if the host can decrypt the output of :meth:`_Side.hide`.
+    true if the host can decrypt the output of :meth:`_Handshake.encrypt`.
     """
 
     host_id: str = attrs.field(validator=is_hex_id)
@@ -147,41 +147,41 @@ class Exchange(Protocol):
 
     share: bytes
 
-    def secret_with(self, share: bytes) -> str:
+    def derive_secret(self, share: bytes) -> str:
         """Derive the shared secret from the peer's share."""
 
 
-class Seal:
+class FrameSigner:
     """Computes sequence-numbered MACs for one direction of a connection."""
 
     def __init__(self, key: bytes) -> None:
         self._key = key
-        self._count = 0
+        self._sequence = 0
 
     def next_mac(self, body: bytes) -> bytes:
         """Return the MAC for `body` and advance the sequence number."""
-        counted = self._count.to_bytes(8, "big") + body
-        self._count += 1
-        return hmac.digest(self._key, counted, "sha256")[:MAC_BYTES]
+        numbered = self._sequence.to_bytes(8, "big") + body
+        self._sequence += 1
+        return hmac.digest(self._key, numbered, "sha256")[:MAC_BYTES]
 
 
-class _Side:
+class _Handshake:
     """Handshake logic shared by client and server.
 
-    After the handshake, ``peer`` identifies the other side, :meth:`seal` signs outgoing frames and
+    After the handshake, ``peer`` identifies the other side, :meth:`sign` signs outgoing frames and
     :meth:`next_frame` verifies incoming ones. Frames are authenticated but not encrypted; only data passed
-    through :meth:`hide` is confidential.
+    through :meth:`encrypt` is confidential.
     """
 
     def __init__(self, secret: str, nonce: bytes) -> None:
         self._secrets = secrets_of(secret)
         self._secret = self._secrets[0].encode()
         self._nonce = nonce
-        self._decoder = FrameDecoder(bytes_max=STRANGER_BYTES_MAX)
-        self._said = sha256()
-        self._out: Seal | None = None
-        self._in: Seal | None = None
-        self._hiding_key = b""
+        self._decoder = FrameDecoder(bytes_max=UNAUTHENTICATED_FRAME_BYTES_MAX)
+        self._transcript = sha256()
+        self._send_signer: FrameSigner | None = None
+        self._receive_signer: FrameSigner | None = None
+        self._encryption_key = b""
         self.peer: PeerIdentity | None = None
 
     @property
@@ -189,11 +189,11 @@ class _Side:
         """The number of buffered bytes of an incomplete frame."""
         return self._decoder.buffered_bytes
 
-    def seal(self, frame: bytes) -> bytes:
+    def sign(self, frame: bytes) -> bytes:
         """Add the MAC to a frame produced by :func:`encode_frame`."""
-        assert self._out is not None, "cannot send frames before the handshake completes"
+        assert self._send_signer is not None, "cannot send frames before the handshake completes"
         body = frame[HEADER_BYTES:]
-        return (MAC_BYTES + len(body)).to_bytes(HEADER_BYTES, "big") + self._out.next_mac(body) + body
+        return (MAC_BYTES + len(body)).to_bytes(HEADER_BYTES, "big") + self._send_signer.next_mac(body) + body
 
     def receive(self, data: bytes) -> None:
         """Buffer bytes received after the handshake."""
@@ -206,39 +206,39 @@ class _Side:
             PeerError: the MAC is invalid, so the frame is forged or out of sequence.
             FrameError: the frame is malformed.
         """
-        assert self._in is not None, "cannot read frames before the handshake completes"
-        sealed = self._decoder.next_body()
-        if sealed is None:
+        assert self._receive_signer is not None, "cannot read frames before the handshake completes"
+        signed = self._decoder.next_body()
+        if signed is None:
             return None
-        mac, body = sealed[:MAC_BYTES], sealed[MAC_BYTES:]
-        if not hmac.compare_digest(mac, self._in.next_mac(body)):
+        mac, body = signed[:MAC_BYTES], signed[MAC_BYTES:]
+        if not hmac.compare_digest(mac, self._receive_signer.next_mac(body)):
             raise PeerError("invalid frame MAC: the frame is forged or out of sequence")
         return decode_body(body)
 
-    def hide(self, text: str) -> bytes:
+    def encrypt(self, text: str) -> bytes:
         """Encrypt `text` for the peer."""
         # Imported lazily: it is slow to load and only needed when a host joins.
         from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 
-        nonce = os.urandom(HIDING_NONCE_BYTES)
-        return nonce + ChaCha20Poly1305(self._hiding_key).encrypt(nonce, text.encode(), None)
+        nonce = os.urandom(ENCRYPTION_NONCE_BYTES)
+        return nonce + ChaCha20Poly1305(self._encryption_key).encrypt(nonce, text.encode(), None)
 
-    def reveal(self, hidden: bytes) -> str:
+    def decrypt(self, ciphertext: bytes) -> str:
         """Decrypt text encrypted by the peer. Raises `PeerError` on failure."""
         from cryptography.exceptions import InvalidTag
         from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 
-        nonce, data = hidden[:HIDING_NONCE_BYTES], hidden[HIDING_NONCE_BYTES:]
+        nonce, data = ciphertext[:ENCRYPTION_NONCE_BYTES], ciphertext[ENCRYPTION_NONCE_BYTES:]
         try:
-            return ChaCha20Poly1305(self._hiding_key).decrypt(nonce, data, None).decode()
+            return ChaCha20Poly1305(self._encryption_key).decrypt(nonce, data, None).decode()
         except (InvalidTag, ValueError) as exc:
             raise PeerError("cannot decrypt the data sent by the peer") from exc
 
-    def _next(self, kind: type[M]) -> M | None:
+    def _expect(self, kind: type[M]) -> M | None:
         """Return the next message, which must be of type `kind`, or None if it is incomplete."""
-        return cast(M | None, self._next_of(kind))
+        return cast(M | None, self._expect_one_of(kind))
 
-    def _next_of(self, *kinds: type) -> object | None:
+    def _expect_one_of(self, *kinds: type) -> object | None:
         """Return the next message, which must be one of `kinds`, or None if it is incomplete."""
         try:
             body = self._decoder.next_body()
@@ -251,63 +251,68 @@ class _Side:
             raise PeerError(message.reason)
         if not isinstance(message, kinds):
             raise PeerError(f"the peer sent {type(message).__name__} instead of {kinds[0].__name__}")
-        self._said.update(body)
+        self._transcript.update(body)
         return message
 
-    def _take(self, secret: str) -> None:
+    def _use_secret(self, secret: str) -> None:
         """Use this secret for the rest of the handshake."""
         self._secrets, self._secret = [secret], secret.encode()
 
-    def _say(self, message: object) -> bytes:
+    def _encode_and_record(self, message: object) -> bytes:
         frame = encode_frame(encode(message))
-        self._said.update(frame[HEADER_BYTES:])
+        self._transcript.update(frame[HEADER_BYTES:])
         return frame
 
-    def _prove(self) -> bytes:
-        return self._say(PeerProof(proof=self._derive("proof")))
+    def _make_proof(self) -> bytes:
+        return self._encode_and_record(PeerProof(proof=self._derive("proof")))
 
-    def _hear_proof(self) -> bool:
+    def _verify_proof(self) -> bool:
         """Return whether the peer's proof has arrived. Raises `PeerError` if the proof is invalid."""
-        said = self._said.copy()
-        message = self._next(PeerProof)
+        transcript = self._transcript.copy()
+        message = self._expect(PeerProof)
         if message is None:
             return False
         for secret in self._secrets:
             self._secret = secret.encode()
-            if hmac.compare_digest(message.proof, self._derive("proof", said.digest())):
+            if hmac.compare_digest(message.proof, self._derive("proof", transcript.digest())):
                 return True
         raise PeerError(WRONG_SECRET)
 
-    def _derive(self, purpose: str, said: bytes = b"") -> bytes:
+    def _derive(self, purpose: str, transcript: bytes = b"") -> bytes:
         """Derive a key or proof from the secret and the transcript."""
-        about = f"pycluster {purpose} ".encode() + (said or self._said.digest())
-        return hmac.digest(self._secret, about, "sha256")
+        context = f"pycluster {purpose} ".encode() + (transcript or self._transcript.digest())
+        return hmac.digest(self._secret, context, "sha256")
 
-    def _begin(self, peer: PeerIdentity, *, sends: str, receives: str) -> None:
-        self._out, self._in = Seal(self._derive(sends)), Seal(self._derive(receives))
-        self._hiding_key = self._derive("hiding")
+    def _start_session(self, peer: PeerIdentity, *, send_label: str, receive_label: str) -> None:
+        self._send_signer, self._receive_signer = (
+            FrameSigner(self._derive(send_label)),
+            FrameSigner(self._derive(receive_label)),
+        )
+        self._encryption_key = self._derive("hiding")
         self._decoder.bytes_max = FRAME_BYTES_MAX + MAC_BYTES
         self.peer = peer
 
 
-class Caller(_Side):
+class ClientHandshake(_Handshake):
     """The client side. Send :meth:`begin`, then the output of :meth:`feed`, until ``peer`` is set.
 
     If ``exchange`` is given, the client authenticates by password and derives the secret from the exchange.
     """
 
-    def __init__(self, me: PeerIdentity, secret: str, nonce: bytes, exchange: Exchange | None = None) -> None:
+    def __init__(
+        self, identity: PeerIdentity, secret: str, nonce: bytes, exchange: Exchange | None = None
+    ) -> None:
         super().__init__(secret, nonce)
-        self._me = me
+        self._identity = identity
         self._exchange = exchange
-        self._has_proved = False
+        self._proof_sent = False
         self._welcome: PeerWelcome | None = None
 
     def begin(self) -> bytes:
         """Return the first bytes to send."""
         if self._exchange is not None:
-            return self._say(GuestCall(share=self._exchange.share))
-        return self._say(PeerCall(me=self._me, nonce=self._nonce))
+            return self._encode_and_record(GuestCall(share=self._exchange.share))
+        return self._encode_and_record(PeerCall(me=self._identity, nonce=self._nonce))
 
     def feed(self, data: bytes) -> bytes:
         """Process a chunk of received bytes and return the bytes to send, which may be empty.
@@ -317,44 +322,44 @@ class Caller(_Side):
         """
         self._decoder.feed(data)
         if self._exchange is not None:
-            answer = self._next(GuestAnswer)
-            if answer is None:
+            reply = self._expect(GuestAnswer)
+            if reply is None:
                 return b""
-            self._take(self._exchange.secret_with(answer.share))
+            self._use_secret(self._exchange.derive_secret(reply.share))
             self._exchange = None
             return self.begin()
-        if not self._has_proved:
-            if self._next(PeerChallenge) is None:
+        if not self._proof_sent:
+            if self._expect(PeerChallenge) is None:
                 return b""
-            self._has_proved = True
-            return self._prove()
+            self._proof_sent = True
+            return self._make_proof()
         if self._welcome is None:
-            self._welcome = self._next(PeerWelcome)
-        if self._welcome is not None and self._hear_proof():
-            self._begin(self._welcome.me, sends="from caller", receives="from callee")
+            self._welcome = self._expect(PeerWelcome)
+        if self._welcome is not None and self._verify_proof():
+            self._start_session(self._welcome.me, send_label="from caller", receive_label="from callee")
         return b""
 
 
-class Callee(_Side):
-    """The server side. Send the output of :meth:`feed` until :attr:`caller` is set.
+class ServerHandshake(_Handshake):
+    """The server side. Send the output of :meth:`feed` until :attr:`client` is set.
 
-    The client is then authenticated and waits for :meth:`welcome` or :meth:`refuse`. If :attr:`guest_share`
-    is set first, call :meth:`admit_guest`.
+    The client is then authenticated and waits for :meth:`welcome` or :meth:`refuse`. If :attr:`password_share`
+    is set first, call :meth:`finish_password_exchange`.
     """
 
-    def __init__(self, me: PeerIdentity, secret: str, nonce: bytes) -> None:
+    def __init__(self, identity: PeerIdentity, secret: str, nonce: bytes) -> None:
         super().__init__(secret, nonce)
-        self._me = me
-        self._call: PeerCall | None = None
-        self.caller: PeerIdentity | None = None
-        self.guest_share: bytes | None = None
+        self._identity = identity
+        self._hello: PeerCall | None = None
+        self.client: PeerIdentity | None = None
+        self.password_share: bytes | None = None
         """The SPAKE2 share of a client that authenticates by password."""
-        self.is_guest = False
+        self.uses_password = False
 
     @property
-    def has_called(self) -> bool:
+    def has_received_hello(self) -> bool:
         """Whether the client has sent a valid hello, and can therefore be sent a rejection reason."""
-        return self._call is not None or self.guest_share is not None
+        return self._hello is not None or self.password_share is not None
 
     def feed(self, data: bytes) -> bytes:
         """Process a chunk of received bytes and return the bytes to send, which may be empty.
@@ -363,33 +368,33 @@ class Callee(_Side):
             PeerError: the client is not a bus, or does not know the secret.
         """
         self._decoder.feed(data)
-        if self._call is None:
-            message = self._next_of(PeerCall, GuestCall)
-            if isinstance(message, GuestCall) and self.guest_share is None:
-                self.guest_share = message.share
+        if self._hello is None:
+            message = self._expect_one_of(PeerCall, GuestCall)
+            if isinstance(message, GuestCall) and self.password_share is None:
+                self.password_share = message.share
             elif isinstance(message, PeerCall):
-                self._call = message
-                return self._say(PeerChallenge(nonce=self._nonce))
+                self._hello = message
+                return self._encode_and_record(PeerChallenge(nonce=self._nonce))
             elif message is not None:
                 raise PeerError("the peer started the password exchange twice")
             return b""
-        if self._hear_proof():
-            self.caller = self._call.me
+        if self._verify_proof():
+            self.client = self._hello.me
         return b""
 
-    def admit_guest(self, share: bytes, secret: str) -> bytes:
+    def finish_password_exchange(self, share: bytes, secret: str) -> bytes:
         """Continue with the secret derived from the password exchange, and return the bytes to send."""
-        self.is_guest = True
-        self._take(secret)
-        return self._say(GuestAnswer(share=share))
+        self.uses_password = True
+        self._use_secret(secret)
+        return self._encode_and_record(GuestAnswer(share=share))
 
     def welcome(self) -> bytes:
         """Complete the handshake and return the bytes that accept the client."""
-        assert self.caller is not None, "only an authenticated client can be accepted"
-        answer = self._say(PeerWelcome(me=self._me)) + self._prove()
-        self._begin(self.caller, sends="from callee", receives="from caller")
-        return answer
+        assert self.client is not None, "only an authenticated client can be accepted"
+        reply = self._encode_and_record(PeerWelcome(me=self._identity)) + self._make_proof()
+        self._start_session(self.client, send_label="from callee", receive_label="from caller")
+        return reply
 
     def refuse(self, reason: str) -> bytes:
         """Return the bytes that reject the client with `reason`."""
-        return self._say(PeerRefused(reason=reason))
+        return self._encode_and_record(PeerRefused(reason=reason))

@@ -32,7 +32,7 @@ log = logging.getLogger(__name__)
 RECONNECT_FIRST_MS = 20
 RECONNECT_MAX_MS = 500
 
-FOR_MANY = Accept | AcceptAmended | CharterAmended | CharterNews
+BROADCAST_MESSAGES = Accept | AcceptAmended | CharterAmended | CharterNews
 """Messages broadcast unchanged to several hosts. Their encoding is cached because a large cluster map takes
 milliseconds to encode.
 """
@@ -44,7 +44,7 @@ class PeerLinks:
     """Sends messages to other hosts while :meth:`run` is running.
 
     Args:
-        me: This host's identity.
+        identity: This host's identity.
         secret: The cluster secret.
         tls: This host's TLS configuration.
         address_of: Returns a host's bus address, or None if it is unknown.
@@ -53,19 +53,19 @@ class PeerLinks:
 
     def __init__(
         self,
-        me: PeerIdentity,
+        identity: PeerIdentity,
         secret: str,
         tls: HostTls,
         address_of: Callable[[HostId], Address | None],
         rng: random.Random,
     ) -> None:
-        self._me = me
+        self._identity = identity
         self._secret = secret
         self._tls = tls
         self._address_of = address_of
         self._rng = rng
         self._links: dict[HostId, _Link] = {}
-        self._frames = FrameMaker()
+        self._encoder = CachingEncoder()
         self.problems: dict[HostId, str] = {}
         """The connection error for each host whose link is down."""
         self._tasks: trio.Nursery | None = None
@@ -83,39 +83,39 @@ class PeerLinks:
             if self._tasks is None or self._address_of(envelope.to) is None:
                 return
             self._links[envelope.to] = link = _Link()
-            self._tasks.start_soon(self._keep, envelope.to, link)
-        is_known = link.knows >= MESSAGES_KNOWN or envelope.otherwise is None
-        message = envelope.message if is_known else envelope.otherwise
+            self._tasks.start_soon(self._maintain_link, envelope.to, link)
+        is_supported = link.protocol_level >= MESSAGES_KNOWN or envelope.otherwise is None
+        message = envelope.message if is_supported else envelope.otherwise
         link.queue.put(message, now_ms=clock.monotonic_ms())
-        link.something.set()
+        link.wakeup.set()
 
-    async def _keep(self, host_id: HostId, link: "_Link") -> None:
+    async def _maintain_link(self, host_id: HostId, link: "_Link") -> None:
         """Send to one host, reconnecting with exponential backoff, for as long as its address is known."""
-        delay_ms, logged = RECONNECT_FIRST_MS, ""
+        delay_ms, last_reason = RECONNECT_FIRST_MS, ""
         while (address := self._address_of(host_id)) is not None:
             name = f"{address[0]}:{address[1]}"
             try:
-                async with await call(*address, self._me, self._secret, self._tls) as stream:
+                async with await call(*address, self._identity, self._secret, self._tls) as stream:
                     if stream.peer.host_id != host_id:
                         raise PeerError(f"that address belongs to host {stream.peer.host_id:.8}")
                     log.info("connected to host %.8s at %s", host_id, name)
-                    link.knows = stream.peer.knows
+                    link.protocol_level = stream.peer.knows
                     self.problems.pop(host_id, None)
-                    delay_ms, logged = RECONNECT_FIRST_MS, ""
-                    await _send_all(stream, link, self._frames)
+                    delay_ms, last_reason = RECONNECT_FIRST_MS, ""
+                    await _send_all(stream, link, self._encoder)
                 reason = "the peer closed the connection"
             except (PeerError, FrameError, OSError, trio.BrokenResourceError) as exc:
                 reason = reason_of(exc)
                 self.problems[host_id] = f"unreachable at {name}: {reason}"
             # Warn only once about a repeated error.
             log.log(
-                logging.DEBUG if reason == logged else logging.WARNING,
+                logging.DEBUG if reason == last_reason else logging.WARNING,
                 "cannot reach host %.8s at %s: %s",
                 host_id,
                 name,
                 reason,
             )
-            logged = reason
+            last_reason = reason
             # Jitter prevents all hosts from reconnecting at the same moment.
             await trio.sleep(delay_ms * (0.5 + self._rng.random() / 2) / 1_000)
             delay_ms = min(2 * delay_ms, RECONNECT_MAX_MS)
@@ -123,20 +123,20 @@ class PeerLinks:
         self.problems.pop(host_id, None)
 
 
-class FrameMaker:
+class CachingEncoder:
     """Encodes messages, caching the latest frame of each broadcast message type."""
 
     def __init__(self) -> None:
-        self._made: dict[type, tuple[object, bytes]] = {}
+        self._cache: dict[type, tuple[object, bytes]] = {}
 
-    def frame_of(self, message: object) -> bytes:
+    def encode_message(self, message: object) -> bytes:
         """Encode `message` as a frame. Raises `FrameError` if it is too large."""
-        known, frame = self._made.get(type(message), (None, b""))
-        if known is message:
+        cached, frame = self._cache.get(type(message), (None, b""))
+        if cached is message:
             return frame
         frame = encode_frame(encode(message))
-        if isinstance(message, FOR_MANY):
-            self._made[type(message)] = message, frame
+        if isinstance(message, BROADCAST_MESSAGES):
+            self._cache[type(message)] = message, frame
         return frame
 
 
@@ -145,12 +145,12 @@ class _Link:
 
     def __init__(self) -> None:
         self.queue = PeerQueue()
-        self.something = trio.Event()
-        self.knows = 0
+        self.wakeup = trio.Event()
+        self.protocol_level = 0
         """The peer's protocol level. The first release's level is assumed until the handshake reports it."""
 
 
-async def _send_all(stream: PeerStream, link: _Link, frames: FrameMaker) -> None:
+async def _send_all(stream: PeerStream, link: _Link, encoder: CachingEncoder) -> None:
     """Send messages from the link's queue until the peer closes the connection.
 
     Raises:
@@ -159,19 +159,19 @@ async def _send_all(stream: PeerStream, link: _Link, frames: FrameMaker) -> None
     """
     failure: Exception | None = None
 
-    async def wait_for_end() -> None:
+    async def wait_for_close() -> None:
         # The peer never sends anything on this connection.
         await stream.wait_closed()
         tasks.cancel_scope.cancel()
 
     async with trio.open_nursery() as tasks:
-        tasks.start_soon(wait_for_end)
+        tasks.start_soon(wait_for_close)
         try:
             while True:
-                link.something = trio.Event()
+                link.wakeup = trio.Event()
                 while (message := link.queue.take(now_ms=clock.monotonic_ms())) is not None:
-                    await stream.send_encoded(frames.frame_of(message))
-                await link.something.wait()
+                    await stream.send_encoded(encoder.encode_message(message))
+                await link.wakeup.wait()
         except (FrameError, trio.BrokenResourceError) as exc:
             failure = exc
             tasks.cancel_scope.cancel()

@@ -10,7 +10,7 @@ PURPOSE = b"pycluster meeting"
 
 
 class PasswordExchange:
-    """One side of the exchange. Send :attr:`share`, then call :meth:`secret_with` once. Each step takes on
+    """One side of the exchange. Send :attr:`share`, then call :meth:`derive_secret` once. Each step takes on
     the order of 10 ms.
     """
 
@@ -21,7 +21,7 @@ class PasswordExchange:
         self._exchange = SPAKE2_Symmetric(password.encode(), idSymmetric=PURPOSE)
         self.share: bytes = self._exchange.start()
 
-    def secret_with(self, share: bytes) -> str:
+    def derive_secret(self, share: bytes) -> str:
         """Derive the shared secret. Raises `PeerError` if `share` is not a valid peer share."""
         from spake2 import SPAKEError
 

@@ -14,8 +14,8 @@ MESSAGES_MAX = 1_024
 
 
 @attrs.frozen
-class _Waiting:
-    since_ms: int
+class _QueuedMessage:
+    queued_at_ms: int
     message: object
 
 
@@ -23,31 +23,31 @@ class PeerQueue:
     """Pending messages for one host, ordered by when each subject was last updated."""
 
     def __init__(self) -> None:
-        self._waiting: dict[object, _Waiting] = {}
+        self._pending: dict[object, _QueuedMessage] = {}
 
     def __bool__(self) -> bool:
-        return bool(self._waiting)
+        return bool(self._pending)
 
     def put(self, message: object, *, now_ms: int) -> None:
         """Enqueue a message, replacing any message that it supersedes. If the queue is full, drop the
         oldest.
         """
-        subject = _subject(message)
-        self._waiting.pop(subject, None)
-        self._waiting[subject] = _Waiting(now_ms, message)
-        if len(self._waiting) > MESSAGES_MAX:
-            del self._waiting[next(iter(self._waiting))]
+        subject = _coalescing_key(message)
+        self._pending.pop(subject, None)
+        self._pending[subject] = _QueuedMessage(now_ms, message)
+        if len(self._pending) > MESSAGES_MAX:
+            del self._pending[next(iter(self._pending))]
 
     def take(self, *, now_ms: int) -> object | None:
         """Dequeue the next unexpired message, or return None if there is none."""
-        while self._waiting:
-            waiting = self._waiting.pop(next(iter(self._waiting)))
-            if now_ms - waiting.since_ms <= STALE_MS:
-                return waiting.message
+        while self._pending:
+            queued = self._pending.pop(next(iter(self._pending)))
+            if now_ms - queued.queued_at_ms <= STALE_MS:
+                return queued.message
         return None
 
 
-def _subject(message: object) -> object:
+def _coalescing_key(message: object) -> object:
     """Return the coalescing key: a message supersedes an earlier one with the same key."""
     match message:
         case NodeDirective() | ExportDirective():

@@ -12,27 +12,27 @@ import trio
 from pycluster.bus.peers.handshake import (
     NONCE_BYTES,
     WRONG_SECRET,
-    Callee,
-    Caller,
+    ClientHandshake,
     Exchange,
     PeerError,
     PeerIdentity,
+    ServerHandshake,
 )
 from pycluster.bus.peers.password_exchange import PasswordExchange
 from pycluster.bus.peers.tls import ONLY_TLS, HostTls, TlsStream
 from pycluster.runtime.frames import RECEIVE_BYTES, FrameError, encode_frame
 from pycluster.runtime.member_login import secrets_of
 
-HANDSHAKE_S = 3.0
+HANDSHAKE_TIMEOUT_S = 3.0
 """Timeout for the entire handshake, even if bytes keep trickling in."""
-GUEST_S = 5.0
+PASSWORD_EXCHANGE_TIMEOUT_S = 5.0
 """Extra handshake time for password authentication: both sides must import and run SPAKE2."""
-CONNECT_S = 1.0
-FRAME_S = 10.0
+CONNECT_TIMEOUT_S = 1.0
+FRAME_TIMEOUT_S = 10.0
 """Timeout for receiving the rest of a partially received frame."""
-UNHEARD_MS = 2_000
+TCP_USER_TIMEOUT_MS = 2_000
 """`TCP_USER_TIMEOUT`: drop the connection if sent data stays unacknowledged for this long."""
-SILENT_S = 30
+KEEPALIVE_IDLE_S = 30
 """`TCP_KEEPIDLE`: idle time after which the kernel sends keepalive probes."""
 
 Connection = trio.SocketStream | TlsStream
@@ -41,13 +41,15 @@ Connection = trio.SocketStream | TlsStream
 class PeerStream:
     """A frame stream to an authenticated peer. One task may send while another receives."""
 
-    def __init__(self, stream: Connection, side: Caller | Callee, peer: PeerIdentity) -> None:
+    def __init__(
+        self, stream: Connection, handshake: ClientHandshake | ServerHandshake, peer: PeerIdentity
+    ) -> None:
         self._stream = stream
-        self._side = side
-        self.hide, self.reveal = side.hide, side.reveal
-        self.is_guest = isinstance(side, Callee) and side.is_guest
+        self._handshake = handshake
+        self.encrypt, self.decrypt = handshake.encrypt, handshake.decrypt
+        self.uses_password = isinstance(handshake, ServerHandshake) and handshake.uses_password
         """Whether the peer authenticated with the password rather than the cluster secret."""
-        self._sending = trio.Lock()
+        self._send_lock = trio.Lock()
         self.peer = peer
         self.local_host = str(stream.socket.getsockname()[0])
         """The local IP address of the connection."""
@@ -63,9 +65,9 @@ class PeerStream:
 
     async def send_encoded(self, data: bytes) -> None:
         """Send one frame produced by :func:`encode_frame`."""
-        async with self._sending:
+        async with self._send_lock:
             # Sign under the lock, because MACs include a sequence number that must match the send order.
-            await self._stream.send_all(self._side.seal(data))
+            await self._stream.send_all(self._handshake.sign(data))
 
     async def receive(self) -> dict[str, Any] | None:
         """Return the next frame, or None if the peer has closed the connection.
@@ -76,20 +78,20 @@ class PeerStream:
             trio.BrokenResourceError: the connection is lost.
         """
         await trio.lowlevel.checkpoint()
-        if (frame := self._side.next_frame()) is not None:
+        if (frame := self._handshake.next_frame()) is not None:
             return frame
         data = b""
-        if not self._side.buffered_bytes:
+        if not self._handshake.buffered_bytes:
             if not (data := await self._stream.receive_some(RECEIVE_BYTES)):
                 return None
-            self._side.receive(data)
-        with trio.move_on_after(FRAME_S):
-            while (frame := self._side.next_frame()) is None:
+            self._handshake.receive(data)
+        with trio.move_on_after(FRAME_TIMEOUT_S):
+            while (frame := self._handshake.next_frame()) is None:
                 if not (data := await self._stream.receive_some(RECEIVE_BYTES)):
                     return None
-                self._side.receive(data)
+                self._handshake.receive(data)
             return frame
-        raise PeerError(f"a frame was still incomplete after {FRAME_S:.0f} s")
+        raise PeerError(f"a frame was still incomplete after {FRAME_TIMEOUT_S:.0f} s")
 
     async def wait_closed(self) -> None:
         """Discard incoming frames until the connection is closed or lost."""
@@ -118,11 +120,11 @@ async def call(host: str, port: int, me: PeerIdentity, secret: str, tls: HostTls
     *newer, oldest = secrets_of(secret)
     for each in newer:
         try:
-            return await _call(host, port, me, each, tls)
+            return await _connect(host, port, me, each, tls)
         except PeerError as exc:
             if str(exc) != WRONG_SECRET:
                 raise
-    return await _call(host, port, me, oldest, tls)
+    return await _connect(host, port, me, oldest, tls)
 
 
 async def call_as_guest(host: str, port: int, me: PeerIdentity, password: str, tls: HostTls) -> PeerStream:
@@ -130,30 +132,32 @@ async def call_as_guest(host: str, port: int, me: PeerIdentity, password: str, t
     secret.
     """
     try:
-        return await _call(host, port, me, "", tls, PasswordExchange(password))
+        return await _connect(host, port, me, "", tls, PasswordExchange(password))
     except PeerError as exc:
         if str(exc) == WRONG_SECRET:
             raise PeerError("the remote nodes use a different password") from exc
         raise
 
 
-async def _call(
-    host: str, port: int, me: PeerIdentity, secret: str, tls: HostTls, exchange: Exchange | None = None
+async def _connect(
+    host: str, port: int, identity: PeerIdentity, secret: str, tls: HostTls, exchange: Exchange | None = None
 ) -> PeerStream:
-    with trio.move_on_after(CONNECT_S) as connecting:
+    with trio.move_on_after(CONNECT_TIMEOUT_S) as connecting:
         connected = await trio.open_tcp_stream(host, port)
     if connecting.cancelled_caught:
-        raise TimeoutError(errno.ETIMEDOUT, f"connection timed out after {CONNECT_S:.0f} s")
+        raise TimeoutError(errno.ETIMEDOUT, f"connection timed out after {CONNECT_TIMEOUT_S:.0f} s")
     try:
-        _keep_lively(connected)
-        side = Caller(me, secret, os.urandom(NONCE_BYTES), exchange)
-        with trio.move_on_after(HANDSHAKE_S + (0 if exchange is None else GUEST_S)):
+        _enable_keepalive(connected)
+        handshake = ClientHandshake(identity, secret, os.urandom(NONCE_BYTES), exchange)
+        with trio.move_on_after(
+            HANDSHAKE_TIMEOUT_S + (0 if exchange is None else PASSWORD_EXCHANGE_TIMEOUT_S)
+        ):
             stream = await tls.secure_call(connected) if tls.calls else connected
-            await stream.send_all(side.begin())
-            while side.peer is None:
-                if reply := side.feed(await _some(stream)):
+            await stream.send_all(handshake.begin())
+            while handshake.peer is None:
+                if reply := handshake.feed(await _receive_some(stream)):
                     await stream.send_all(reply)
-            return PeerStream(stream, side, side.peer)
+            return PeerStream(stream, handshake, handshake.peer)
         raise PeerError("the bus handshake timed out: check that this is the host's bus port")
     except trio.BrokenResourceError as exc:
         await trio.aclose_forcefully(connected)
@@ -173,59 +177,61 @@ def reason_of(error: BaseException) -> str:
     return str(error) or "the connection was lost"
 
 
-async def _no_guest(_address: str) -> Exchange:
+async def _reject_password_auth(_address: str) -> Exchange:
     raise PeerError("password authentication is not enabled")
 
 
-async def answer(
+async def accept_peer(
     connected: trio.SocketStream,
-    me: PeerIdentity,
+    identity: PeerIdentity,
     secret: str,
     tls: HostTls,
-    refusal: Callable[[PeerIdentity], str],
-    exchange: Callable[[str], Awaitable[Exchange]] = _no_guest,
+    rejection_reason: Callable[[PeerIdentity], str],
+    exchange: Callable[[str], Awaitable[Exchange]] = _reject_password_auth,
 ) -> PeerStream:
     """Run the server side of the handshake. The calling code is responsible for closing `connected`.
 
-    ``refusal`` returns the reason to reject an authenticated peer, or an empty string to accept it.
+    ``rejection_reason`` returns the reason to reject an authenticated peer, or an empty string to accept it.
     ``exchange`` creates the local side of a password exchange for a peer address, and raises `PeerError` if
     password authentication is not allowed.
 
     Raises:
         PeerError: the peer is rejected.
     """
-    _keep_lively(connected)
-    side = Callee(me, secret, os.urandom(NONCE_BYTES))
+    _enable_keepalive(connected)
+    handshake = ServerHandshake(identity, secret, os.urandom(NONCE_BYTES))
     stream: Connection = connected
-    with trio.move_on_after(HANDSHAKE_S) as proving:
+    with trio.move_on_after(HANDSHAKE_TIMEOUT_S) as timeout_scope:
         try:
             stream = await tls.secure_answer(connected)
-            while side.caller is None:
-                reply = side.feed(await _some(stream))
-                if side.has_called and tls.is_required and stream is connected:
+            while handshake.client is None:
+                reply = handshake.feed(await _receive_some(stream))
+                if handshake.has_received_hello and tls.is_required and stream is connected:
                     raise PeerError(ONLY_TLS)
-                if side.guest_share is not None and not side.is_guest:
-                    proving.deadline += GUEST_S
-                    ours = await exchange(str(stream.socket.getpeername()[0]))
-                    secret = await trio.to_thread.run_sync(ours.secret_with, side.guest_share)
-                    reply = side.admit_guest(ours.share, secret)
+                if handshake.password_share is not None and not handshake.uses_password:
+                    timeout_scope.deadline += PASSWORD_EXCHANGE_TIMEOUT_S
+                    local_exchange = await exchange(str(stream.socket.getpeername()[0]))
+                    secret = await trio.to_thread.run_sync(
+                        local_exchange.derive_secret, handshake.password_share
+                    )
+                    reply = handshake.finish_password_exchange(local_exchange.share, secret)
                 if reply:
                     await stream.send_all(reply)
-            if reason := refusal(side.caller):
+            if reason := rejection_reason(handshake.client):
                 raise PeerError(reason)
-            await stream.send_all(side.welcome())
+            await stream.send_all(handshake.welcome())
         except PeerError as exc:
-            if side.has_called:
+            if handshake.has_received_hello:
                 with suppress(trio.BrokenResourceError):
-                    await stream.send_all(side.refuse(str(exc)))
+                    await stream.send_all(handshake.refuse(str(exc)))
             raise
         except trio.BrokenResourceError as exc:
             raise PeerError("the peer disconnected before authenticating") from exc
-        return PeerStream(stream, side, side.caller)
-    raise PeerError(f"the peer did not authenticate within {HANDSHAKE_S:.0f} s")
+        return PeerStream(stream, handshake, handshake.client)
+    raise PeerError(f"the peer did not authenticate within {HANDSHAKE_TIMEOUT_S:.0f} s")
 
 
-async def _some(stream: Connection) -> bytes:
+async def _receive_some(stream: Connection) -> bytes:
     try:
         data = bytes(await stream.receive_some(RECEIVE_BYTES))
     except trio.BrokenResourceError as exc:
@@ -235,11 +241,11 @@ async def _some(stream: Connection) -> bytes:
     return data
 
 
-def _keep_lively(stream: trio.SocketStream) -> None:
+def _enable_keepalive(stream: trio.SocketStream) -> None:
     """Enable TCP keepalive and a user timeout, so that the kernel detects a dead or partitioned peer."""
     for option, value in (
-        (socket.TCP_USER_TIMEOUT, UNHEARD_MS),
-        (socket.TCP_KEEPIDLE, SILENT_S),
+        (socket.TCP_USER_TIMEOUT, TCP_USER_TIMEOUT_MS),
+        (socket.TCP_KEEPIDLE, KEEPALIVE_IDLE_S),
         (socket.TCP_KEEPINTVL, 1),
     ):
         stream.setsockopt(socket.IPPROTO_TCP, option, value)

@@ -17,11 +17,11 @@ from pycluster.bus.peers.handshake import PeerError
 from pycluster.runtime.certificates import CertificateError, TlsFiles, words_of
 from pycluster.runtime.frames import RECEIVE_BYTES
 
-FIRST_BYTE = b"\x16"
+TLS_FIRST_BYTE = b"\x16"
 """The first byte of a TLS handshake. A plaintext frame starts with its length, whose first byte is much
 smaller.
 """
-PIECE_BYTES = 256 * 1024
+CHUNK_BYTES = 256 * 1024
 """The number of bytes encrypted at a time."""
 NO_TLS = "the peer does not use TLS; set --tls-cluster no until all hosts have certificates"
 ONLY_TLS = "the caller has to use TLS, and does not: it needs --tls-cert-file, and --tls-cluster yes"
@@ -44,37 +44,37 @@ class HostTls:
         """Whether outgoing connections use TLS."""
         self.is_required = self.calls and settings.get("tls-required", "yes") == "yes"
         """Whether incoming connections must use TLS too."""
-        self._stamps: object = None
+        self._file_stamps: object = None
         self._contexts: dict[bool, ssl.SSLContext] = {}
 
     async def secure_call(self, stream: trio.SocketStream) -> TlsStream:
         """Start TLS on an outgoing connection. Raises `PeerError` if either side rejects the other."""
         try:
-            return await self._secure(stream, server_side=False)
+            return await self._wrap(stream, server_side=False)
         except trio.BrokenResourceError as exc:
             raise PeerError(NO_TLS) from exc
 
     async def secure_answer(self, stream: trio.SocketStream) -> TlsStream | trio.SocketStream:
         """Start TLS on an incoming connection if its first byte begins a TLS handshake."""
         try:
-            begin = await stream.socket.recv(1, socket.MSG_PEEK)
+            first_byte = await stream.socket.recv(1, socket.MSG_PEEK)
         except OSError as exc:
             raise trio.BrokenResourceError from exc
-        if begin != FIRST_BYTE:
+        if first_byte != TLS_FIRST_BYTE:
             return stream
         if self._files is None:
             raise PeerError(UNEXPECTED_TLS)
-        return await self._secure(stream, server_side=True)
+        return await self._wrap(stream, server_side=True)
 
-    async def _secure(self, stream: trio.SocketStream, *, server_side: bool) -> TlsStream:
+    async def _wrap(self, stream: trio.SocketStream, *, server_side: bool) -> TlsStream:
         secured = TlsStream(stream, self._context(server_side=server_side), server_side=server_side)
-        await secured.shake_hands()
+        await secured.do_handshake()
         return secured
 
     def _context(self, *, server_side: bool) -> ssl.SSLContext:
         assert self._files is not None, "TLS requires a certificate"
         stamps = self._files.stamps
-        if stamps != self._stamps:
+        if stamps != self._file_stamps:
             try:
                 contexts = {side: self._files.context(server_side=side) for side in (True, False)}
             except CertificateError as exc:
@@ -82,7 +82,7 @@ class HostTls:
                 if not self._contexts:
                     raise PeerError(f"this host has no usable certificate: {exc}") from exc
             else:
-                self._contexts, self._stamps = contexts, stamps
+                self._contexts, self._file_stamps = contexts, stamps
         return self._contexts[server_side]
 
 
@@ -94,9 +94,9 @@ class TlsStream(trio.abc.Stream):
         self.socket = stream.socket
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=server_side)
-        self._sending = trio.Lock()
+        self._send_lock = trio.Lock()
 
-    async def shake_hands(self) -> None:
+    async def do_handshake(self) -> None:
         """Perform the TLS handshake.
 
         Raises:
@@ -108,23 +108,23 @@ class TlsStream(trio.abc.Stream):
                 self._tls.do_handshake()
             except ssl.SSLWantReadError:
                 await self._flush()
-                await self._take()
+                await self._fill_incoming()
             except ssl.SSLEOFError as exc:
                 raise trio.BrokenResourceError from exc
             except ssl.SSLError as exc:
                 # Send the TLS alert, so that the peer can report the reason.
                 await self._flush()
-                raise PeerError(_problem(exc)) from exc
+                raise PeerError(_describe_tls_error(exc)) from exc
             else:
                 await self._flush()
                 return
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
         """Encrypt and send `data`. Raises `trio.BrokenResourceError` if the connection is lost."""
-        async with self._sending:
-            for start in range(0, len(data), PIECE_BYTES):
+        async with self._send_lock:
+            for start in range(0, len(data), CHUNK_BYTES):
                 try:
-                    self._tls.write(data[start : start + PIECE_BYTES])
+                    self._tls.write(data[start : start + CHUNK_BYTES])
                 except ssl.SSLError as exc:
                     raise trio.BrokenResourceError from exc
                 await self._flush()
@@ -146,17 +146,17 @@ class TlsStream(trio.abc.Stream):
                 return self._tls.read(RECEIVE_BYTES if max_bytes is None else max_bytes)
             except ssl.SSLWantReadError:
                 # Any pending TLS protocol output is flushed with the next send.
-                await self._take()
+                await self._fill_incoming()
             except (ssl.SSLZeroReturnError, ssl.SSLEOFError):
                 return b""
             except ssl.SSLError as exc:
-                raise PeerError(_problem(exc)) from exc
+                raise PeerError(_describe_tls_error(exc)) from exc
 
     async def aclose(self) -> None:
         """Close the connection."""
         await self._stream.aclose()
 
-    async def _take(self) -> None:
+    async def _fill_incoming(self) -> None:
         if data := await self._stream.receive_some(RECEIVE_BYTES):
             self._incoming.write(data)
         else:
@@ -167,7 +167,7 @@ class TlsStream(trio.abc.Stream):
             await self._stream.send_all(data)
 
 
-def _problem(error: ssl.SSLError) -> str:
+def _describe_tls_error(error: ssl.SSLError) -> str:
     """Return an operator-friendly description of a TLS error."""
     reason = words_of(error)
     if isinstance(error, ssl.SSLCertVerificationError):

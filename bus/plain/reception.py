@@ -15,22 +15,22 @@ import trio
 from pycluster.cluster.view import ClusterView, Role
 from pycluster.runtime.client_sockets import port_of
 
-PATIENCE_S = 2.0
+GRACE_PERIOD_S = 2.0
 """How long a shard must be without a primary before clients get a LOADING error."""
 NO_PORTS: Mapping[int, int] = MappingProxyType({})
-TALK_S = 1.0
+CLIENT_TIMEOUT_S = 1.0
 """Time limit for one client to send a request and read the reply."""
-TALKS_MAX = 1_000
+CLIENTS_MAX = 1_000
 """Maximum number of clients served concurrently. Further clients wait."""
 RECEIVE_BYTES = 64 * 1024
-ANSWER = b"-LOADING Valkey is loading the dataset in memory\r\n"
-ANSWER_TO_MEMCACHED = b"SERVER_ERROR the data is being loaded\r\n"
+LOADING_REPLY = b"-LOADING Valkey is loading the dataset in memory\r\n"
+MEMCACHED_LOADING_REPLY = b"SERVER_ERROR the data is being loaded\r\n"
 BINARY_HEADER = struct.Struct(">BB4xHI4s8x")
 """A memcached binary protocol header: magic, opcode, status, body length and opaque."""
 BINARY_REQUEST, BINARY_RESPONSE, TEMPORARY_FAILURE = 0x80, 0x81, 0x86
 
 
-class PlainReception:
+class LoadingResponder:
     """Replies with LOADING errors on ports whose shard has no primary, while :meth:`run` is running.
 
     Args:
@@ -52,17 +52,17 @@ class PlainReception:
         self._changed = changed
         self._memcached = memcached
         self._served: dict[int, trio.CancelScope] = {}
-        self._talks = trio.CapacityLimiter(TALKS_MAX)
+        self._client_limiter = trio.CapacityLimiter(CLIENTS_MAX)
 
     async def run(self) -> None:
         """Re-evaluate which ports to serve after each view change, until cancelled."""
         async with trio.open_nursery() as tasks:
             while True:
                 changed = self._changed()
-                vacant = vacant_ports(self._view())
-                for port in self._served.keys() - vacant:
+                unavailable = ports_without_primary(self._view())
+                for port in self._served.keys() - unavailable:
                     self._served.pop(port).cancel()
-                for port in vacant - self._served.keys():
+                for port in unavailable - self._served.keys():
                     self._served[port] = scope = trio.CancelScope()
                     tasks.start_soon(self._serve, port, scope)
                 await changed.wait()
@@ -70,7 +70,7 @@ class PlainReception:
     async def _serve(self, port: int, scope: trio.CancelScope) -> None:
         """Reply to all clients of a port until its shard has a primary again."""
         with scope:
-            await trio.sleep(PATIENCE_S)
+            await trio.sleep(GRACE_PERIOD_S)
             async with trio.open_nursery() as tasks:
                 for each in self._sockets:
                     number = port_of(each)
@@ -81,22 +81,22 @@ class PlainReception:
         # Duplicate the socket, because trio closes the one that it wraps.
         with trio.socket.from_stdlib_socket(listening.dup()) as listener:
             while True:
-                async with self._talks:
+                async with self._client_limiter:
                     pass
                 try:
                     connection, _address = await listener.accept()
                 except OSError:
                     # Out of file descriptors, or the client has already disconnected.
-                    await trio.sleep(TALK_S)
+                    await trio.sleep(CLIENT_TIMEOUT_S)
                     continue
-                tasks.start_soon(self._answer, trio.SocketStream(connection), is_memcached)
+                tasks.start_soon(self._reply, trio.SocketStream(connection), is_memcached)
 
-    async def _answer(self, stream: trio.SocketStream, is_memcached: bool) -> None:
-        async with self._talks, stream:
-            with trio.move_on_after(TALK_S):
+    async def _reply(self, stream: trio.SocketStream, is_memcached: bool) -> None:
+        async with self._client_limiter, stream:
+            with trio.move_on_after(CLIENT_TIMEOUT_S):
                 try:
                     if request := await stream.receive_some(RECEIVE_BYTES):
-                        await stream.send_all(_memcached_answer(request) if is_memcached else ANSWER)
+                        await stream.send_all(_memcached_reply(request) if is_memcached else LOADING_REPLY)
                         await stream.send_eof()
                         # Drain the input: closing with unread data would reset the connection before the
                         # client reads the reply.
@@ -107,16 +107,16 @@ class PlainReception:
                     return
 
 
-def _memcached_answer(request: bytes | bytearray) -> bytes:
+def _memcached_reply(request: bytes | bytearray) -> bytes:
     """Return the loading error in the memcached protocol (text or binary) that `request` uses."""
     if request[0] != BINARY_REQUEST or len(request) < BINARY_HEADER.size:
-        return ANSWER_TO_MEMCACHED
+        return MEMCACHED_LOADING_REPLY
     _, opcode, _, _, opaque = BINARY_HEADER.unpack_from(request)
-    message = ANSWER_TO_MEMCACHED.removeprefix(b"SERVER_ERROR ").rstrip()
+    message = MEMCACHED_LOADING_REPLY.removeprefix(b"SERVER_ERROR ").rstrip()
     return BINARY_HEADER.pack(BINARY_RESPONSE, opcode, TEMPORARY_FAILURE, len(message), opaque) + message
 
 
-def vacant_ports(view: ClusterView) -> set[int]:
+def ports_without_primary(view: ClusterView) -> set[int]:
     """Return the plain ports whose shard has no writable primary."""
     return {
         node.plain_port

@@ -20,7 +20,7 @@ from pycluster.runtime.member_login import secrets_of
 log = logging.getLogger(__name__)
 
 CONTROL_NAME = "relay.sock"
-REPEAT_S = 1.0
+RESEND_INTERVAL_S = 1.0
 NO_PORTS: Mapping[int, int] = MappingProxyType({})
 LOOPBACK = "127.0.0.1"
 
@@ -37,7 +37,7 @@ def plain_port_primaries(view: ClusterView) -> Iterator[NodeRecord]:
     return (node for node in view.nodes if node.plain_port and node.role is Role.PRIMARY)
 
 
-class RelayGuide:
+class RelayRouteSender:
     """Sends the routing table to the relay while :meth:`run` is running.
 
     Args:
@@ -78,30 +78,32 @@ class RelayGuide:
                 except OSError as exc:
                     # The relay is still starting, or this host has none.
                     log.debug("cannot send routes to the relay: %s", exc)
-                with trio.move_on_after(REPEAT_S):
+                with trio.move_on_after(RESEND_INTERVAL_S):
                     await changed.wait()
 
     async def _routes(self, primary: NodeRecord) -> str:
         """Return the route lines for a primary's ports, in the format parsed by
         ``node/relay/src/routes.rs``.
         """
-        place = await self._place(primary)
-        doors = [port for port, plain_port in self._memcached.items() if plain_port == primary.plain_port]
-        plain = "" if primary.plain_port in doors else f"{primary.plain_port} {place}\n"
-        return plain + "".join(f"{port} {place} memcached\n" for port in doors)
+        destination = await self._destination(primary)
+        memcached_ports = [
+            port for port, plain_port in self._memcached.items() if plain_port == primary.plain_port
+        ]
+        plain = "" if primary.plain_port in memcached_ports else f"{primary.plain_port} {destination}\n"
+        return plain + "".join(f"{port} {destination} memcached\n" for port in memcached_ports)
 
-    async def _place(self, primary: NodeRecord) -> str:
+    async def _destination(self, primary: NodeRecord) -> str:
         cluster_map, _view = self._state()
         member = cluster_map.members_by_id.get(primary.node_id)
         if member is None or primary.run_id is None or primary.waits_for:
             return "none"
-        is_here = member.host_id == self._host_id
-        host = LOOPBACK if is_here and primary.host in WILDCARD_HOSTS else primary.host
+        is_local = member.host_id == self._host_id
+        host = LOOPBACK if is_local and primary.host in WILDCARD_HOSTS else primary.host
         try:
-            found = await trio.socket.getaddrinfo(host, primary.port, type=socket.SOCK_STREAM)
+            addresses = await trio.socket.getaddrinfo(host, primary.port, type=socket.SOCK_STREAM)
         except OSError as exc:
             log.warning("clients of port %d must wait: cannot resolve %s: %s", primary.plain_port, host, exc)
             return "none"
-        side = "here" if is_here else "away"
+        locality = "here" if is_local else "away"
         token = relay_token(secrets_of(self._secret)[0], primary.run_id)
-        return f"{side} {found[0][4][0]} {primary.port} {token}"
+        return f"{locality} {addresses[0][4][0]} {primary.port} {token}"

@@ -17,7 +17,7 @@ import trio
 from pycluster.bus.peers.handshake import PeerError
 from pycluster.bus.peers.stream import PeerStream, reason_of
 from pycluster.bus.pubsub.hub import PubSubHub
-from pycluster.bus.pubsub.queue import PORTION_BYTES, MessageQueue
+from pycluster.bus.pubsub.queue import CHUNK_BYTES, MessageQueue
 from pycluster.bus.pubsub.relay import RELAY_NAME, PubSubRelay
 from pycluster.bus.runner.runner import HostRunner
 from pycluster.cluster.charter.charter import ClusterMap, HostId
@@ -25,12 +25,13 @@ from pycluster.cluster.messages.local import MessageError, decode, encode, messa
 from pycluster.cluster.messages.pubsub import FromBus, PeerBegins
 from pycluster.cluster.pubsub.interest import PeerKind
 from pycluster.cluster.view import NodeId
+from pycluster.cluster.wire import wire_names
 from pycluster.runtime.frames import FrameError
 
 log = logging.getLogger(__name__)
 
-AGAIN_FIRST_S = 0.05
-AGAIN_MAX_S = 1.0
+RECONNECT_FIRST_S = 0.05
+RECONNECT_MAX_S = 1.0
 CLUSTER_MAP_TIMEOUT_S = 2.0
 """How long to wait for a cluster map that includes another host's new node."""
 PARTS_BYTES_MAX = 64 << 20
@@ -39,7 +40,7 @@ PARTS_BYTES_MAX = 64 << 20
 
 @message_class
 @attrs.frozen(kw_only=True)
-class SubscriptionsWanted:
+class SubscriptionsRequest:
     """Requests the subscriptions of the receiver's nodes, followed by all changes to them.
 
     The sender then sends `PublishedMessages` on the same connection.
@@ -49,32 +50,33 @@ class SubscriptionsWanted:
 
 
 @message_class
+@wire_names(is_last_part="whole")
 @attrs.frozen(kw_only=True)
 class PublishedMessages:
     """A batch of published messages in the nodes' encoding, and the nodes that subscribe to any of them.
 
-    A large batch is split into consecutive parts. Only the last part has ``whole`` set.
+    A large batch is split into consecutive parts. Only the last part has ``is_last_part`` set.
     """
 
     wire_name = "PublishedMessages"
 
     node_ids: tuple[NodeId, ...]
     data: bytes
-    whole: bool = True
+    is_last_part: bool = True
 
 
-PubSubRequest = SubscriptionsWanted
+PubSubRequest = SubscriptionsRequest
 """The first message of a pub/sub connection between hosts."""
 
 
-class PubSubHosts:
+class PubSubBridge:
     """Bridges pub/sub between this host's nodes and the other hosts.
 
     Args:
         hub: Tracks the subscriptions of this host's nodes.
         runner: Provides the current list of hosts.
         directory: Contains the sockets of this host's nodes.
-        call: Connects to another host. Raises `PeerError` or `OSError`.
+        connect: Connects to another host. Raises `PeerError` or `OSError`.
         rng: Source of jitter for the reconnect backoff.
     """
 
@@ -83,18 +85,18 @@ class PubSubHosts:
         hub: PubSubHub,
         runner: HostRunner,
         directory: Path,
-        call: Callable[[HostId], Awaitable[PeerStream]],
+        connect: Callable[[HostId], Awaitable[PeerStream]],
         rng: random.Random,
     ) -> None:
         self._hub = hub
         self._runner = runner
-        self._call = call
+        self._connect = connect
         self._rng = rng
-        self._relay = PubSubRelay(directory, runner.host.host_id, hub.link_of, self._send_away)
+        self._relay = PubSubRelay(directory, runner.host.host_id, hub.link_of, self._send_to_remote)
         self._scopes: dict[HostId, trio.CancelScope] = {}
         self._queues: dict[HostId, MessageQueue] = {}
         """The send queue of each connected host."""
-        self._returns: dict[HostId, trio.Event] = {}
+        self._reconnect_events: dict[HostId, trio.Event] = {}
         """For each unreachable host, an event that is set when that host connects to this one."""
 
     async def run(self) -> None:
@@ -108,35 +110,35 @@ class PubSubHosts:
                     self._scopes.pop(host_id).cancel()
                 for host_id in hosts - self._scopes.keys():
                     self._scopes[host_id] = scope = trio.CancelScope()
-                    tasks.start_soon(self._keep_connection, host_id, scope)
+                    tasks.start_soon(self._maintain_connection, host_id, scope)
                 await self._wait_for_change(cluster_map)
 
     async def _wait_for_change(self, cluster_map: ClusterMap) -> None:
-        await self._runner.until(lambda: self._runner.host.cluster_map is not cluster_map)
+        await self._runner.wait_until(lambda: self._runner.host.cluster_map is not cluster_map)
 
-    def _send_away(self, node_ids: Sequence[NodeId], messages: bytes) -> None:
+    def _send_to_remote(self, node_ids: Sequence[NodeId], messages: bytes) -> None:
         """Queue messages for remote nodes, once per host."""
         members = self._runner.host.cluster_map.members_by_id
         nodes_by_host: dict[HostId, list[NodeId]] = {}
         for node_id in node_ids:
             if (member := members.get(node_id)) is not None:
                 nodes_by_host.setdefault(member.host_id, []).append(node_id)
-        for host_id, its_nodes in nodes_by_host.items():
+        for host_id, host_nodes in nodes_by_host.items():
             if (queue := self._queues.get(host_id)) is not None:
-                queue.put(tuple(its_nodes), messages)
+                queue.put(tuple(host_nodes), messages)
 
     async def serve(self, stream: PeerStream, request: PubSubRequest) -> None:
         """Send local subscriptions to another host and deliver its published messages, until it
         disconnects.
         """
-        if (returns := self._returns.get(stream.peer.host_id)) is not None:
-            returns.set()
+        if (reconnected := self._reconnect_events.get(stream.peer.host_id)) is not None:
+            reconnected.set()
         welcomed = trio.Event()
         welcomed.set()
         async with trio.open_nursery() as tasks:
-            tasks.start_soon(self._tell, stream, welcomed, tasks.cancel_scope)
+            tasks.start_soon(self._send_subscriptions, stream, welcomed, tasks.cancel_scope)
             try:
-                await self._receive(stream)
+                await self._receive_published(stream)
             except (PeerError, FrameError, MessageError, trio.BrokenResourceError) as exc:
                 log.info(
                     "stopped receiving published messages from host %.8s: %s",
@@ -145,63 +147,65 @@ class PubSubHosts:
                 )
             tasks.cancel_scope.cancel()
 
-    async def _tell(self, stream: PeerStream, welcomed: trio.Event, scope: trio.CancelScope) -> None:
+    async def _send_subscriptions(
+        self, stream: PeerStream, welcomed: trio.Event, scope: trio.CancelScope
+    ) -> None:
         try:
             await self._hub.serve(stream, stream.peer.host_id, "", welcomed, PeerKind.HOST)
         except (FrameError, trio.BrokenResourceError) as exc:
             log.info("stopped sending subscriptions to host %.8s: %s", stream.peer.host_id, reason_of(exc))
             scope.cancel()
 
-    async def _receive(self, stream: PeerStream) -> None:
+    async def _receive_published(self, stream: PeerStream) -> None:
         parts: list[bytes] = []
         while (frame := await stream.receive()) is not None:
             message = decode(frame)
             if not isinstance(message, PublishedMessages):
                 raise MessageError(f"expected PublishedMessages, got {type(message).__name__}")
             parts.append(message.data)
-            if message.whole:
+            if message.is_last_part:
                 self._relay.deliver(message.node_ids, b"".join(parts))
                 parts.clear()
             elif sum(map(len, parts)) > PARTS_BYTES_MAX:
                 raise MessageError("a multi-part message exceeds the size limit")
 
-    async def _keep_connection(self, host_id: HostId, scope: trio.CancelScope) -> None:
-        delay_s = AGAIN_FIRST_S
+    async def _maintain_connection(self, host_id: HostId, scope: trio.CancelScope) -> None:
+        delay_s = RECONNECT_FIRST_S
         with scope:
             while True:
-                self._returns[host_id] = returns = trio.Event()
+                self._reconnect_events[host_id] = reconnected = trio.Event()
                 try:
-                    async with await self._call(host_id) as stream:
-                        delay_s = AGAIN_FIRST_S
-                        await self._talk(host_id, stream)
+                    async with await self._connect(host_id) as stream:
+                        delay_s = RECONNECT_FIRST_S
+                        await self._run_connection(host_id, stream)
                     reason = "the peer closed the connection"
                 except (PeerError, FrameError, MessageError, OSError, trio.BrokenResourceError) as exc:
                     reason = reason_of(exc)
                 finally:
-                    self._hub.lose_host(host_id)
+                    self._hub.handle_host_lost(host_id)
                 log.debug("no pub/sub connection to host %.8s: %s", host_id, reason)
                 jitter = 0.5 + self._rng.random() / 2
-                await trio.sleep(AGAIN_FIRST_S * jitter)
+                await trio.sleep(RECONNECT_FIRST_S * jitter)
                 # Cut the backoff short if the host comes back: its clients' subscriptions are only confirmed
                 # once this host has received them.
-                with trio.move_on_after((delay_s - AGAIN_FIRST_S) * jitter):
-                    await returns.wait()
-                delay_s = min(2 * delay_s, AGAIN_MAX_S)
+                with trio.move_on_after((delay_s - RECONNECT_FIRST_S) * jitter):
+                    await reconnected.wait()
+                delay_s = min(2 * delay_s, RECONNECT_MAX_S)
 
-    async def _talk(self, host_id: HostId, stream: PeerStream) -> None:
+    async def _run_connection(self, host_id: HostId, stream: PeerStream) -> None:
         """Receive a host's subscriptions and send it the matching messages, until it disconnects.
 
         Raises:
             PeerError, FrameError, MessageError, trio.BrokenResourceError: the connection is no longer usable.
         """
         failure: Exception | None = None
-        await stream.send(encode(SubscriptionsWanted()))
+        await stream.send(encode(SubscriptionsRequest()))
         self._queues[host_id] = queue = MessageQueue(f"host {host_id:.8}")
         try:
             async with trio.open_nursery() as tasks:
                 tasks.start_soon(_send_all, stream, queue)
                 try:
-                    await self._hear(host_id, stream)
+                    await self._receive_subscriptions(host_id, stream)
                 except (PeerError, FrameError, MessageError, trio.BrokenResourceError) as exc:
                     failure = exc
                 tasks.cancel_scope.cancel()
@@ -210,7 +214,7 @@ class PubSubHosts:
         if failure is not None:
             raise failure
 
-    async def _hear(self, host_id: HostId, stream: PeerStream) -> None:
+    async def _receive_subscriptions(self, host_id: HostId, stream: PeerStream) -> None:
         while (frame := await stream.receive()) is not None:
             message = decode(frame)
             if not isinstance(message, FromBus):
@@ -218,7 +222,7 @@ class PubSubHosts:
             # Check only the first message about a node: later ones may arrive after it has left the cluster
             # map.
             shard = await self._shard_of(message.node_id, host_id) if isinstance(message, PeerBegins) else ""
-            self._hub.hear_host(host_id, message, shard, RELAY_NAME)
+            self._hub.handle_host_message(host_id, message, shard, RELAY_NAME)
 
     async def _shard_of(self, node_id: NodeId, host_id: HostId) -> str:
         """Return the shard of a remote node, waiting briefly for a cluster map that includes the node.
@@ -227,7 +231,7 @@ class PubSubHosts:
             MessageError: the cluster map does not list the node on that host.
         """
         with trio.move_on_after(CLUSTER_MAP_TIMEOUT_S):
-            await self._runner.until(lambda: node_id in self._runner.host.cluster_map.members_by_id)
+            await self._runner.wait_until(lambda: node_id in self._runner.host.cluster_map.members_by_id)
         member = self._runner.host.cluster_map.members_by_id.get(node_id)
         if member is None or member.host_id != host_id:
             raise MessageError(f"the cluster map does not list node {node_id} on that host")
@@ -239,7 +243,9 @@ async def _send_all(stream: PeerStream, queue: MessageQueue) -> None:
     with suppress(trio.BrokenResourceError):
         while True:
             node_ids, messages = await queue.take()
-            for start in range(0, len(messages), PORTION_BYTES):
-                part = messages[start : start + PORTION_BYTES]
-                whole = start + PORTION_BYTES >= len(messages)
-                await stream.send(encode(PublishedMessages(node_ids=node_ids, data=part, whole=whole)))
+            for start in range(0, len(messages), CHUNK_BYTES):
+                part = messages[start : start + CHUNK_BYTES]
+                is_last_part = start + CHUNK_BYTES >= len(messages)
+                await stream.send(
+                    encode(PublishedMessages(node_ids=node_ids, data=part, is_last_part=is_last_part))
+                )

@@ -30,15 +30,15 @@ from pycluster.runtime.frames import FrameError
 
 log = logging.getLogger(__name__)
 
-EXPECTED_WITHIN_MS = 2_000
+RECONNECT_GRACE_MS = 2_000
 """Live nodes and hosts are expected to connect to a newly started bus within this time."""
 
 
 @attrs.define(eq=False)
-class _Line:
+class _Connection:
     """The connection of one node or host."""
 
-    something: trio.Event = attrs.field(factory=trio.Event)
+    wakeup: trio.Event = attrs.field(factory=trio.Event)
     """Set when there is data to send."""
     scope: trio.CancelScope = attrs.field(factory=trio.CancelScope)
 
@@ -66,35 +66,35 @@ class PubSubHub:
     def __init__(self, members: Iterable[NodeId], hosts: Iterable[HostId] = ()) -> None:
         self._interest = Interest()
         self._checks = SubscriptionChecks(members, hosts)
-        self._lines: dict[NodeId | HostId, _Line] = {}
-        self._elsewhere: dict[HostId, set[NodeId]] = {}
+        self._connections: dict[NodeId | HostId, _Connection] = {}
+        self._remote_nodes: dict[HostId, set[NodeId]] = {}
         """The known nodes of each remote host."""
-        self._garbage = trio.Event()
+        self._has_garbage = trio.Event()
 
     def handle(self, node_id: NodeId, message: FromNode) -> None:
         """Handle a message from a node. Raises `MessageError` if the message is not allowed yet."""
-        if node_id not in self._lines:
+        if node_id not in self._connections:
             raise MessageError(f"{type(message).__name__} is not allowed before the welcome message")
         match message:
             case SubscriptionsBegin():
                 self._interest.handle_begin(node_id, message)
-                self._garbage.set()
-                self._wake(self._lines)
+                self._has_garbage.set()
+                self._wake(self._connections)
             case NodeSubscriptions():
                 try:
                     self._interest.handle_subscriptions(node_id, message)
                 except TooManyNamesError as exc:
                     log.warning("%s", exc)
-                self._wake(self._lines)
+                self._wake(self._connections)
             case SubscriptionsComplete():
                 self._interest.handle_complete(node_id)
-                self._wake(self._lines)
+                self._wake(self._connections)
             case SubscriptionsCheck(number=number):
                 self._wake(self._checks.handle_check(node_id, number))
             case SubscriptionsHeard(number=number):
                 self._wake(self._checks.handle_heard(node_id, number))
 
-    def hear_host(self, host_id: HostId, message: FromBus, shard: str, link: str) -> None:
+    def handle_host_message(self, host_id: HostId, message: FromBus, shard: str, link: str) -> None:
         """Handle another host's message about its nodes. Raises `MessageError` if it is out of order.
 
         Args:
@@ -103,7 +103,7 @@ class PubSubHub:
             shard: The shard of the node that the message is about.
             link: The name of the socket, in the cluster directory, through which that node is reached.
         """
-        nodes = self._elsewhere.setdefault(host_id, set())
+        nodes = self._remote_nodes.setdefault(host_id, set())
         match message:
             case SubscriptionsCheck(number=number):
                 self._wake(self._checks.handle_check(host_id, number))
@@ -120,23 +120,23 @@ class PubSubHub:
                 )
             case PeerSubscriptions(node_id=node_id, topic=topic, added=added, removed=removed):
                 with suppress(TooManyNamesError):
-                    said = NodeSubscriptions(topic=topic, added=added, removed=removed)
-                    self._interest.handle_subscriptions(node_id, said)
+                    subscriptions = NodeSubscriptions(topic=topic, added=added, removed=removed)
+                    self._interest.handle_subscriptions(node_id, subscriptions)
             case PeerComplete(node_id=node_id):
                 self._interest.handle_complete(node_id)
             case PeerGone(node_id=node_id):
                 nodes.remove(node_id)
                 self._interest.handle_lost(node_id)
-        self._garbage.set()
-        self._wake(self._lines)
+        self._has_garbage.set()
+        self._wake(self._connections)
 
-    def lose_host(self, host_id: HostId) -> None:
+    def handle_host_lost(self, host_id: HostId) -> None:
         """Drop the subscriptions of a host's nodes after the connection to that host is lost."""
         self._checks.forget_checks(host_id)
-        for node_id in self._elsewhere.pop(host_id, ()):
+        for node_id in self._remote_nodes.pop(host_id, ()):
             self._interest.handle_lost(node_id)
-        self._garbage.set()
-        self._wake(self._lines)
+        self._has_garbage.set()
+        self._wake(self._connections)
 
     def link_of(self, node_id: NodeId) -> str | None:
         """Return the name of a local node's pub/sub socket, or None if it has not announced one."""
@@ -157,67 +157,67 @@ class PubSubHub:
             trio.BrokenResourceError: the connection is lost.
             FrameError: the receiver has fallen too far behind and must reconnect.
         """
-        if node_id in self._lines:
-            self._lose(node_id)
-        line = _Line()
-        self._lines[node_id] = line
+        if node_id in self._connections:
+            self._handle_disconnect(node_id)
+        connection = _Connection()
+        self._connections[node_id] = connection
         self._interest.handle_connected(node_id, shard, kind)
         self._checks.handle_connected(node_id, is_host=kind is PeerKind.HOST)
         try:
-            with line.scope:
+            with connection.scope:
                 await welcomed.wait()
                 while True:
-                    line.something = trio.Event()
-                    if not await self._send_some(frames, node_id):
-                        await line.something.wait()
+                    connection.wakeup = trio.Event()
+                    if not await self._send_pending(frames, node_id):
+                        await connection.wakeup.wait()
             raise FrameError(f"{node_id} is too slow to read subscription updates")
         finally:
             # A newer connection from the same node may have replaced this one.
-            if self._lines.get(node_id) is line:
-                del self._lines[node_id]
-                self._lose(node_id)
+            if self._connections.get(node_id) is connection:
+                del self._connections[node_id]
+                self._handle_disconnect(node_id)
 
     async def run(self) -> None:
         """Run the background tasks until cancelled."""
         async with trio.open_nursery() as tasks:
-            tasks.start_soon(self._drop_garbage)
-            await trio.sleep(EXPECTED_WITHIN_MS / 1_000)
+            tasks.start_soon(self._collect_garbage)
+            await trio.sleep(RECONNECT_GRACE_MS / 1_000)
             self._wake(self._checks.expect_nobody())
 
-    async def _drop_garbage(self) -> None:
+    async def _collect_garbage(self) -> None:
         """Incrementally free the subscriptions of disconnected nodes."""
         while True:
-            await self._garbage.wait()
-            self._garbage = trio.Event()
+            await self._has_garbage.wait()
+            self._has_garbage = trio.Event()
             while self._interest.drop_some():
                 await trio.lowlevel.checkpoint()
 
-    async def _send_some(self, frames: Frames, node_id: NodeId) -> bool:
+    async def _send_pending(self, frames: Frames, node_id: NodeId) -> bool:
         """Send a node its pending updates. Return False if there were none."""
-        if (answer := self._checks.take_answer(node_id)) is not None:
-            await frames.send(encode(SubscriptionsHeard(number=answer)))
+        if (ack := self._checks.take_answer(node_id)) is not None:
+            await frames.send(encode(SubscriptionsHeard(number=ack)))
         # Take the check and the changes together. Changes that arrive during the sends are covered by a later
         # check.
         listed = self._interest.next_listed(node_id)
-        question = self._checks.take_question(node_id) if listed is None else None
+        check = self._checks.take_question(node_id) if listed is None else None
         changes = self._interest.take_changes(node_id)
         if listed is not None:
             await frames.send_encoded(listed)
         for change in changes:
             await frames.send_encoded(change)
-        if question is not None:
-            await frames.send(encode(SubscriptionsCheck(number=question)))
-        return bool(answer is not None or listed or changes or question is not None)
+        if check is not None:
+            await frames.send(encode(SubscriptionsCheck(number=check)))
+        return bool(ack is not None or listed or changes or check is not None)
 
-    def _lose(self, node_id: NodeId) -> None:
+    def _handle_disconnect(self, node_id: NodeId) -> None:
         self._interest.handle_lost(node_id)
         self._checks.handle_lost(node_id)
-        self._garbage.set()
-        self._wake(self._lines)
+        self._has_garbage.set()
+        self._wake(self._connections)
 
     def _wake(self, node_ids: Iterable[NodeId]) -> None:
         for node_id in node_ids:
-            if (line := self._lines.get(node_id)) is not None:
-                line.something.set()
+            if (connection := self._connections.get(node_id)) is not None:
+                connection.wakeup.set()
                 if self._interest.is_behind(node_id):
-                    line.scope.cancel()
+                    connection.scope.cancel()

@@ -30,7 +30,7 @@ class PubSubRelay:
         directory: Contains the sockets.
         sender: The sender id presented to nodes.
         link_of: Returns the name of a local node's socket, or None if it has not announced one.
-        send_away: Called with messages for remote nodes.
+        send_to_remote: Called with messages for remote nodes.
     """
 
     def __init__(
@@ -38,12 +38,12 @@ class PubSubRelay:
         directory: Path,
         sender: str,
         link_of: Callable[[NodeId], str | None],
-        send_away: Callable[[Sequence[NodeId], bytes], None],
+        send_to_remote: Callable[[Sequence[NodeId], bytes], None],
     ) -> None:
         self._directory = directory
         self._sender = sender
         self._link_of = link_of
-        self._send_away = send_away
+        self._send_to_remote = send_to_remote
         self._queues: dict[NodeId, MessageQueue] = {}
         self._tasks: trio.Nursery | None = None
 
@@ -54,7 +54,7 @@ class PubSubRelay:
         try:
             async with trio.open_nursery() as self._tasks:
                 task_status.started()
-                await trio.serve_listeners(self._hear_node, [listener])
+                await trio.serve_listeners(self._receive_from_node, [listener])
         finally:
             path.unlink(missing_ok=True)
 
@@ -70,13 +70,13 @@ class PubSubRelay:
                 self._tasks.start_soon(self._send_to_node, node_id, self._directory / link, queue)
             queue.put((), messages)
 
-    async def _hear_node(self, stream: trio.SocketStream) -> None:
+    async def _receive_from_node(self, stream: trio.SocketStream) -> None:
         reader = BatchReader()
         async with stream:
             try:
                 while data := await stream.receive_some(RECEIVE_BYTES):
                     for node_ids, messages in reader.feed(data):
-                        self._send_away(node_ids.decode(errors="replace").split(), messages)
+                        self._send_to_remote(node_ids.decode(errors="replace").split(), messages)
             except (LinkError, trio.BrokenResourceError) as exc:
                 log.warning("pub/sub link from node %s closed: %s", reader.sender or "(unknown)", exc)
 
@@ -96,10 +96,10 @@ class PubSubRelay:
 
 
 async def _send_all(
-    stream: trio.SocketStream, first: bytes, queue: MessageQueue, scope: trio.CancelScope
+    stream: trio.SocketStream, greeting: bytes, queue: MessageQueue, scope: trio.CancelScope
 ) -> None:
     try:
-        await stream.send_all(first)
+        await stream.send_all(greeting)
         while True:
             _, messages = await queue.take()
             await stream.send_all(messages)

@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AbstractContextManager, closing, contextmanager
 
 from pycluster.bus.pubsub.hub import Frames
-from pycluster.bus.requests.forwarding import Call, Forwarding
-from pycluster.bus.requests.request_handler import Conversation, Request, RequestHandler
+from pycluster.bus.requests.forwarding import Connect, RequestForwarder
+from pycluster.bus.requests.request_handler import Request, RequestHandler, Session
 from pycluster.bus.runner.runner import HostRunner
 from pycluster.cluster.charter.charter import Incarnation
 from pycluster.cluster.messages.local import UnknownMessageError, decode, encode
@@ -16,25 +16,25 @@ from pycluster.runtime.limited_log import LimitedLog
 
 log = logging.getLogger(__name__)
 
-OLDER_BUS = "the bus runs an older version that does not support this request"
+UNSUPPORTED_REQUEST = "the bus runs an older version that does not support this request"
 
-Answer = Callable[[object], Awaitable[None]]
+SendReply = Callable[[object], Awaitable[None]]
 """Sends a reply to the requester."""
 
 
-class Conversations:
+class SessionManager:
     """State shared by all sessions: the request handler and the route to the coordinator.
 
     Args:
         runner: Drives the host's state machine.
-        call: Returns the function that connects to other hosts, or None if there is currently none.
+        get_connect: Returns the function that connects to other hosts, or None if there is currently none.
     """
 
-    def __init__(self, runner: HostRunner, call: Callable[[], Call | None]) -> None:
+    def __init__(self, runner: HostRunner, get_connect: Callable[[], Connect | None]) -> None:
         self.handler = RequestHandler(runner)
         self._runner = runner
-        self._call = call
-        self._complaints = LimitedLog(log)
+        self._get_connect = get_connect
+        self._limited_log = LimitedLog(log)
 
     async def receive_known(self, frames: FrameStream) -> object | None:
         """Return the next message of a known type, or None when the connection closes.
@@ -46,18 +46,18 @@ class Conversations:
             try:
                 return decode(frame)
             except UnknownMessageError as exc:
-                self._complaints.warning("ignored a message from a newer version: %s", exc)
+                self._limited_log.warning("ignored a message from a newer version: %s", exc)
                 if type(number := exc.fields.get("number")) is int and number >= 0:
-                    await frames.send(encode(RequestEnded(number=number, problem=OLDER_BUS)))
+                    await frames.send(encode(RequestEnded(number=number, problem=UNSUPPORTED_REQUEST)))
         return None
 
-    def requests_of(self, answer: Answer) -> AbstractContextManager[Conversation]:
+    def open_local(self, send_reply: SendReply) -> AbstractContextManager[Session]:
         """Open a session that handles all requests locally, without forwarding. See :meth:`open`."""
-        return closing(self.handler.open(answer))
+        return closing(self.handler.open(send_reply))
 
     @contextmanager
     def open(
-        self, answer: Answer, incarnation: Incarnation | None = None
+        self, send_reply: SendReply, incarnation: Incarnation | None = None
     ) -> Iterator[Callable[[object], bool]]:
         """Open a session with a node incarnation, or with a process acting for the host.
 
@@ -65,22 +65,22 @@ class Conversations:
         requests are cancelled when the session closes.
         """
         runner = self._runner
-        forwarding = Forwarding(
-            runner.host, self._call(), self.handler.tasks, incarnation, answer, runner.until
+        forwarding = RequestForwarder(
+            runner.host, self._get_connect(), self.handler.tasks, incarnation, send_reply, runner.wait_until
         )
-        with self.requests_of(answer) as requests, closing(forwarding) as elsewhere:
+        with self.open_local(send_reply) as requests, closing(forwarding) as forwarder:
 
-            def takes(message: object) -> bool:
-                if elsewhere.takes(message):
+            def try_handle(message: object) -> bool:
+                if forwarder.try_forward(message):
                     return True
                 if isinstance(message, Request):
                     requests.handle(message)
                     return True
                 return False
 
-            yield takes
+            yield try_handle
 
 
-def answer_on(frames: Frames) -> Answer:
+def reply_sender(frames: Frames) -> SendReply:
     """Return a function that sends replies directly on `frames`."""
     return lambda message: frames.send(encode(message))

@@ -8,7 +8,7 @@ import trio
 from pycluster.bus.peers.handshake import PeerError
 from pycluster.bus.peers.stream import PeerStream
 from pycluster.bus.requests.request_handler import Request
-from pycluster.bus.runner.runner import DECISION_S, UNDECIDED
+from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, NO_QUORUM
 from pycluster.cluster.charter.charter import HostId, Incarnation
 from pycluster.cluster.host import Host
 from pycluster.cluster.messages.local import MessageError, decode, encode, message_class
@@ -18,18 +18,18 @@ from pycluster.cluster.messages.runs import MoveRequest, SwitchoverReply, Switch
 from pycluster.cluster.wire import wire_names
 from pycluster.runtime.frames import FrameError
 
-Asked = Request | MemberRequest | SwitchoverRequest | MoveRequest
+CoordinatorRequest = Request | MemberRequest | SwitchoverRequest | MoveRequest
 """Requests that only the coordinator can handle."""
-Call = Callable[[HostId], Awaitable[PeerStream]]
+Connect = Callable[[HostId], Awaitable[PeerStream]]
 """Connects to another host."""
-Ended = RequestEnded | MembersChanged | SwitchoverReply
+FinalReply = RequestEnded | MembersChanged | SwitchoverReply
 """The final reply to a forwarded request."""
 
 
 @message_class
 @wire_names(incarnation="run")
 @attrs.frozen(kw_only=True)
-class AskedFor:
+class RequestOrigin:
     """Identifies the origin of the following requests on this connection: a node incarnation on the sending
     host, or its supervisor if None.
     """
@@ -39,38 +39,38 @@ class AskedFor:
     incarnation: Incarnation | None = None
 
 
-class Forwarding:
+class RequestForwarder:
     """Forwards one session's requests while another host is the coordinator.
 
     Args:
         host: The state machine, which tracks the current coordinator.
-        call: Connects to another host. None if there are no other hosts.
+        connect: Connects to another host. None if there are no other hosts.
         tasks: A nursery that outlives the session.
         incarnation: The requesting incarnation, or None for the supervisor or the CLI.
         send: Sends replies to the requester.
-        until: Waits until a condition on the host's state is true.
+        wait_until: Waits until a condition on the host's state is true.
     """
 
     def __init__(
         self,
         host: Host,
-        call: Call | None,
+        connect: Connect | None,
         tasks: trio.Nursery,
         incarnation: Incarnation | None,
         send: Callable[[object], Awaitable[None]],
-        until: Callable[[Callable[[], bool]], Awaitable[None]],
+        wait_until: Callable[[Callable[[], bool]], Awaitable[None]],
     ) -> None:
         self._host = host
-        self._until = until
-        self._call = call
+        self._wait_until = wait_until
+        self._connect = connect
         self._tasks = tasks
         self._incarnation = incarnation
         self._send = send
         self._scopes: dict[int, trio.CancelScope] = {}
 
-    def takes(self, message: object) -> bool:
+    def try_forward(self, message: object) -> bool:
         """Forward `message` if another host must handle it, and return whether it was forwarded."""
-        if self._call is None or self._host.leads or not isinstance(message, Asked):
+        if self._connect is None or self._host.leads or not isinstance(message, CoordinatorRequest):
             return False
         if not self._knows_coordinator() and self._host.host_id in self._host.cluster_map.voters:
             # This host is a voter and may become the coordinator shortly.
@@ -81,7 +81,7 @@ class Forwarding:
                 scope.cancel()
             return True
         self._scopes[number] = scope = trio.CancelScope()
-        self._tasks.start_soon(self._ask, self._call, message, number, scope)
+        self._tasks.start_soon(self._forward, self._connect, message, number, scope)
         return True
 
     def _knows_coordinator(self) -> bool:
@@ -94,34 +94,34 @@ class Forwarding:
         for scope in self._scopes.values():
             scope.cancel()
 
-    async def _ask(
+    async def _forward(
         self,
-        call: Call,
-        message: Asked,
+        connect: Connect,
+        message: CoordinatorRequest,
         number: int,
         scope: trio.CancelScope,
     ) -> None:
         problem = "the request was cancelled"
         try:
             with scope:
-                with trio.move_on_after(DECISION_S):
-                    await self._until(self._knows_coordinator)
+                with trio.move_on_after(COMMIT_TIMEOUT_S):
+                    await self._wait_until(self._knows_coordinator)
                 if not self._knows_coordinator():
-                    await self._send(_refusal(message, number, UNDECIDED))
+                    await self._send(_error_reply(message, number, NO_QUORUM))
                     return
                 try:
-                    async with await call(self._host.coordinator) as stream:
-                        await stream.send(encode(AskedFor(incarnation=self._incarnation)))
+                    async with await connect(self._host.coordinator) as stream:
+                        await stream.send(encode(RequestOrigin(incarnation=self._incarnation)))
                         await stream.send(encode(message))
                         while (frame := await stream.receive()) is not None:
-                            answer = decode(frame)
-                            await self._send(answer)
-                            if isinstance(answer, Ended):
+                            reply = decode(frame)
+                            await self._send(reply)
+                            if isinstance(reply, FinalReply):
                                 return
                     problem = "the coordinator closed the connection"
                 except (PeerError, FrameError, MessageError, OSError, trio.BrokenResourceError) as exc:
                     problem = f"cannot reach the coordinator: {exc}"
-            await self._send(_refusal(message, number, problem))
+            await self._send(_error_reply(message, number, problem))
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             # The requester has disconnected. Its session detects that separately.
             pass
@@ -130,7 +130,7 @@ class Forwarding:
                 del self._scopes[number]
 
 
-def _refusal(message: Asked, number: int, problem: str) -> Ended:
+def _error_reply(message: CoordinatorRequest, number: int, problem: str) -> FinalReply:
     if isinstance(message, MemberRequest):
         return MembersChanged(problem=problem)
     if isinstance(message, SwitchoverRequest | MoveRequest):

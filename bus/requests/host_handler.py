@@ -9,7 +9,7 @@ import trio
 
 from pycluster.bus.peers.handshake import PeerIdentity
 from pycluster.bus.peers.stream import PeerStream
-from pycluster.bus.runner.runner import DECISION_S, HostRunner
+from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, HostRunner
 from pycluster.cluster.charter.changes import AddHost, Change, Together
 from pycluster.cluster.charter.charter import ClusterMap, HostRecord
 from pycluster.cluster.charter.host_changes import ChangeHostAddress
@@ -28,10 +28,12 @@ from pycluster.runtime.member_login import secrets_of
 CONFIG_NAME = "cluster.json"
 """The supervisor's configuration file, which includes the node settings."""
 HostRequest = ClusterQuestion | JoinRequest
-CHANGES_SECRET = "the cluster secret is being rotated; retry once all of the cluster's nodes run this version"
+SECRET_ROTATION_IN_PROGRESS = (
+    "the cluster secret is being rotated; retry once all of the cluster's nodes run this version"
+)
 
 
-class HostHandler:
+class JoinHandler:
     """Handles requests from hosts that have not joined yet.
 
     Args:
@@ -45,30 +47,32 @@ class HostHandler:
         self._bus_port = bus_port
         self._directory = directory
 
-    async def answer(self, stream: PeerStream, request: HostRequest) -> ClusterAnswer | JoinAnswer:
+    async def handle(self, stream: PeerStream, request: HostRequest) -> ClusterAnswer | JoinAnswer:
         """Return the reply to a request. If it changes the cluster map, wait until the change is
         committed.
         """
         config = json.loads(await trio.Path(self._directory / CONFIG_NAME).read_text())
         names = ("secret", "bus_secret", "settings")
-        confidences = Confidences(**{name: config[name] for name in names})
+        credentials = Confidences(**{name: config[name] for name in names})
         if isinstance(request, JoinRequest):
-            if stream.is_guest and len(secrets_of(confidences.secret)) > 1:
-                return JoinAnswer(problem=CHANGES_SECRET)
-            answer = await self._join(stream.peer, request)
-            if answer.cluster_map is None or not stream.is_guest:
-                return answer
-            told = attrs.evolve(confidences, settings={})
-            return attrs.evolve(answer, hidden=await _hidden(stream, told))
+            if stream.uses_password and len(secrets_of(credentials.secret)) > 1:
+                return JoinAnswer(problem=SECRET_ROTATION_IN_PROGRESS)
+            handle = await self._join(stream.peer, request)
+            if handle.cluster_map is None or not stream.uses_password:
+                return handle
+            secrets_only = attrs.evolve(credentials, settings={})
+            return attrs.evolve(handle, hidden=await _encrypt(stream, secrets_only))
         host = self._runner.host
-        hides = stream.is_guest or stream.peer.reads_hidden
+        withhold_plaintext = stream.uses_password or stream.peer.reads_hidden
         return ClusterAnswer(
             cluster_map=host.cluster_map,
             coordinator=host.coordinator,
             replicas=config["replicas"],
-            settings={} if hides else confidences.settings,
-            secret="" if hides else confidences.secret,
-            hidden=await _hidden(stream, confidences) if hides and not stream.is_guest else b"",
+            settings={} if withhold_plaintext else credentials.settings,
+            secret="" if withhold_plaintext else credentials.secret,
+            hidden=await _encrypt(stream, credentials)
+            if withhold_plaintext and not stream.uses_password
+            else b"",
             cache=config.get("cache", ""),
             port_settings=config.get("port_settings", {}),
             memcached_ports=tuple(config.get("memcached_ports", ())),
@@ -76,40 +80,42 @@ class HostHandler:
             tls_names=tuple(config.get("tls_names", ())),
         )
 
-    def _found(self, cluster_map: ClusterMap, request: JoinRequest) -> Iterator[Change]:
+    def _own_address_change(self, cluster_map: ClusterMap, request: JoinRequest) -> Iterator[Change]:
         """Yield the change that records this host's address, if the cluster map has none yet."""
         me = cluster_map.hosts_by_id[self._runner.host.host_id]
         if request.found_at and not me.bus_port:
             yield ChangeHostAddress(host_id=me.host_id, bus_host=request.found_at, bus_port=self._bus_port)
 
-    async def _join(self, caller: PeerIdentity, request: JoinRequest) -> JoinAnswer:
+    async def _join(self, peer: PeerIdentity, request: JoinRequest) -> JoinAnswer:
         cluster_map = self._runner.host.cluster_map
-        record = HostRecord(host_id=caller.host_id, bus_host=caller.bus_host, bus_port=caller.bus_port)
-        admissions = joining(cluster_map, request.nodes, caller.host_id, new_id=clock.new_node_id)
+        record = HostRecord(host_id=peer.host_id, bus_host=peer.bus_host, bus_port=peer.bus_port)
+        admissions = joining(cluster_map, request.nodes, peer.host_id, new_id=clock.new_node_id)
         shards = {admission.member.node_id: admission.member.shard_id for admission in admissions}
         try:
             slots = [
-                AssignSlots(shard_id=shards[brought.node_id], slots=brought.slots)
-                for brought in request.slots
+                AssignSlots(shard_id=shards[node_slots.node_id], slots=node_slots.slots)
+                for node_slots in request.slots
             ]
         except KeyError as exc:
             return JoinAnswer(
                 problem=f"slots were given for node {exc}, which is not among the joining nodes"
             )
-        change = Together((*self._found(cluster_map, request), AddHost(host=record), *admissions, *slots))
-        if not await self._runner.can_decide():
-            return JoinAnswer(problem=self._runner.undecided)
+        change = Together(
+            (*self._own_address_change(cluster_map, request), AddHost(host=record), *admissions, *slots)
+        )
+        if not await self._runner.wait_until_coordinator():
+            return JoinAnswer(problem=self._runner.commit_error)
         with self._runner.events() as host:
             proposal = host.propose(change, now_ms=clock.boottime_ms())
         if proposal is None:
-            return JoinAnswer(problem=self._runner.undecided)
-        with trio.move_on_after(DECISION_S):
-            await self._runner.until(lambda: proposal.is_over)
+            return JoinAnswer(problem=self._runner.commit_error)
+        with trio.move_on_after(COMMIT_TIMEOUT_S):
+            await self._runner.wait_until(lambda: proposal.is_over)
         if not proposal.is_over or proposal.problem:
-            return JoinAnswer(problem=proposal.problem or self._runner.undecided)
+            return JoinAnswer(problem=proposal.problem or self._runner.commit_error)
         return JoinAnswer(cluster_map=self._runner.host.cluster_map)
 
 
-async def _hidden(stream: PeerStream, confidences: Confidences) -> bytes:
+async def _encrypt(stream: PeerStream, credentials: Confidences) -> bytes:
     # Use a thread: the first call imports the crypto library, which would block the bus.
-    return await trio.to_thread.run_sync(stream.hide, confidences.to_text())
+    return await trio.to_thread.run_sync(stream.encrypt, credentials.to_text())

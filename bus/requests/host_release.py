@@ -8,55 +8,55 @@ from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.charter.host_changes import RemoveHost
 from pycluster.runtime import clock
 
-RELEASE_S = 20.0
+REMOVAL_TIMEOUT_S = 20.0
 """How long to wait for the host to become removable: other hosts must replace it as a voter, and replicas
 elsewhere must be in sync.
 """
 
 
-async def release_host(runner: HostRunner, host_id: HostId) -> str:
+async def remove_host(runner: HostRunner, host_id: HostId) -> str:
     """Remove a lost host and its nodes. Return an error message, or an empty string on success."""
     host = runner.host.cluster_map.hosts_by_id.get(host_id)
     if host is None:
         return ""
-    leave = RemoveHost(host_id=host_id)
+    removal = RemoveHost(host_id=host_id)
     if not host.is_out:
-        return _refusal(runner.host.cluster_map, leave)
-    with trio.move_on_after(RELEASE_S):
+        return _rejection_reason(runner.host.cluster_map, removal)
+    with trio.move_on_after(REMOVAL_TIMEOUT_S):
         if host_id in runner.host.cluster_map.voters:
-            await _insist(runner, ChangeVoter(host_id=host_id, votes=False))
-        await _insist(runner, leave)
+            await _propose_until_committed(runner, ChangeVoter(host_id=host_id, votes=False))
+        await _propose_until_committed(runner, removal)
         return ""
-    return _refusal(runner.host.cluster_map, leave) or runner.undecided
+    return _rejection_reason(runner.host.cluster_map, removal) or runner.commit_error
 
 
-async def _insist(runner: HostRunner, change: Change) -> None:
+async def _propose_until_committed(runner: HostRunner, change: Change) -> None:
     """Propose a change repeatedly until it is committed, because concurrent changes may conflict with it."""
-    tried: int | None = 0
-    while tried is not None:
-        tried = await _try(runner, change, after=tried)
+    failed_version: int | None = 0
+    while failed_version is not None:
+        failed_version = await _propose_once(runner, change, after=failed_version)
 
 
-async def _try(runner: HostRunner, change: Change, *, after: int) -> int | None:
+async def _propose_once(runner: HostRunner, change: Change, *, after: int) -> int | None:
     """Propose a change once the cluster map allows it. Return None if it was committed, or else the map
     version at which it failed.
     """
-    await runner.until(
+    await runner.wait_until(
         lambda: (
             runner.host.leads
             and runner.host.cluster_map.version > after
-            and not _refusal(runner.host.cluster_map, change)
+            and not _rejection_reason(runner.host.cluster_map, change)
         )
     )
     version = runner.host.cluster_map.version
     with runner.events() as host:
         proposal = host.propose(change, now_ms=clock.boottime_ms())
     if proposal is not None:
-        await runner.until(lambda: proposal.is_over)
+        await runner.wait_until(lambda: proposal.is_over)
     return None if proposal is not None and proposal.counts else version
 
 
-def _refusal(cluster_map: ClusterMap, change: Change) -> str:
+def _rejection_reason(cluster_map: ClusterMap, change: Change) -> str:
     """Return the reason that `change` would be rejected, or an empty string if it is valid."""
     _, refused = amend(cluster_map, [change])
     return refused[0][1] if refused else ""

@@ -28,12 +28,12 @@ class RestartRecord:
         self._path = directory / RECORD_NAME
         self._fields: dict[str, Any] = {**process.to_record(), "lines": [], "is_over": False, "problem": ""}
 
-    def say(self, line: str) -> None:
+    def add_line(self, line: str) -> None:
         """Append a progress line."""
         self._fields["lines"].append(line)
         self.write()
 
-    def end(self, problem: str = "") -> None:
+    def finish(self, problem: str = "") -> None:
         """Mark the restart as finished, with an error message if it failed."""
         self._fields |= {"is_over": True, "problem": problem}
         self.write()
@@ -45,7 +45,7 @@ class RestartRecord:
         new.replace(self._path)
 
 
-def state_of_restart(directory: Path) -> HostRestart | None:
+def read_restart_progress(directory: Path) -> HostRestart | None:
     """Return the progress of the last remotely requested restart, or None if there was none."""
     try:
         fields = json.loads((directory / RECORD_NAME).read_text())
@@ -62,17 +62,17 @@ def state_of_restart(directory: Path) -> HostRestart | None:
     )
 
 
-class HostRestarts:
+class HostRestarter:
     """Starts host restarts, one at a time.
 
     Args:
         directory: The local cluster directory.
-        words: Overrides the restart command, which by default runs in the current Python environment.
+        command: Overrides the restart command, which by default runs in the current Python environment.
     """
 
-    def __init__(self, directory: Path, words: Sequence[str] = ()) -> None:
+    def __init__(self, directory: Path, command: Sequence[str] = ()) -> None:
         self._directory = directory
-        self._words = words or (
+        self._command = command or (
             *(sys.executable, "-m", "pycluster.supervisor.requested_renewal"),
             str(directory),
         )
@@ -82,12 +82,12 @@ class HostRestarts:
         """Restart all of this host's processes, or return the progress of a restart that is already
         running.
         """
-        present = state_of_restart(self._directory)
-        if present is not None and not present.is_over:
-            return present
+        current = read_restart_progress(self._directory)
+        if current is not None and not current.is_over:
+            return current
         with (self._directory / OUTPUT_NAME).open("wb") as output:
             self._process = subprocess.Popen(
-                self._words,
+                self._command,
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
@@ -104,5 +104,5 @@ class HostRestarts:
         if self._process is not None:
             # Reap the process if it has exited.
             self._process.poll()
-        unasked = HostRestart(problem="no restart has been requested", is_over=True)
-        return state_of_restart(self._directory) or unasked
+        not_requested = HostRestart(problem="no restart has been requested", is_over=True)
+        return read_restart_progress(self._directory) or not_requested

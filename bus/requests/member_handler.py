@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection, Sequence
 
 import trio
 
-from pycluster.bus.runner.runner import DECISION_S, HostRunner
+from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, HostRunner
 from pycluster.cluster.charter.changes import Change, amend
 from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.charter.member_changes import RemoveShard
@@ -24,29 +24,33 @@ class MemberHandler:
         self._runner = runner
         self._forgotten: deque[NodeId] = deque(maxlen=FORGOTTEN_MAX)
 
-    async def admit(self, request: AdmitNodes, host_id: HostId) -> str:
+    async def add_nodes(self, request: AdmitNodes, host_id: HostId) -> str:
         """Add a host's nodes to the cluster."""
         wanted = {planned.node_id for planned in request.nodes}
         cluster_map = self._runner.host.cluster_map
         changes = joining(cluster_map, request.nodes, host_id, new_id=clock.new_node_id)
-        return await self._decide(changes, lambda cluster_map: wanted <= cluster_map.members_by_id.keys())
+        return await self._commit(changes, lambda cluster_map: wanted <= cluster_map.members_by_id.keys())
 
-    async def release(self, request: ReleaseNodes) -> str:
+    async def remove_nodes(self, request: ReleaseNodes) -> str:
         """Remove nodes: first the replicas of shards that remain, then entire shards."""
         cluster_map = self._runner.host.cluster_map
         leaving = {node_id: shard for node_id in request.nodes if (shard := cluster_map.shard_of(node_id))}
-        ending = {shard.shard_id: shard for node_id, shard in leaving.items() if shard.primary_id == node_id}
-        for shard in ending.values():
+        removed_shards = {
+            shard.shard_id: shard for node_id, shard in leaving.items() if shard.primary_id == node_id
+        }
+        for shard in removed_shards.values():
             members = cluster_map.members_by_shard[shard.shard_id]
             if staying := [
                 cluster_map.names[each.node_id] for each in members if each.node_id not in leaving
             ]:
                 return f"{', '.join(staying)} would be left without a primary"
         for node_id, shard in leaving.items():
-            if shard.shard_id not in ending and (problem := await self.move(node_id, None)):
+            if shard.shard_id not in removed_shards and (problem := await self.move(node_id, None)):
                 return problem
-        ends = [RemoveShard(shard_id=shard_id, drops_data=request.drops_data) for shard_id in ending]
-        return await self._decide(ends, lambda cluster_map: not _are_members(leaving, cluster_map))
+        removals = [
+            RemoveShard(shard_id=shard_id, drops_data=request.drops_data) for shard_id in removed_shards
+        ]
+        return await self._commit(removals, lambda cluster_map: not _any_is_member(leaving, cluster_map))
 
     async def forget(self, node_id: NodeId) -> str:
         """Remove a node for ``CLUSTER FORGET``. Idempotent, because tools send the command to every other
@@ -60,44 +64,44 @@ class MemberHandler:
             return "" if node_id in self._forgotten else f"Unknown node {node_id}"
         if shard.primary_id == node_id and not shard.slots:
             for replica in cluster_map.members_by_shard[shard.shard_id]:
-                taker = _neediest(self._runner.host.cluster_map)
-                if replica.node_id != node_id and (problem := await self.move(replica.node_id, taker)):
+                target_shard = _smallest_shard(self._runner.host.cluster_map)
+                if replica.node_id != node_id and (problem := await self.move(replica.node_id, target_shard)):
                     return problem
-        problem = await self.release(ReleaseNodes(nodes=(node_id,)))
+        problem = await self.remove_nodes(ReleaseNodes(nodes=(node_id,)))
         if not problem:
             self._forgotten.append(node_id)
         return problem
 
     async def move(self, node_id: NodeId, shard_id: ShardId | None) -> str:
         """Move a replica to another shard, or remove it from the cluster if `shard_id` is None."""
-        if not await self._runner.can_decide():
-            return self._runner.undecided
+        if not await self._runner.wait_until_coordinator():
+            return self._runner.commit_error
         with self._runner.events() as host:
             move = host.begin_move(node_id, shard_id, now_ms=clock.boottime_ms())
         if move is None:
-            return self._runner.undecided
-        await self._runner.until(lambda: move.is_over)
+            return self._runner.commit_error
+        await self._runner.wait_until(lambda: move.is_over)
         return move.problem
 
-    async def _decide(self, changes: Sequence[Change], is_done: Callable[[ClusterMap], bool]) -> str:
+    async def _commit(self, changes: Sequence[Change], is_done: Callable[[ClusterMap], bool]) -> str:
         """Propose changes and wait until they are committed."""
         _, refused = amend(self._runner.host.cluster_map, changes)
         if refused:
             return refused[0][1]
-        if changes and await self._runner.can_decide():
+        if changes and await self._runner.wait_until_coordinator():
             with self._runner.events() as host:
                 for change in changes:
                     host.propose(change, now_ms=clock.boottime_ms())
-            with trio.move_on_after(DECISION_S):
-                await self._runner.until(lambda: is_done(self._runner.host.cluster_map))
-        return "" if is_done(self._runner.host.cluster_map) else self._runner.undecided
+            with trio.move_on_after(COMMIT_TIMEOUT_S):
+                await self._runner.wait_until(lambda: is_done(self._runner.host.cluster_map))
+        return "" if is_done(self._runner.host.cluster_map) else self._runner.commit_error
 
 
-def _neediest(cluster_map: ClusterMap) -> ShardId | None:
+def _smallest_shard(cluster_map: ClusterMap) -> ShardId | None:
     """Return the slot-owning shard with the fewest nodes."""
-    takers = (shard.shard_id for shard in cluster_map.shards if shard.slots)
-    return min(takers, key=lambda each: (len(cluster_map.members_by_shard[each]), each), default=None)
+    candidates = (shard.shard_id for shard in cluster_map.shards if shard.slots)
+    return min(candidates, key=lambda each: (len(cluster_map.members_by_shard[each]), each), default=None)
 
 
-def _are_members(nodes: Collection[NodeId], cluster_map: ClusterMap) -> bool:
+def _any_is_member(nodes: Collection[NodeId], cluster_map: ClusterMap) -> bool:
     return any(node_id in cluster_map.members_by_id for node_id in nodes)

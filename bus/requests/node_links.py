@@ -8,10 +8,10 @@ from functools import partial
 import trio
 
 from pycluster.bus.pubsub.hub import PubSubHub
-from pycluster.bus.requests.conversations import Conversations
-from pycluster.bus.requests.run_requests import hand_over, move
-from pycluster.bus.requests.user_news import TriedChanges
-from pycluster.bus.runner.runner import DECISION_S, HostRunner
+from pycluster.bus.requests.conversations import SessionManager
+from pycluster.bus.requests.run_requests import handle_switchover, move
+from pycluster.bus.requests.user_news import ValidatedChanges
+from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, HostRunner
 from pycluster.cluster.care.health import HelloRefusedError
 from pycluster.cluster.charter.charter import Incarnation
 from pycluster.cluster.charter.common_settings import ClusterSettings
@@ -44,7 +44,7 @@ class NodeLink:
         self.scope = scope
         self.directives: dict[type, NodeDirective | ExportDirective] = {}
         """The latest directive of each type. A new directive replaces the previous one."""
-        self.answers: deque[RequestEnded] = deque()
+        self.replies: deque[RequestEnded] = deque()
         """Pending replies. Each is sent after the view that reflects the result of its request."""
 
 
@@ -53,33 +53,33 @@ class NodeLinks:
 
     Args:
         runner: Drives the host's state machine.
-        conversations: Handles the nodes' requests.
+        sessions: Handles the nodes' requests.
         pubsub: Tracks subscriptions.
-        page_lost: Set if the host's lease file was deleted. Only a new bus can recreate it.
-        tried: The setting changes that this host has recently validated.
+        lease_file_lost: Set if the host's lease file was deleted. Only a new bus can recreate it.
+        validated_changes: The setting changes that this host has recently validated.
     """
 
     def __init__(
         self,
         runner: HostRunner,
-        conversations: Conversations,
+        sessions: SessionManager,
         pubsub: PubSubHub,
-        page_lost: trio.Event,
-        tried: TriedChanges,
+        lease_file_lost: trio.Event,
+        validated_changes: ValidatedChanges,
     ) -> None:
-        self._tried = tried
+        self._validated_changes = validated_changes
         self._runner = runner
-        self._conversations = conversations
+        self._sessions = sessions
         self._pubsub = pubsub
         self._links: dict[NodeId, NodeLink] = {}
-        self._page_lost = page_lost
+        self._lease_file_lost = lease_file_lost
 
     async def serve(self, frames: FrameStream, hello: NodeHello) -> None:
         """Serve a node that has sent its hello, until the connection closes."""
-        if self._runner.lease is not None and not self._runner.lease.is_shown:
+        if self._runner.lease is not None and not self._runner.lease.file_exists:
             # Without the lease file, the node would assume that its host needs no lease.
             log.error("the lease file %s was deleted; exiting so that a new bus recreates it", PAGE_NAME)
-            self._page_lost.set()
+            self._lease_file_lost.set()
             return
         incarnation = Incarnation(node_id=hello.node_id, run_id=hello.run_id)
         try:
@@ -87,25 +87,25 @@ class NodeLinks:
             process = ProcessIdentity.of(hello.pid)
             if process is None:
                 raise HelloRefusedError(f"process {hello.pid} has exited")
-            self._hear_hello(incarnation, hello)
+            self._handle_hello(incarnation, hello)
         except HelloRefusedError as exc:
             log.warning("rejected a node's hello: %s", exc)
             await frames.send(encode(HelloRefused(reason=str(exc))))
             return
-        self._runner.watch(incarnation, process, _open_life_page(hello))
+        self._runner.watch(incarnation, process, _open_heartbeat_page(hello))
         if (older := self._links.get(hello.node_id)) is not None:
             older.scope.cancel()
         with trio.CancelScope() as scope:
             self._links[hello.node_id] = link = NodeLink(incarnation, scope)
             try:
-                await self._talk_with_node(frames, link, since_version=self._runner.published.view.version)
+                await self._serve_link(frames, link, since_version=self._runner.published.view.version)
             finally:
                 if self._links.get(hello.node_id) is link:
                     del self._links[hello.node_id]
                     with self._runner.events() as host:
                         host.nodes.handle_link_lost(incarnation, unix_ms=clock.unix_ms())
 
-    def _hear_hello(self, incarnation: Incarnation, hello: NodeHello) -> None:
+    def _handle_hello(self, incarnation: Incarnation, hello: NodeHello) -> None:
         """Pass a node's hello to the state machine. Raises `HelloRefusedError` if it is rejected."""
         with self._runner.events() as host:
             host.nodes.handle_hello(
@@ -119,45 +119,49 @@ class NodeLinks:
             link.directives[type(directive)] = directive
             self._runner.wake_links()
 
-    async def _talk_with_node(self, frames: FrameStream, link: NodeLink, *, since_version: int) -> None:
+    async def _serve_link(self, frames: FrameStream, link: NodeLink, *, since_version: int) -> None:
         # Receive and send concurrently, and stop all tasks when one ends. Errors are raised outside the
         # nursery, which would wrap them in an exception group.
         errors: list[Exception] = []
 
-        async def guarded(talk: Callable[[], Awaitable[None]]) -> None:
+        async def guarded(task: Callable[[], Awaitable[None]]) -> None:
             try:
-                await talk()
+                await task()
             except (MessageError, FrameError, trio.BrokenResourceError) as exc:
                 errors.append(exc)
             tasks.cancel_scope.cancel()
 
         node_id = link.incarnation.node_id
-        me = self._runner.published.view.node(node_id)
+        record = self._runner.published.view.node(node_id)
         welcomed = trio.Event()
         async with trio.open_nursery() as tasks:
             tasks.start_soon(guarded, partial(self._receive_from_node, frames, link, tasks))
             tasks.start_soon(guarded, partial(self._send_views, frames, link, since_version, welcomed))
-            if not me.plain_port:
-                tasks.start_soon(guarded, partial(self._pubsub.serve, frames, node_id, me.shard_id, welcomed))
+            if not record.plain_port:
+                tasks.start_soon(
+                    guarded, partial(self._pubsub.serve, frames, node_id, record.shard_id, welcomed)
+                )
         if errors:
             raise errors[0]
 
     async def _receive_from_node(self, frames: FrameStream, link: NodeLink, tasks: trio.Nursery) -> None:
-        async def answer(message: object) -> None:
+        async def send_reply(message: object) -> None:
             if isinstance(message, RequestEnded):
                 # Another host may have committed the change. Wait for that map version, so that the node sees
                 # the change before the reply.
-                with trio.move_on_after(DECISION_S):
-                    await self._runner.until(lambda: self._runner.host.cluster_map.version >= message.version)
-                link.answers.append(message)
+                with trio.move_on_after(COMMIT_TIMEOUT_S):
+                    await self._runner.wait_until(
+                        lambda: self._runner.host.cluster_map.version >= message.version
+                    )
+                link.replies.append(message)
                 self._runner.wake_links()
             else:
                 await frames.send(encode(message))
 
         incarnation = link.incarnation
-        with self._conversations.open(answer, incarnation) as takes:
-            while (message := await self._conversations.receive_known(frames)) is not None:
-                if not takes(message):
+        with self._sessions.open(send_reply, incarnation) as try_handle:
+            while (message := await self._sessions.receive_known(frames)) is not None:
+                if not try_handle(message):
                     self._handle_node_message(frames, incarnation, message, tasks)
 
     def _handle_node_message(
@@ -171,7 +175,7 @@ class NodeLinks:
                 with self._runner.events() as host:
                     host.nodes.handle_order(incarnation, message)
             case SwitchoverRequest() as message:
-                tasks.start_soon(hand_over, self._runner, frames, incarnation, message)
+                tasks.start_soon(handle_switchover, self._runner, frames, incarnation, message)
             case MoveRequest() as message:
                 tasks.start_soon(move, self._runner, frames, incarnation, message)
             case NodeStatus() as message:
@@ -179,7 +183,7 @@ class NodeLinks:
                 if (life := self._runner.host.nodes.lives.get(incarnation.node_id)) is not None:
                     life.status = message
             case NodeHello(node_id=node_id) as hello if node_id == incarnation.node_id:
-                self._hear_hello(incarnation, hello)
+                self._handle_hello(incarnation, hello)
             case message if isinstance(message, FromNode):
                 self._pubsub.handle(incarnation.node_id, message)
             case message:
@@ -190,26 +194,26 @@ class NodeLinks:
     ) -> None:
         """Send in full the first published view of ``since_version`` or later, then send only deltas."""
         sent: ClusterView | None = None
-        told: ClusterSettings | None = None
+        sent_settings: ClusterSettings | None = None
         while True:
             # Send users first: after a view, the node may receive data that revoked passwords must not
             # unlock.
-            if (cluster_map := self._runner.host.cluster_map).common is not told:
-                news = self._tried.news(
-                    told, cluster_map, link.incarnation.node_id, now_ms=clock.boottime_ms()
+            if (cluster_map := self._runner.host.cluster_map).common is not sent_settings:
+                update = self._validated_changes.user_update(
+                    sent_settings, cluster_map, link.incarnation.node_id, now_ms=clock.boottime_ms()
                 )
-                told = cluster_map.common
-                if news is not None:
-                    await frames.send(encode(news))
+                sent_settings = cluster_map.common
+                if update is not None:
+                    await frames.send(encode(update))
                     continue
             published = self._runner.published
             if sent is None:
                 is_due = published.view.version >= since_version
             else:
                 # Directives and replies depend on the view, so send the view first.
-                has_more = bool(link.directives or link.answers)
+                has_more = bool(link.directives or link.replies)
                 is_due = published.view is not sent and (
-                    has_more or self._runner.may_hear(link.incarnation.node_id)
+                    has_more or self._runner.may_send_view(link.incarnation.node_id)
                 )
             if is_due:
                 await frames.send_encoded(published.welcome if sent is None else published.since(sent))
@@ -220,13 +224,13 @@ class NodeLinks:
                     return
             elif link.directives:
                 await frames.send(encode(link.directives.popitem()[1]))
-            elif link.answers:
-                await frames.send(encode(link.answers.popleft()))
+            elif link.replies:
+                await frames.send(encode(link.replies.popleft()))
             else:
                 await self._runner.newly_published.wait()
 
 
-def _open_life_page(hello: NodeHello) -> LifePage | None:
+def _open_heartbeat_page(hello: NodeHello) -> LifePage | None:
     """Open a node's heartbeat page. Without it, the bus can detect a stopped process but not a hung one."""
     if hello.life_page is None:
         return None

@@ -8,10 +8,10 @@ import trio
 
 from pycluster.bus.peers.handshake import PeerError
 from pycluster.bus.peers.stream import PeerStream, reason_of
-from pycluster.bus.requests.forwarding import AskedFor
-from pycluster.bus.requests.host_restart import HostRestarts
-from pycluster.bus.requests.settings_handler import ask_about_settings
-from pycluster.bus.requests.user_news import TriedChanges
+from pycluster.bus.requests.forwarding import RequestOrigin
+from pycluster.bus.requests.host_restart import HostRestarter
+from pycluster.bus.requests.settings_handler import query_supervisor_settings
+from pycluster.bus.requests.user_news import ValidatedChanges
 from pycluster.cluster.charter.charter import HostId
 from pycluster.cluster.messages.local import MessageError, decode, encode
 from pycluster.cluster.messages.questions import (
@@ -31,13 +31,13 @@ from pycluster.runtime.frames import FrameError
 log = logging.getLogger(__name__)
 
 EARLIER_VERSION = "it is of an earlier version"
-ANSWER_S = 5.0
+REPLY_TIMEOUT_S = 5.0
 """Timeout for another host's reply."""
 HISTORY_BYTES_MAX = 4 * 1024 * 1024
 """Limits a history reply, so that it fits in one frame."""
 
 
-class QuestionHandler:
+class HostQueryHandler:
     """Handles host-specific queries for one bus.
 
     Args:
@@ -50,42 +50,46 @@ class QuestionHandler:
         self._host_id = host_id
         self._directory = directory
         self._has_supervisor = has_supervisor
-        self._restarts = HostRestarts(directory)
-        self.tried = TriedChanges()
+        self._restarter = HostRestarter(directory)
+        self.validated_changes = ValidatedChanges()
 
-    async def answer(
-        self, question: HostQuestion, call: Callable[[HostId], Awaitable[PeerStream]] | None
+    async def handle(
+        self, query: HostQuestion, connect: Callable[[HostId], Awaitable[PeerStream]] | None
     ) -> object:
         """Return the reply from the host that the query is addressed to.
 
-        ``call`` connects to another host. If it is None, the query is not forwarded.
+        ``connect`` connects to another host. If it is None, the query is not forwarded.
         """
-        if question.host_id == self._host_id:
-            if isinstance(question, TrySettings):
-                self.tried.note(question.change, now_ms=clock.boottime_ms())
-            if isinstance(question, SettingsQuestion):
-                is_asked = self._has_supervisor
-                return await ask_about_settings(self._directory, question) if is_asked else SettingsAnswer()
-            return await trio.to_thread.run_sync(self._answer_here, question)
-        if call is None:
-            return _refusal(question, "the query was addressed to a different host")
+        if query.host_id == self._host_id:
+            if isinstance(query, TrySettings):
+                self.validated_changes.record(query.change, now_ms=clock.boottime_ms())
+            if isinstance(query, SettingsQuestion):
+                can_query_supervisor = self._has_supervisor
+                return (
+                    await query_supervisor_settings(self._directory, query)
+                    if can_query_supervisor
+                    else SettingsAnswer()
+                )
+            return await trio.to_thread.run_sync(self._handle_locally, query)
+        if connect is None:
+            return _error_reply(query, "the query was addressed to a different host")
         try:
-            with trio.fail_after(ANSWER_S):
-                async with await call(question.host_id) as stream:
-                    await stream.send(encode(AskedFor()))
-                    await stream.send(encode(question))
+            with trio.fail_after(REPLY_TIMEOUT_S):
+                async with await connect(query.host_id) as stream:
+                    await stream.send(encode(RequestOrigin()))
+                    await stream.send(encode(query))
                     frame = await stream.receive()
-            return _refusal(question, EARLIER_VERSION) if frame is None else decode(frame)
+            return _error_reply(query, EARLIER_VERSION) if frame is None else decode(frame)
         except (PeerError, FrameError, MessageError, OSError, trio.BrokenResourceError) as exc:
-            return _refusal(question, reason_of(exc), is_silent=True)
+            return _error_reply(query, reason_of(exc), is_silent=True)
         except trio.TooSlowError:
-            return _refusal(question, "the request timed out", is_silent=True)
+            return _error_reply(query, "the request timed out", is_silent=True)
 
-    def _answer_here(
-        self, question: HistoryQuestion | RestartHost | RestartQuestion
+    def _handle_locally(
+        self, query: HistoryQuestion | RestartHost | RestartQuestion
     ) -> HistoryAnswer | HostRestart:
         """Handle a query addressed to this host. Blocks."""
-        match question:
+        match query:
             case HistoryQuestion(bytes_max=bytes_max, with_restarts=with_restarts):
                 bytes_max = min(bytes_max, HISTORY_BYTES_MAX)
                 lines = newest_lines(self._directory / HISTORY_NAME, bytes_max)
@@ -94,16 +98,16 @@ class QuestionHandler:
                 return HistoryAnswer(lines=tuple(lines))
             case RestartHost():
                 log.info("restarting this host at the request of another host")
-                return self._restarts.begin()
+                return self._restarter.begin()
             case RestartQuestion():
-                return self._restarts.state()
+                return self._restarter.state()
 
 
-def _refusal(
-    question: HostQuestion, problem: str, *, is_silent: bool = False
+def _error_reply(
+    query: HostQuestion, problem: str, *, is_silent: bool = False
 ) -> HistoryAnswer | HostRestart | SettingsAnswer:
-    if isinstance(question, SettingsQuestion):
+    if isinstance(query, SettingsQuestion):
         return SettingsAnswer(problem=problem, is_silent=is_silent)
-    if isinstance(question, HistoryQuestion):
+    if isinstance(query, HistoryQuestion):
         return HistoryAnswer(problem=problem)
     return HostRestart(problem=problem)

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from pycluster.bus.requests.member_handler import MemberHandler
-from pycluster.bus.runner.runner import DECISION_S, HostRunner
+from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, HostRunner
 from pycluster.cluster.care.migration import Migration
 from pycluster.cluster.charter.changes import Together
 from pycluster.cluster.messages.local import MessageError
@@ -28,10 +28,10 @@ log = logging.getLogger(__name__)
 REQUESTS_MAX = 1_000
 """Maximum number of pending requests per session."""
 
-PROGRESS_S = 0.1
+PROGRESS_INTERVAL_S = 0.1
 
-Answered = ChangeSlots | ChangeCommon | JoinShard | ForgetNode | TransferSlots
-Request = Answered | CancelTransfer
+RequestWithReply = ChangeSlots | ChangeCommon | JoinShard | ForgetNode | TransferSlots
+Request = RequestWithReply | CancelTransfer
 
 
 class RequestHandler:
@@ -54,12 +54,12 @@ class RequestHandler:
         assert self._tasks is not None, "run() must be started before a session is opened"
         return self._tasks
 
-    def open(self, send: Callable[[object], Awaitable[None]]) -> "Conversation":
+    def open(self, send: Callable[[object], Awaitable[None]]) -> "Session":
         """Open a session that replies through ``send``. The caller must close it when the connection ends."""
-        return Conversation(self.runner, self._members, self.tasks, send)
+        return Session(self.runner, self._members, self.tasks, send)
 
 
-class Conversation:
+class Session:
     """The pending requests of one connection."""
 
     def __init__(
@@ -94,7 +94,7 @@ class Conversation:
         for scope in self._scopes.values():
             scope.cancel()
 
-    async def _serve(self, request: Answered, scope: trio.CancelScope) -> None:
+    async def _serve(self, request: RequestWithReply, scope: trio.CancelScope) -> None:
         with scope:
             try:
                 match request:
@@ -114,30 +114,30 @@ class Conversation:
                 del self._scopes[request.number]
 
     async def _change(self, request: ChangeSlots | ChangeCommon | JoinShard) -> str:
-        if not await self._runner.can_decide():
-            return self._runner.undecided
+        if not await self._runner.wait_until_coordinator():
+            return self._runner.commit_error
         with self._runner.events() as host:
             proposal = host.propose(Together(request.changes), now_ms=clock.boottime_ms())
         if proposal is not None:
-            with trio.move_on_after(DECISION_S):
-                await self._runner.until(lambda: proposal.is_over)
-        return self._runner.undecided if proposal is None or not proposal.is_over else proposal.problem
+            with trio.move_on_after(COMMIT_TIMEOUT_S):
+                await self._runner.wait_until(lambda: proposal.is_over)
+        return self._runner.commit_error if proposal is None or not proposal.is_over else proposal.problem
 
     async def _transfer(self, request: TransferSlots) -> str:
-        if not await self._runner.can_decide():
-            return self._runner.undecided
+        if not await self._runner.wait_until_coordinator():
+            return self._runner.commit_error
         with self._runner.events() as host:
-            begun = [host.begin_migration(each, now_ms=clock.boottime_ms()) for each in request.transfers]
-        transfers = tuple(each for each in begun if each is not None)
+            started = [host.begin_migration(each, now_ms=clock.boottime_ms()) for each in request.transfers]
+        transfers = tuple(each for each in started if each is not None)
         self._transfers[request.number] = transfers
         try:
             while not all(each.is_over for each in transfers):
                 await self._send(_progress(request.number, transfers))
-                with trio.move_on_after(PROGRESS_S):
-                    await self._runner.until(lambda: all(each.is_over for each in transfers))
+                with trio.move_on_after(PROGRESS_INTERVAL_S):
+                    await self._runner.wait_until(lambda: all(each.is_over for each in transfers))
             # Wait for the view broadcast: after this reply, a client may query any node about the migrated
             # slots.
-            await self._runner.until_all_hear()
+            await self._runner.wait_for_broadcast()
             await self._send(_progress(request.number, transfers))
         finally:
             del self._transfers[request.number]

@@ -13,7 +13,7 @@ from pycluster.cluster.messages.runs import MoveRequest, SwitchoverReply, Switch
 from pycluster.runtime import clock
 
 
-async def hand_over(
+async def handle_switchover(
     runner: HostRunner, frames: Frames, incarnation: Incarnation, request: SwitchoverRequest
 ) -> None:
     """Perform a switchover in the node's shard and send the result."""
@@ -30,7 +30,7 @@ async def hand_over(
             now_ms=clock.boottime_ms(),
         )
     if switchover is not None:
-        await runner.until(lambda: switchover.outcome is not None)
+        await runner.wait_until(lambda: switchover.outcome is not None)
         problem = (
             "" if switchover.outcome is Outcome.DONE else str(switchover.outcome and switchover.outcome.value)
         )
@@ -38,23 +38,23 @@ async def hand_over(
         if not problem and request.to_me and shard is not None and shard.primary_id != incarnation.node_id:
             # This request joined a switchover that was already in progress.
             problem = "another replica was promoted"
-    await _answer(frames, request.number, problem)
+    await _reply(frames, request.number, problem)
 
 
 async def move(runner: HostRunner, frames: Frames, incarnation: Incarnation, request: MoveRequest) -> None:
     """Move a replica to another shard and send the result."""
     problem, cluster_map = "no such shard", runner.host.cluster_map
-    is_there = request.shard_id in cluster_map.shards_by_id
-    if is_there is not request.begins and incarnation.node_id in cluster_map.members_by_id:
+    shard_exists = request.shard_id in cluster_map.shards_by_id
+    if shard_exists is not request.begins and incarnation.node_id in cluster_map.members_by_id:
         problem = "the bus has just started"
         with runner.events() as host:
             move = host.begin_move(incarnation.node_id, request.shard_id, now_ms=clock.boottime_ms())
         if move is not None:
-            await runner.until(lambda: move.is_over)
+            await runner.wait_until(lambda: move.is_over)
             problem = move.problem
-    await _answer(frames, request.number, problem)
+    await _reply(frames, request.number, problem)
 
 
-async def _answer(frames: Frames, number: int, problem: str) -> None:
+async def _reply(frames: Frames, number: int, problem: str) -> None:
     with suppress(trio.BrokenResourceError):
         await frames.send(encode(SwitchoverReply(number=number, problem=problem)))

@@ -18,37 +18,37 @@ from pycluster.runtime.supervisor_request import RefusedError, ask
 OLDER_SUPERVISOR = "its supervisor runs an older version; run `pycluster restart --rolling` to upgrade it"
 
 
-async def tell_settings(runner: HostRunner, frames: FrameStream) -> None:
+async def stream_settings(runner: HostRunner, frames: FrameStream) -> None:
     """Send the cluster-wide settings now and after each change, until the peer disconnects."""
     async with trio.open_nursery() as tasks:
-        tasks.start_soon(_send_news, runner, frames)
+        tasks.start_soon(_send_updates, runner, frames)
         while await frames.receive() is not None:
             pass
         tasks.cancel_scope.cancel()
 
 
-async def _send_news(runner: HostRunner, frames: Frames) -> None:
+async def _send_updates(runner: HostRunner, frames: Frames) -> None:
     with suppress(trio.BrokenResourceError):
         while True:
-            told = runner.host.cluster_map.common
-            await frames.send(encode(SettingsNews(common=told)))
-            await runner.until(partial(_has_others, runner, told))
+            sent = runner.host.cluster_map.common
+            await frames.send(encode(SettingsNews(common=sent)))
+            await runner.wait_until(partial(_settings_changed, runner, sent))
 
 
-def _has_others(runner: HostRunner, told: ClusterSettings) -> bool:
-    return runner.host.cluster_map.common != told
+def _settings_changed(runner: HostRunner, sent: ClusterSettings) -> bool:
+    return runner.host.cluster_map.common != sent
 
 
-async def ask_about_settings(directory: Path, question: SettingsQuestion) -> SettingsAnswer:
+async def query_supervisor_settings(directory: Path, query: SettingsQuestion) -> SettingsAnswer:
     """Forward a settings query to this host's supervisor, which manages the nodes."""
-    if isinstance(question, TrySettings):
-        request = {"t": "TrySettings", **attrs.asdict(question.change)}
+    if isinstance(query, TrySettings):
+        request = {"t": "TrySettings", **attrs.asdict(query.change)}
     else:
-        request = {"t": "AwaitSettings", "since": question.since}
+        request = {"t": "AwaitSettings", "since": query.since}
     try:
-        answer = await ask(directory, request)
+        reply = await ask(directory, request)
     except RefusedError as exc:
         is_older = "unknown request" in str(exc)
-        is_failure = isinstance(question, TrySettings) and not exc.is_input
+        is_failure = isinstance(query, TrySettings) and not exc.is_input
         return SettingsAnswer(problem=OLDER_SUPERVISOR if is_older else str(exc), is_failure=is_failure)
-    return SettingsAnswer(problem=str(answer.get("problem", "")), is_failure=bool(answer.get("is_refused")))
+    return SettingsAnswer(problem=str(reply.get("problem", "")), is_failure=bool(reply.get("is_refused")))

@@ -12,7 +12,7 @@ import trio
 
 from pycluster.bus.runner.hang_log import HangLog
 from pycluster.bus.runner.shared_lease import SharedLease
-from pycluster.bus.runner.watched import ProcessEnd, WatchedProcess
+from pycluster.bus.runner.watched import ProcessExit, WatchedProcess
 from pycluster.cluster.care.charter_view import Records, view_of
 from pycluster.cluster.care.health import LOOKS_PER_TIMEOUT
 from pycluster.cluster.care.shard_care import PrimaryChange
@@ -31,20 +31,20 @@ from pycluster.runtime.processes import ProcessIdentity
 
 log = logging.getLogger(__name__)
 
-FIRST_WRITE_MS = 1_000
-FIRST_WRITE_LOOK_S = 0.002
+FIRST_WRITE_TIMEOUT_MS = 1_000
+FIRST_WRITE_POLL_S = 0.002
 """The timeout and the polling interval for detecting a new primary's first write."""
 
-SENDING_ON_S = 0.01
+BROADCAST_DELAY_MAX_S = 0.01
 """After a slot migration or switchover, the maximum delay before uninvolved nodes get the new view."""
 
 SAVE_RETRY_MS = 1_000
 """Delay before retrying a failed write of the state file."""
 
-DECISION_S = 5.0
+COMMIT_TIMEOUT_S = 5.0
 """How long to wait for a change to be committed. It takes milliseconds unless voters are unavailable."""
 COULD_NOT_DECIDE = "the cluster could not decide"
-UNDECIDED = f"{COULD_NOT_DECIDE}: a quorum of hosts is not reachable, or the bus has just started"
+NO_QUORUM = f"{COULD_NOT_DECIDE}: a quorum of hosts is not reachable, or the bus has just started"
 
 
 class HostRunner:
@@ -78,27 +78,31 @@ class HostRunner:
         self._history = history
         self._hangs = HangLog(history.path.parent)
         self._processes: dict[Incarnation, WatchedProcess] = {}
-        self._ends: dict[NodeId, ProcessEnd] = {}
+        self._exits: dict[NodeId, ProcessExit] = {}
         self._unsaved: Memory | None = None
-        self._then_send: tuple[Envelope, ...] = ()
-        self._to_save = trio.Event()
-        self._disk_problem = ""
-        self._timer = trio.Event()
-        self._eventful = trio.Event()
+        self._send_after_save: tuple[Envelope, ...] = ()
+        self._save_requested = trio.Event()
+        self._disk_error = ""
+        self._timer_wakeup = trio.Event()
+        self._event_processed = trio.Event()
         self._waits: dict[ShardId, str] = {}
-        self._seen: tuple[ClusterMap, int, dict[ShardId, str]] = (host.cluster_map, host.lives_changes, {})
+        self._view_inputs: tuple[ClusterMap, int, dict[ShardId, str]] = (
+            host.cluster_map,
+            host.lives_changes,
+            {},
+        )
         version = host.incarnation * NUMBERS_PER_INCARNATION
         self._records: Records = {}
         self.published = Published(self._view(version))
         self.newly_published = trio.Event()
-        self._movers: frozenset[NodeId] = frozenset()
+        self._priority_nodes: frozenset[NodeId] = frozenset()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Drive the state machine until cancelled."""
         async with trio.open_nursery() as tasks:
-            tasks.start_soon(self._keep_time)
-            tasks.start_soon(self._save)
-            tasks.start_soon(self._look_for_signs_of_life)
+            tasks.start_soon(self._run_timer)
+            tasks.start_soon(self._save_loop)
+            tasks.start_soon(self._check_liveness)
             self._tasks = tasks
             with self.events():
                 pass
@@ -114,28 +118,28 @@ class HostRunner:
         self.host.handle_time(now_ms=clock.boottime_ms())
         if self.lease is not None:
             self.lease.update(self.host, now_ms=clock.boottime_ms(), unix_ms=clock.unix_ms())
-        self._do_steps()
+        self._execute_steps()
         self._publish()
         for change in self.host.take_primary_changes():
-            self._tasks.start_soon(self._record, change)
-        self._timer.set()
-        self._eventful.set()
-        self._eventful = trio.Event()
+            self._tasks.start_soon(self._record_primary_change, change)
+        self._timer_wakeup.set()
+        self._event_processed.set()
+        self._event_processed = trio.Event()
 
-    async def until(self, is_so: Callable[[], bool]) -> None:
+    async def wait_until(self, predicate: Callable[[], bool]) -> None:
         """Wait until the predicate is true. It is checked after each event."""
-        while not is_so():
-            await self._eventful.wait()
+        while not predicate():
+            await self._event_processed.wait()
 
     @property
-    def undecided(self) -> str:
+    def commit_error(self) -> str:
         """The error message for a change that was not committed in time."""
-        return f"{COULD_NOT_DECIDE}: {self._disk_problem}" if self._disk_problem else UNDECIDED
+        return f"{COULD_NOT_DECIDE}: {self._disk_error}" if self._disk_error else NO_QUORUM
 
-    async def can_decide(self) -> bool:
-        """Return whether this host is the coordinator, waiting up to `DECISION_S` for it to be elected."""
-        with trio.move_on_after(DECISION_S):
-            await self.until(lambda: self.host.leads)
+    async def wait_until_coordinator(self) -> bool:
+        """Return whether this host is the coordinator, waiting up to `COMMIT_TIMEOUT_S` for it to be elected."""
+        with trio.move_on_after(COMMIT_TIMEOUT_S):
+            await self.wait_until(lambda: self.host.leads)
         return self.host.leads
 
     def wake_links(self) -> None:
@@ -143,42 +147,48 @@ class HostRunner:
         self.newly_published.set()
         self.newly_published = trio.Event()
 
-    def may_hear(self, node_id: NodeId) -> bool:
+    def may_send_view(self, node_id: NodeId) -> bool:
         """Return whether the latest view may be sent to a node now.
 
         While paused clients wait to be redirected, only the involved nodes get the view: the two primaries
         after a slot migration, or the shard's nodes after a switchover. Updating other nodes would compete
         for CPU time.
         """
-        return not self._movers or node_id in self._movers
+        return not self._priority_nodes or node_id in self._priority_nodes
 
-    async def until_all_hear(self) -> None:
+    async def wait_for_broadcast(self) -> None:
         """Wait until the latest view may be sent to every node."""
-        await self.until(lambda: not self._movers)
+        await self.wait_until(lambda: not self._priority_nodes)
 
-    def _choose_first_to_hear(self, changed: Sequence[tuple[NodeRecord | None, NodeRecord]]) -> None:
-        if movers := moved_between(changed):
-            self._tasks.start_soon(self._send_on, movers, partial(self._have_sent_on, movers))
-        elif movers := handed_over_in(changed, self.published.view):
+    def _choose_priority_nodes(self, changed: Sequence[tuple[NodeRecord | None, NodeRecord]]) -> None:
+        if priority_nodes := moved_between(changed):
+            self._tasks.start_soon(
+                self._broadcast_after_redirect,
+                priority_nodes,
+                partial(self._exports_finished, priority_nodes),
+            )
+        elif priority_nodes := handed_over_in(changed, self.published.view):
             # Another shard may be switching over concurrently. Nodes do not report when their clients have
             # been redirected, so rely on the timeout.
-            movers |= self._movers
-            self._tasks.start_soon(self._send_on, movers, lambda: False)
-        elif changed and all(node.node_id in self._movers for _, node in changed):
+            priority_nodes |= self._priority_nodes
+            self._tasks.start_soon(self._broadcast_after_redirect, priority_nodes, lambda: False)
+        elif changed and all(node.node_id in self._priority_nodes for _, node in changed):
             return
-        self._movers = movers
+        self._priority_nodes = priority_nodes
 
-    def _have_sent_on(self, movers: frozenset[NodeId]) -> bool:
+    def _exports_finished(self, priority_nodes: frozenset[NodeId]) -> bool:
         lives = self.host.nodes.lives
-        data = (lives[node_id].data for node_id in movers if node_id in lives)
+        data = (lives[node_id].data for node_id in priority_nodes if node_id in lives)
         return all(each is None or each.export is None for each in data)
 
-    async def _send_on(self, movers: frozenset[NodeId], is_over: Callable[[], bool]) -> None:
+    async def _broadcast_after_redirect(
+        self, priority_nodes: frozenset[NodeId], is_over: Callable[[], bool]
+    ) -> None:
         """Release the view to all nodes once the paused clients have been redirected."""
-        with trio.move_on_after(SENDING_ON_S):
-            await self.until(lambda: self._movers is not movers or is_over())
-        if self._movers is movers:
-            self._movers = frozenset()
+        with trio.move_on_after(BROADCAST_DELAY_MAX_S):
+            await self.wait_until(lambda: self._priority_nodes is not priority_nodes or is_over())
+        if self._priority_nodes is priority_nodes:
+            self._priority_nodes = frozenset()
             self.wake_links()
             with self.events():
                 pass
@@ -192,30 +202,38 @@ class HostRunner:
                 page.close()
             return
         self._processes[incarnation] = watched = WatchedProcess(process, page)
-        self._tasks.start_soon(self._wait_ended, incarnation, watched)
+        self._tasks.start_soon(self._wait_for_exit, incarnation, watched)
 
-    async def _wait_ended(self, incarnation: Incarnation, watched: WatchedProcess) -> None:
+    async def _wait_for_exit(self, incarnation: Incarnation, watched: WatchedProcess) -> None:
         try:
             await watched.process.wait_ended()
-            signs = watched.last_signs()
-            self._ends[incarnation.node_id] = ProcessEnd(incarnation, signs, watched.is_hung)
-            if signs is not None and signs.command:
-                log.warning("%s exited while executing %s", self._name(incarnation), signs.command.upper())
+            heartbeat = watched.read_heartbeat()
+            self._exits[incarnation.node_id] = ProcessExit(incarnation, heartbeat, watched.is_hung)
+            if heartbeat is not None and heartbeat.command:
+                log.warning(
+                    "%s exited while executing %s", self._name(incarnation), heartbeat.command.upper()
+                )
             with self.events() as host:
-                host.nodes.handle_ended(incarnation, watched.end_of(incarnation), unix_ms=clock.unix_ms())
+                host.nodes.handle_ended(
+                    incarnation, watched.final_offsets(incarnation), unix_ms=clock.unix_ms()
+                )
         finally:
             del self._processes[incarnation]
             watched.close()
 
-    async def _record(self, change: PrimaryChange) -> None:
+    async def _record_primary_change(self, change: PrimaryChange) -> None:
         """Record a change of primary in the history, with the time of its first write if one occurs soon."""
-        counted_ms, unix_ms = clock.boottime_ms() - change.began_ms, clock.unix_ms()
+        committed_ms, unix_ms = clock.boottime_ms() - change.began_ms, clock.unix_ms()
         cluster_map = self.host.cluster_map
-        end = self._ends.get(change.before.node_id) if change.before is not None else None
+        end = self._exits.get(change.before.node_id) if change.before is not None else None
         if end is None or end.incarnation != change.before:
             end = None
         offset = change.offsets.get(change.run.node_id)
-        lost = None if end is None or end.signs is None or offset is None else end.signs.stream_end - offset
+        lost = (
+            None
+            if end is None or end.heartbeat is None or offset is None
+            else end.heartbeat.stream_end - offset
+        )
         first_write_ms = None
         try:
             first_write_ms = await self._first_write_ms(change)
@@ -226,10 +244,10 @@ class HostRunner:
                     change,
                     cluster_map,
                     unix_ms=unix_ms,
-                    reason=reason_of_change(change, end, cluster_map),
-                    command="" if end is None or end.signs is None else end.signs.command,
+                    reason=primary_change_reason(change, end, cluster_map),
+                    command="" if end is None or end.heartbeat is None else end.heartbeat.command,
                     lost_bytes=0 if change.is_planned else None if lost is None else max(lost, 0),
-                    counted_ms=counted_ms,
+                    counted_ms=committed_ms,
                     first_write_ms=first_write_ms,
                 )
             )
@@ -239,28 +257,28 @@ class HostRunner:
         write within a second.
         """
         watched = self._processes.get(change.run)
-        begun = None if watched is None else watched.last_signs()
-        end_ms = clock.boottime_ms() + FIRST_WRITE_MS
-        while watched is not None and begun is not None and clock.boottime_ms() < end_ms:
-            signs = watched.last_signs()
-            if signs is not None and signs.stream_end > begun.stream_end:
+        initial = None if watched is None else watched.read_heartbeat()
+        end_ms = clock.boottime_ms() + FIRST_WRITE_TIMEOUT_MS
+        while watched is not None and initial is not None and clock.boottime_ms() < end_ms:
+            heartbeat = watched.read_heartbeat()
+            if heartbeat is not None and heartbeat.stream_end > initial.stream_end:
                 return clock.boottime_ms() - change.began_ms
-            await trio.sleep(FIRST_WRITE_LOOK_S)
+            await trio.sleep(FIRST_WRITE_POLL_S)
         return None
 
-    def _do_steps(self) -> None:
+    def _execute_steps(self) -> None:
         while (step := self.host.poll_step()) is not None:
             for envelope in step.send:
                 self.send(envelope)
             for directive in step.directives:
                 self._send_directive(directive)
             for incarnation in step.end:
-                self._end(incarnation)
+                self._kill_hung(incarnation)
             if step.save is not None:
-                self._unsaved, self._then_send = step.save, step.then_send
-                self._to_save.set()
+                self._unsaved, self._send_after_save = step.save, step.then_send
+                self._save_requested.set()
 
-    def _end(self, incarnation: Incarnation) -> None:
+    def _kill_hung(self, incarnation: Incarnation) -> None:
         watched, name = self._processes.get(incarnation), self._name(incarnation)
         if watched is None:
             log.warning("%s is unresponsive, but its process is unknown to this bus", name)
@@ -277,54 +295,56 @@ class HostRunner:
         """Return the display name of an incarnation's node, even if the node has left the cluster."""
         return self.host.cluster_map.names.get(incarnation.node_id, incarnation.node_id[:8])
 
-    async def _keep_time(self) -> None:
+    async def _run_timer(self) -> None:
         while True:
-            self._timer = trio.Event()
+            self._timer_wakeup = trio.Event()
             deadline_ms = self.host.next_deadline_ms()
             if deadline_ms is None:
-                await self._timer.wait()
+                await self._timer_wakeup.wait()
                 continue
             with trio.move_on_after(max(deadline_ms - clock.boottime_ms(), 0) / 1_000):
-                await self._timer.wait()
+                await self._timer_wakeup.wait()
                 continue
             with self.events():
                 pass
 
-    async def _save(self) -> None:
+    async def _save_loop(self) -> None:
         """Write the state machine's persistent state to disk, retrying indefinitely."""
         while True:
-            await self._to_save.wait()
-            self._to_save = trio.Event()
-            memory = self._unsaved
-            if memory is None:
+            await self._save_requested.wait()
+            self._save_requested = trio.Event()
+            persistent_state = self._unsaved
+            if persistent_state is None:
                 continue
             try:
-                await trio.to_thread.run_sync(self._state_file.save, memory)
+                await trio.to_thread.run_sync(self._state_file.save, persistent_state)
             except OSError as exc:
                 log.error("cannot write %s, retrying: %s", self._state_file.path, exc)
-                self._disk_problem = f"cannot write {self._state_file.path}: {exc.strerror or exc}"
+                self._disk_error = f"cannot write {self._state_file.path}: {exc.strerror or exc}"
                 await trio.sleep(SAVE_RETRY_MS / 1_000)
-                self._to_save.set()
+                self._save_requested.set()
                 continue
-            self._unsaved, self._disk_problem = None, ""
-            for envelope in self._then_send:
+            self._unsaved, self._disk_error = None, ""
+            for envelope in self._send_after_save:
                 self.send(envelope)
             with self.events() as host:
                 host.handle_saved(now_ms=clock.boottime_ms())
 
-    async def _look_for_signs_of_life(self) -> None:
+    async def _check_liveness(self) -> None:
         """Periodically check the nodes' liveness. The check is passive, so idle nodes are not woken up."""
-        waited: Container[ShardId] = ()
+        previously_waiting: Container[ShardId] = ()
         while True:
             await trio.sleep(self._node_timeout_ms / LOOKS_PER_TIMEOUT / 1_000)
-            awake = {run.node_id for run, watched in self._processes.items() if watched.gets_on()}
+            responsive = {run.node_id for run, watched in self._processes.items() if watched.is_responsive()}
             with self.events() as host:
-                host.look_at_nodes(awake, now_ms=clock.boottime_ms(), unix_ms=clock.unix_ms())
+                host.look_at_nodes(responsive, now_ms=clock.boottime_ms(), unix_ms=clock.unix_ms())
                 # Report only waits that span two checks, so that a normal failover is never shown as an
                 # outage.
                 waits = host.waits
-                self._waits = {shard_id: text for shard_id, text in waits.items() if shard_id in waited}
-                waited = waits.keys()
+                self._waits = {
+                    shard_id: text for shard_id, text in waits.items() if shard_id in previously_waiting
+                }
+                previously_waiting = waits.keys()
             self._hangs.record_spared(self.host.nodes.lives.values(), self.host.cluster_map)
 
     def _view(self, version: int) -> ClusterView:
@@ -343,10 +363,10 @@ class HostRunner:
             self._waits = {
                 shard_id: text for shard_id, text in self.host.waits.items() if shard_id in self._waits
             }
-        seen = (self.host.cluster_map, self.host.lives_changes, self._waits)
-        if seen[0] is self._seen[0] and seen[1:] == self._seen[1:]:
+        view_inputs = (self.host.cluster_map, self.host.lives_changes, self._waits)
+        if view_inputs[0] is self._view_inputs[0] and view_inputs[1:] == self._view_inputs[1:]:
             return
-        self._seen = seen
+        self._view_inputs = view_inputs
         before = self.published.view
         view = self._view(before.version + 1)
         changed = changes(before, view)
@@ -354,11 +374,11 @@ class HostRunner:
             return
         _log_changes(changed, self.host.cluster_map.names)
         self.published = Published(view)
-        self._choose_first_to_hear(changed)
+        self._choose_priority_nodes(changed)
         self.wake_links()
 
 
-def reason_of_change(change: PrimaryChange, end: ProcessEnd | None, cluster_map: ClusterMap) -> str:
+def primary_change_reason(change: PrimaryChange, end: ProcessExit | None, cluster_map: ClusterMap) -> str:
     """Return the reason for a change of primary. ``end`` describes the old primary's exit, if known on this
     host.
     """

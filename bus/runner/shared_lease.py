@@ -7,7 +7,7 @@ from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord
 from pycluster.cluster.host import Host
 from pycluster.files.lease_page import LeasePage
 
-SHOWN_DIGITS = 8
+SHORT_ID_DIGITS = 8
 """The number of host id digits to display."""
 SETTLE_MS = 100
 """How long a lease regained after expiry is withheld, so that nodes first learn of changes committed without
@@ -21,13 +21,13 @@ class SharedLease:
     def __init__(self, page: LeasePage) -> None:
         self._page = page
         self._until_ms: int | None = 0
-        self._again_ms: int | None = None
+        self._regained_ms: int | None = None
         """When the regained lease that is still withheld from the nodes was first seen."""
         self._deposed = Deposed()
-        self._told: tuple[ClusterMap, bool] | None = None
+        self._message_inputs: tuple[ClusterMap, bool] | None = None
 
     @property
-    def is_shown(self) -> bool:
+    def file_exists(self) -> bool:
         """Whether the lease file still exists, so that nodes can open it."""
         return self._page.path.exists()
 
@@ -35,28 +35,34 @@ class SharedLease:
         """Write any changes to the page. Must be called before sending messages that depend on them."""
         until_ms = host.lease_until_ms
         has_deposed = self._deposed.are_any(host) and until_ms is not None
-        if until_ms != self._until_ms and not has_deposed and self._may_tell(until_ms, now_ms):
+        if until_ms != self._until_ms and not has_deposed and self._may_publish(until_ms, now_ms):
             self._until_ms = until_ms
             self._page.write(until_ms)
-        is_over = until_ms is not None and now_ms >= until_ms
-        told = (host.cluster_map, is_over)
-        if self._told is None or told[0] is not self._told[0] or is_over is not self._told[1]:
-            self._told = told
-            self._page.explain(isolation_text(host.cluster_map, host.host_id, unix_ms if is_over else None))
+        is_expired = until_ms is not None and now_ms >= until_ms
+        message_inputs = (host.cluster_map, is_expired)
+        if (
+            self._message_inputs is None
+            or message_inputs[0] is not self._message_inputs[0]
+            or is_expired is not self._message_inputs[1]
+        ):
+            self._message_inputs = message_inputs
+            self._page.explain(
+                lease_expired_message(host.cluster_map, host.host_id, unix_ms if is_expired else None)
+            )
 
-    def _may_tell(self, until_ms: int | None, now_ms: int) -> bool:
+    def _may_publish(self, until_ms: int | None, now_ms: int) -> bool:
         """Return whether the lease may be published. After an expiry, other nodes may have been promoted in
         the meantime.
         """
         if until_ms is None or until_ms <= now_ms or now_ms < self._page.until_ms:
-            self._again_ms = None
+            self._regained_ms = None
             return True
-        if self._again_ms is None:
-            self._again_ms = now_ms
-        return now_ms >= self._again_ms + SETTLE_MS
+        if self._regained_ms is None:
+            self._regained_ms = now_ms
+        return now_ms >= self._regained_ms + SETTLE_MS
 
 
-def isolation_text(cluster_map: ClusterMap, host_id: HostId, since_unix_ms: int | None) -> str:
+def lease_expired_message(cluster_map: ClusterMap, host_id: HostId, since_unix_ms: int | None) -> str:
     """Return the error message for writes after the host's lease has expired, including how to recover.
 
     Args:
@@ -70,21 +76,21 @@ def isolation_text(cluster_map: ClusterMap, host_id: HostId, since_unix_ms: int 
     if since_unix_ms is not None:
         since = f" since {datetime.fromtimestamp(since_unix_ms // 1_000, UTC):%H:%M:%S} UTC"
     others = [cluster_map.hosts_by_id[voter] for voter in cluster_map.voters if voter != host_id]
-    names = ", ".join(map(name_of, others))
+    names = ", ".join(map(host_display_name, others))
     if len(cluster_map.voters) == 1:
-        lack = f"this host cannot reach host {names}, the only voter"
+        cause = f"this host cannot reach host {names}, the only voter"
     else:
         count = len(cluster_map.voters)
-        lack = f"this host reaches fewer than {count // 2 + 1} of the {count} voting hosts"
-        lack += f" (the others are {names})" if host_id in cluster_map.voters else f" ({names})"
+        cause = f"this host reaches fewer than {count // 2 + 1} of the {count} voting hosts"
+        cause += f" (the others are {names})" if host_id in cluster_map.voters else f" ({names})"
     return (
-        f"The cluster is down{since}: {lack}. Writes resume once the quorum is reachable. If a host "
+        f"The cluster is down{since}: {cause}. Writes resume once the quorum is reachable. If a host "
         "is permanently lost, run `pycluster recover --lost "
-        f"{others[0].host_id[:SHOWN_DIGITS] if others else 'HOST'}`"
+        f"{others[0].host_id[:SHORT_ID_DIGITS] if others else 'HOST'}`"
     )
 
 
-def name_of(host: HostRecord) -> str:
+def host_display_name(host: HostRecord) -> str:
     """Return a host's display name: its id prefix and its address."""
-    place = f" at {host.bus_host}:{host.bus_port}" if host.bus_port else ""
-    return f"{host.host_id[:SHOWN_DIGITS]}{place}"
+    address = f" at {host.bus_host}:{host.bus_port}" if host.bus_port else ""
+    return f"{host.host_id[:SHORT_ID_DIGITS]}{address}"

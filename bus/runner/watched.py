@@ -13,30 +13,30 @@ from pycluster.runtime.processes import ProcessIdentity
 
 
 @attrs.frozen
-class ProcessEnd:
+class ProcessExit:
     """Details of an incarnation's exit."""
 
     incarnation: Incarnation
-    signs: Signs | None
+    heartbeat: Signs | None
     is_hung: bool
 
 
 @attrs.define
-class StreamPast:
+class OffsetHistory:
     """A process's recent replication offsets, sampled at each liveness check."""
 
-    _looks: deque[tuple[int, int]] = attrs.field(factory=deque, init=False)
+    _samples: deque[tuple[int, int]] = attrs.field(factory=deque, init=False)
 
-    def note(self, offset: int, *, now_ms: int) -> None:
+    def record(self, offset: int, *, now_ms: int) -> None:
         """Record the current offset and drop samples that are too old to be needed."""
-        self._looks.append((now_ms, offset))
-        while len(self._looks) > 1 and now_ms - self._looks[1][0] >= COUNTS_WITHIN_MS:
-            self._looks.popleft()
+        self._samples.append((now_ms, offset))
+        while len(self._samples) > 1 and now_ms - self._samples[1][0] >= COUNTS_WITHIN_MS:
+            self._samples.popleft()
 
     @property
-    def counted_offset(self) -> int:
+    def in_sync_offset(self) -> int:
         """The offset ``COUNTS_WITHIN_MS`` ago, or at the last check before then."""
-        return self._looks[0][1] if self._looks else 0
+        return self._samples[0][1] if self._samples else 0
 
 
 @attrs.define
@@ -47,11 +47,11 @@ class WatchedProcess:
     page: LifePage | None = None
     is_hung: bool = False
     """Whether the process was killed for being unresponsive."""
-    _seen: Signs | None = attrs.field(default=None, init=False)
+    _last_heartbeat: Signs | None = attrs.field(default=None, init=False)
     _cpu_ticks: int = attrs.field(default=0, init=False)
-    _past: StreamPast = attrs.field(factory=StreamPast, init=False)
+    _offsets: OffsetHistory = attrs.field(factory=OffsetHistory, init=False)
 
-    def gets_on(self) -> bool:
+    def is_responsive(self) -> bool:
         """Return whether the process has made progress since the last check, or is idle.
 
         A process in a slow command counts as busy, not dead, as long as it uses CPU time or waits for disk
@@ -61,26 +61,26 @@ class WatchedProcess:
             return False
         if self.page is None:
             return True
-        before, self._seen = self._seen, self.page.read()
-        self._past.note(self._seen.stream_end, now_ms=clock.boottime_ms())
-        if self._seen.is_asleep or before is None or before.turns != self._seen.turns:
+        before, self._last_heartbeat = self._last_heartbeat, self.page.read()
+        self._offsets.record(self._last_heartbeat.stream_end, now_ms=clock.boottime_ms())
+        if self._last_heartbeat.is_asleep or before is None or before.turns != self._last_heartbeat.turns:
             return True
         cpu_ticks_before, self._cpu_ticks = self._cpu_ticks, self.process.cpu_ticks()
         is_busy = self._cpu_ticks != cpu_ticks_before or self.process.waits_for_disk()
-        return bool(self._seen.command) and is_busy
+        return bool(self._last_heartbeat.command) and is_busy
 
-    def last_signs(self) -> Signs | None:
+    def read_heartbeat(self) -> Signs | None:
         """Return the latest heartbeat. It remains readable after the process exits, until :meth:`close`."""
         return None if self.page is None else self.page.read()
 
-    def end_of(self, incarnation: Incarnation) -> RunEnd | None:
+    def final_offsets(self, incarnation: Incarnation) -> RunEnd | None:
         """Return the final replication offset. The process must have exited and must belong to `incarnation`."""
-        signs = self.last_signs()
-        if signs is None:
+        heartbeat = self.read_heartbeat()
+        if heartbeat is None:
             return None
-        self._past.note(signs.stream_end, now_ms=clock.boottime_ms())
+        self._offsets.record(heartbeat.stream_end, now_ms=clock.boottime_ms())
         return RunEnd(
-            incarnation=incarnation, offset=signs.stream_end, counted_offset=self._past.counted_offset
+            incarnation=incarnation, offset=heartbeat.stream_end, counted_offset=self._offsets.in_sync_offset
         )
 
     def close(self) -> None:

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 
 import click
 
-from pycluster.bus.spec import rules_of
+from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.runtime.user_lines import (
     USERS,
     each_line,
@@ -77,7 +77,9 @@ def advice_for_others(directory: ClusterDirectory, before: ClusterConfig, after:
     """Return a warning if this change can make this host's failover settings differ from those of the other
     hosts.
     """
-    if rules_of(before.settings) == rules_of(after.settings) or not has_other_hosts(directory):
+    if spec_fields_from_settings(before.settings) == spec_fields_from_settings(
+        after.settings
+    ) or not has_other_hosts(directory):
         return []
     return [
         "apply the same settings on all hosts: a primary uses its own host's settings, and a failover "

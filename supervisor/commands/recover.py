@@ -109,7 +109,7 @@ def _release(directory: ClusterDirectory, lost: Sequence["HostRecord"]) -> None:
     """Request that the coordinator remove the lost hosts."""
     import trio
 
-    from pycluster.bus.runner.shared_lease import name_of
+    from pycluster.bus.runner.shared_lease import host_display_name
     from pycluster.cluster.messages.members import MembersChanged, ReleaseHost
     from pycluster.supervisor.links.bus_watch import NoStatusError, ask
 
@@ -122,7 +122,7 @@ def _release(directory: ClusterDirectory, lost: Sequence["HostRecord"]) -> None:
         except NoStatusError as exc:
             raise SupervisorError(f"the bus is not responding: {exc}") from exc
         if answer.problem:
-            raise SupervisorError(f"cannot remove host {name_of(host)}: {answer.problem}")
+            raise SupervisorError(f"cannot remove host {host_display_name(host)}: {answer.problem}")
 
 
 def _request(directory: ClusterDirectory, path: Path, lost: Sequence[str]) -> None:
@@ -135,13 +135,13 @@ def _request(directory: ClusterDirectory, path: Path, lost: Sequence[str]) -> No
 
 
 def _consequences(cluster_map: "ClusterMap", lost: Sequence["HostRecord"]) -> list[str]:
-    from pycluster.bus.runner.shared_lease import name_of
+    from pycluster.bus.runner.shared_lease import host_display_name
 
     lines = []
     for host in lost:
         nodes = [member.name for member in cluster_map.members if member.host_id == host.host_id]
         which = f" and its nodes {', '.join(nodes)}" if nodes else ""
-        lines.append(f"host {name_of(host)}{which} will be removed from the cluster")
+        lines.append(f"host {host_display_name(host)}{which} will be removed from the cluster")
     return lines
 
 
@@ -154,9 +154,9 @@ def _host_named(name: str, cluster_map: "ClusterMap", host_id: str) -> "HostReco
         or (len(name) >= ID_DIGITS_MIN and host.host_id.startswith(name))
     ]
     if len(found) != 1:
-        from pycluster.bus.runner.shared_lease import name_of
+        from pycluster.bus.runner.shared_lease import host_display_name
 
-        known = few([name_of(host) for host in found or cluster_map.hosts])
+        known = few([host_display_name(host) for host in found or cluster_map.hosts])
         what = "is ambiguous; it matches" if found else "matches no host; the hosts are"
         raise InputError(f"--lost {name!r} {what} {known}")
     if found[0].host_id == host_id:

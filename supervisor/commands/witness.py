@@ -74,7 +74,7 @@ def witness(
       pycluster witness --bind 10.0.0.3 --join 10.0.0.1:17000 --secret-file secret
     """
     from pycluster.bus.process import run
-    from pycluster.bus.spec import BusSpec, rules_of, tls_of
+    from pycluster.bus.spec import BusSpec, spec_fields_from_settings, tls_settings_of
     from pycluster.supervisor.directory.formats import release_record
 
     outlive_the_terminal()
@@ -134,9 +134,9 @@ def witness(
             bus_host=config.public_host,
             secret=config.bus_secret,
             has_supervisor=False,
-            tls=tls_of(config.settings),
+            tls=tls_settings_of(config.settings),
             certificate_names=config.certificate_names,
-            **rules_of(config.settings),  # type: ignore[arg-type]
+            **spec_fields_from_settings(config.settings),  # type: ignore[arg-type]
         )
     )
     if successor is not None:

@@ -9,7 +9,7 @@ from typing import Any
 
 import attrs
 
-from pycluster.bus.spec import rules_of, tls_of
+from pycluster.bus.spec import spec_fields_from_settings, tls_settings_of
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -59,10 +59,10 @@ def bus_facts(config: ClusterConfig) -> dict[str, Any]:
     them.
     """
     return {
-        "rules": rules_of(config.settings),
+        "rules": spec_fields_from_settings(config.settings),
         "plain_ports": [*config.shared_ports],
         "memcached_ports": [str(each) for each in config.memcached_ports],
-        "tls": tls_of(config.settings) if config.bus_port else {},
+        "tls": tls_settings_of(config.settings) if config.bus_port else {},
         "place": f"{config.public_host} {config.bus_port}" if config.bus_port else "",
         "certificate_names": [*config.certificate_names],
     }

@@ -7,7 +7,7 @@ from functools import partial
 import attrs
 import trio
 
-from pycluster.bus.spec import rules_of
+from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.cluster.care.charter_view import view_of
 from pycluster.cluster.messages.local import BusStatus
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange
@@ -80,7 +80,7 @@ def examine(directory: ClusterDirectory, config: ClusterConfig, words: Words) ->
         view=files.newest,
         names={plan.node_id: plan.name for plan in config.nodes},
         wants_replicas=config.replicas > 0,
-        ack_replicas=rules_of(config.settings)["ack_replicas"],
+        ack_replicas=spec_fields_from_settings(config.settings)["ack_replicas"],
         cli=redis_cli(config.settings),
     )
     findings += [*in_shards(cluster, words), *processes]

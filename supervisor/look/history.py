@@ -47,12 +47,12 @@ def past_of_all(directory: ClusterDirectory, *, bytes_max: int, asks_voters: boo
 
     import trio
 
-    from pycluster.bus.runner.shared_lease import name_of
+    from pycluster.bus.runner.shared_lease import host_display_name
 
     answers = trio.run(ask_others, directory, bytes_max, asks_voters)
     others = [with_address(each, host) for host, answer in answers for each in passages_of(answer.lines)]
     missing = [
-        f"the history of host {name_of(host)} is unavailable: {answer.problem}"
+        f"the history of host {host_display_name(host)} is unavailable: {answer.problem}"
         for host, answer in answers
         if answer.problem
     ]

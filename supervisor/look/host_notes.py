@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from pycluster.bus.spec import NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN, rules_of
+from pycluster.bus.spec import NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN, spec_fields_from_settings
 from pycluster.runtime import clock
 from pycluster.runtime.bind import is_loopback
 from pycluster.supervisor.advice import advice_to_save
@@ -27,7 +27,7 @@ def notes_on_settings(config: ClusterConfig) -> list[str]:
         notes.append(
             f"other machines cannot reach {config.public_host}: choose an external address with --bind"
         )
-    wanted_ms = rules_of(config.settings)["node_timeout_ms"]
+    wanted_ms = spec_fields_from_settings(config.settings)["node_timeout_ms"]
     if wanted_ms < NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN:
         notes.append(
             f"cluster-node-timeout {wanted_ms} is raised to {NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN}: a "
@@ -76,13 +76,13 @@ def _what_is_forgotten(directory: ClusterDirectory) -> str:
 
 def hosts_away(directory: ClusterDirectory) -> tuple[str, ...]:
     """Return the names of the fenced hosts; empty if this host's state is unreadable."""
-    from pycluster.bus.runner.shared_lease import name_of
+    from pycluster.bus.runner.shared_lease import host_display_name
 
     try:
         cluster_map = load_memory(directory).known
     except SupervisorError:
         return ()
-    return tuple(name_of(host) for host in cluster_map.hosts if host.is_out)
+    return tuple(host_display_name(host) for host in cluster_map.hosts if host.is_out)
 
 
 def is_needed(cluster_map: "ClusterMap", host_id: str) -> bool:
@@ -112,7 +112,7 @@ def notes_on_hosts(directory: ClusterDirectory, config: ClusterConfig, *, is_up:
     problem = others_needed(directory) if is_up else ""
     answer = ask_versions(directory) if is_up else None
     lines = host_lines(memory.known, memory.host_id, {} if answer is None else answer.problems)
-    if is_up and rules_of(config.settings)["ack_replicas"]:
+    if is_up and spec_fields_from_settings(config.settings)["ack_replicas"]:
         lines += confirmed_at_home(memory.known)
     return [*lines, *([problem] if problem else [])]
 
@@ -137,7 +137,7 @@ def confirmed_at_home(cluster_map: "ClusterMap") -> list[str]:
 
 def host_lines(cluster_map: "ClusterMap", host_id: str, problems: Mapping[str, str]) -> list[str]:
     """Describe the hosts as seen by `host_id`. `problems` holds its connection errors by host id."""
-    from pycluster.bus.runner.shared_lease import name_of
+    from pycluster.bus.runner.shared_lease import host_display_name
 
     lines = []
     for host in cluster_map.hosts:
@@ -147,12 +147,12 @@ def host_lines(cluster_map: "ClusterMap", host_id: str, problems: Mapping[str, s
         facts += ["voter"] if host.host_id in cluster_map.voters else []
         facts += ["unreachable"] if host.is_out else []
         facts += [problems[host.host_id]] if host.host_id in problems else []
-        lines.append(f"host {name_of(host)}: {', '.join(facts)}")
+        lines.append(f"host {host_display_name(host)}: {', '.join(facts)}")
     voters = len(cluster_map.voters)
     if voters == 1:
         decides = cluster_map.hosts_by_id[cluster_map.voters[0]]
         lines.append(
-            f"host {name_of(decides)} is the only voter: if it is lost, the cluster refuses writes "
+            f"host {host_display_name(decides)} is the only voter: if it is lost, the cluster refuses writes "
             "(add a third host, which can be a `pycluster witness`)"
         )
     else:

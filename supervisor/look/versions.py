@@ -33,13 +33,15 @@ def running_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict
 
 def known_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict[str, str]:
     """Return the versions of this host's processes and of the other hosts known to the bus."""
-    from pycluster.bus.runner.shared_lease import name_of
+    from pycluster.bus.runner.shared_lease import host_display_name
 
     running = running_versions(directory, config)
     if BUS not in running or not has_other_hosts(directory) or (answer := ask_versions(directory)) is None:
         return running
     hosts = load_cluster_map(directory).hosts_by_id
-    others = {f"host {name_of(hosts[key])}": each for key, each in answer.hosts.items() if key in hosts}
+    others = {
+        f"host {host_display_name(hosts[key])}": each for key, each in answer.hosts.items() if key in hosts
+    }
     return {**running, **others}
 
 

@@ -8,7 +8,7 @@ intended.
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from pycluster.bus.spec import rules_of
+from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.charter.common_settings import ClusterSettings
 from pycluster.cluster.charter.setting_changes import ChangeSettings
@@ -126,7 +126,7 @@ def names_for_all(config: ClusterConfig, cluster_map: ClusterMap, given: Mapping
 
 def _reach_the_bus(config: ClusterConfig, settings: Mapping[str, str]) -> bool:
     after = config.with_cluster_wide_change(settings)
-    return rules_of(after.settings) != rules_of(config.settings)
+    return spec_fields_from_settings(after.settings) != spec_fields_from_settings(config.settings)
 
 
 def _set_apart(config: ClusterConfig, cluster_map: ClusterMap, names: Collection[str]) -> set[str]:

@@ -7,7 +7,7 @@ from functools import partial
 import trio
 
 from pycluster.bus.runner.runner import COULD_NOT_DECIDE
-from pycluster.bus.runner.shared_lease import name_of
+from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord
 from pycluster.cluster.charter.common_settings import ClusterSettings
 from pycluster.cluster.charter.setting_changes import OVERTAKEN, ChangeSettings
@@ -116,7 +116,7 @@ async def _change(directory: ClusterDirectory, cluster_map: ClusterMap, change: 
         lines = "; ".join(_lines(cluster_map, followed))
         raise HalfWayError(f"the change was committed on all hosts, but some nodes cannot apply it: {lines}")
     away = [
-        f"host {name_of(host)} is unreachable and will apply the change when it returns"
+        f"host {host_display_name(host)} is unreachable and will apply the change when it returns"
         for host in cluster_map.hosts
         if host.is_out
     ]
@@ -133,7 +133,7 @@ def error_of_trial(cluster_map: ClusterMap, tried: Mapping[HostId, SettingsAnswe
     silent = [host for host in cluster_map.hosts if host.host_id in tried and tried[host.host_id].is_silent]
     if not silent:
         return None
-    names = listed([f"host {name_of(host)}" for host in silent])
+    names = listed([f"host {host_display_name(host)}" for host in silent])
     missing = {host.host_id for host in cluster_map.hosts if host.is_out or host in silent}
     if 2 * len(missing.intersection(cluster_map.voters)) >= len(cluster_map.voters):
         return SilentHostsError(f"no quorum of voting hosts: no response from {names}{NOTHING_CHANGED}")
@@ -168,7 +168,7 @@ async def _ask_all(
 def _lines(cluster_map: ClusterMap, answers: Mapping[HostId, SettingsAnswer]) -> list[str]:
     """Return one line per distinct problem, naming the affected hosts."""
     found = [
-        (name_of(host), answers[host.host_id].problem)
+        (host_display_name(host), answers[host.host_id].problem)
         for host in cluster_map.hosts
         if host.host_id in answers and answers[host.host_id].problem
     ]

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import attrs
 
-from pycluster.bus.spec import rules_of
+from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.cluster.charter.charter import ClusterMap, MemberRecord, ShardRecord
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.member_names import name_of_member
@@ -83,7 +83,7 @@ def _check_replica_count(
     config: ClusterConfig, shard: ShardRecord, primary: str, plan: NodePlan, left: int, is_forced: bool
 ) -> None:
     """Raise `InputError` if removing this replica would leave too few."""
-    wanted = rules_of(config.settings)["ack_replicas"]
+    wanted = spec_fields_from_settings(config.settings)["ack_replicas"]
     if left < wanted:
         raise InputError(
             f"writes to {primary} must be acknowledged by {wanted} of its replicas; before removing "

@@ -303,7 +303,7 @@ def _ask(
         if not isinstance(answer, kind):
             raise PeerError("the peer closed the connection")
         hidden = getattr(answer, "hidden", b"")
-        told = Confidences.from_text(stream.reveal(hidden)) if hidden else None
+        told = Confidences.from_text(stream.decrypt(hidden)) if hidden else None
         return answer, told, stream.local_host
 
     try:

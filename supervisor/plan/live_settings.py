@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection, Mapping
 import attrs
 import hiredis
 
-from pycluster.bus.spec import rules_of
+from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError, split_args
 from pycluster.runtime.user_lines import COMMON_USER, USERS, each_line, users_among
 from pycluster.supervisor.directory import adoption
@@ -46,7 +46,10 @@ def ack_replicas_delta(before: ClusterConfig, after: ClusterConfig) -> int:
     The coordinator must never assume more acknowledgements than writes really get. So an increase is applied
     to the nodes first, and a decrease to the bus first.
     """
-    return int(rules_of(after.settings)["ack_replicas"] - rules_of(before.settings)["ack_replicas"])
+    return int(
+        spec_fields_from_settings(after.settings)["ack_replicas"]
+        - spec_fields_from_settings(before.settings)["ack_replicas"]
+    )
 
 
 def change_running(

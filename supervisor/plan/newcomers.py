@@ -4,7 +4,7 @@ from typing import Any, Self
 
 import attrs
 
-from pycluster.bus.spec import rules_of
+from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.runtime import clock
@@ -68,7 +68,7 @@ class NewNodes:
                 )
                 for port in self._ports(config, self.count)
             )
-        wanted = rules_of(config.settings)["ack_replicas"]
+        wanted = spec_fields_from_settings(config.settings)["ack_replicas"]
         replicas = max(config.replicas, wanted) if self.replicas is None else self.replicas
         # Other hosts can add the replicas later; slots do not move to the new shard before that.
         if replicas < wanted and len(cluster_map.hosts) == 1:

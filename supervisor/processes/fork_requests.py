@@ -3,7 +3,7 @@
 import os
 from typing import Any
 
-from pycluster.bus.spec import rules_of, tls_of
+from pycluster.bus.spec import spec_fields_from_settings, tls_settings_of
 from pycluster.runtime.user_lines import COMMON_USER
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
@@ -62,11 +62,11 @@ def bus_request(directory: ClusterDirectory, config: ClusterConfig) -> dict[str,
             "bus_host": config.public_host,
             "secret": config.bus_secret,
             "node_secret": config.secret,
-            "tls": tls_of(config.settings),
+            "tls": tls_settings_of(config.settings),
             "certificate_names": config.certificate_names,
             "memcached_ports": [
                 (each.port, (each.plain_port, each.database)) for each in config.memcached_ports
             ],
-            **rules_of(config.settings),
+            **spec_fields_from_settings(config.settings),
         },
     }

@@ -7,7 +7,7 @@ from functools import partial
 import trio
 
 from pycluster.bus.requests.question_handler import EARLIER_VERSION
-from pycluster.bus.runner.shared_lease import name_of
+from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord
 from pycluster.cluster.messages.questions import HostRestart, RestartHost, RestartQuestion
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -46,13 +46,13 @@ def restart_hosts(hosts: Sequence[HostRecord], tell: Tell, wait_until_whole: Wai
     """
     for number, host in enumerate(hosts):
         wait_until_whole()
-        say(f"host {name_of(host)}:")
+        say(f"host {host_display_name(host)}:")
         try:
             _restart_host(host, tell, lambda line: say(f"  {line}"))
         except SupervisorError as exc:
-            left = ", ".join(map(name_of, hosts[number + 1 :]))
+            left = ", ".join(map(host_display_name, hosts[number + 1 :]))
             rest = f"; not restarted yet: {left}" if left else ""
-            raise SupervisorError(f"host {name_of(host)}: {exc}{rest}") from exc
+            raise SupervisorError(f"host {host_display_name(host)}: {exc}{rest}") from exc
 
 
 def _restart_host(host: HostRecord, tell: Tell, say: Say) -> None:

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 
 import attrs
 
-from pycluster.bus.runner.shared_lease import name_of
+from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.care.sync_set import stands_back
 from pycluster.cluster.charter.charter import ClusterMap, MemberRecord
 from pycluster.supervisor.report.report import SERVING, ClusterReport, NodeReport
@@ -36,7 +36,7 @@ def missing(look: Look) -> list[str]:
     """
     names = [node.name for node in look.report.nodes if not _is_whole(node)]
     if look.cluster_map is not None:
-        names += (f"host {name_of(host)}" for host in look.cluster_map.hosts if host.is_out)
+        names += (f"host {host_display_name(host)}" for host in look.cluster_map.hosts if host.is_out)
         names += _uncounted(look, look.cluster_map)
     if not look.is_led:
         names.append("a coordinator")

@@ -8,7 +8,7 @@ from typing import Any, Self
 import attrs
 import click
 
-from pycluster.bus.spec import rules_of
+from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.cluster.charter.rebalancing import Transfer, WeightedShard
 from pycluster.cluster.view import ShardId
 from pycluster.supervisor.cli import STATUS_INTERRUPTED
@@ -43,7 +43,9 @@ class SlotChange:
         if not config.nodes:
             raise InputError("this host has no nodes: run the command on a host with nodes")
         shards = ask_shards(config)
-        return cls(directory, shards, count_keys(shards), rules_of(config.settings)["ack_replicas"])
+        return cls(
+            directory, shards, count_keys(shards), spec_fields_from_settings(config.settings)["ack_replicas"]
+        )
 
     def weighted_shards(self, weights: dict[str, float] | None = None) -> list[WeightedShard]:
         """Convert the shards to the planner's input. `weights` is keyed by primary name."""

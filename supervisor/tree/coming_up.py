@@ -5,7 +5,7 @@ from pathlib import Path
 
 import trio
 
-from pycluster.bus.spec import rules_of
+from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.runtime import clock
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError
@@ -126,7 +126,9 @@ class ComingUp:
 
     async def _is_served(self, stop_wanted: trio.Event) -> bool:
         """Wait for the running nodes to take over from the failed ones. Return True if they do."""
-        timeout_s = rules_of(self._tree.config.settings)["node_timeout_ms"] / 1_000 + TAKING_OVER_S
+        timeout_s = (
+            spec_fields_from_settings(self._tree.config.settings)["node_timeout_ms"] / 1_000 + TAKING_OVER_S
+        )
         deadline_s = trio.current_time() + timeout_s
         while any(each.serves.is_set() for each in self._tree.nodes) and not stop_wanted.is_set():
             if (await self._ask()).is_served:

@@ -11,7 +11,7 @@ import redis
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
-from pycluster.bus.spec import rules_of
+from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.files.first_state import STATE_NAME
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.records import read_record
@@ -101,7 +101,7 @@ def test_a_running_cluster_takes_over_settings(up: Up, command_line: CommandLine
     bus = adoption.living_bus(command_line.directory)
     command_line.succeed("up", "--cluster-node-timeout", "1500")
     assert adoption.living_bus(command_line.directory) not in (None, bus)
-    assert rules_of(command_line.config.settings)["node_timeout_ms"] == 1_500
+    assert spec_fields_from_settings(command_line.config.settings)["node_timeout_ms"] == 1_500
     assert adoption.bus_follows(command_line.directory, command_line.config)
     # One that is only read at the start.
     told = command_line.run("up", "--tcp-backlog", "100")

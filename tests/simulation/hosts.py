@@ -138,8 +138,8 @@ class SimulatedHost:
         process = self.world.process(run)
         if process is None or self.host_id in self.world.older:
             return None
-        process.past.note(len(process.log), now_ms=int(self.world.timeline.now))
-        return RunEnd(incarnation=run, offset=len(process.log), counted_offset=process.past.counted_offset)
+        process.past.record(len(process.log), now_ms=int(self.world.timeline.now))
+        return RunEnd(incarnation=run, offset=len(process.log), counted_offset=process.past.in_sync_offset)
 
     def act(self) -> None:
         """Do what the core wants."""
@@ -228,7 +228,7 @@ class SimulatedHost:
         if not self.is_stopped:
             awake = set()
             for process in self.world.living(self.host_id):
-                process.past.note(len(process.log), now_ms=int(self.world.timeline.now))
+                process.past.record(len(process.log), now_ms=int(self.world.timeline.now))
                 if process.is_running:
                     awake.add(process.run.node_id)
             core.look_at_nodes(awake, now_ms=self.now_ms, unix_ms=0)

@@ -7,7 +7,7 @@ import attrs
 from simulation.exports import Entry
 from simulation.slot_writers import BrokenRuleError
 
-from pycluster.bus.runner.watched import StreamPast
+from pycluster.bus.runner.watched import OffsetHistory
 from pycluster.cluster.copies import COUNTS_WITHIN_MS
 from pycluster.cluster.view import ShardId
 
@@ -29,7 +29,7 @@ class Counting:
 
     runs: tuple[str, ...] = ()
     _followers: dict[str, "Process"] = attrs.field(factory=dict)
-    _past: StreamPast = attrs.field(factory=StreamPast)
+    _past: OffsetHistory = attrs.field(factory=OffsetHistory)
     _next: float = 0.0
 
     def handle_follower(self, copy: "Process") -> None:
@@ -41,8 +41,8 @@ class Counting:
         if now < self._next:
             return False
         self._next = now + LOOK_MS
-        self._past.note(len(owner.log), now_ms=int(now))
-        before, needed = self.runs, self._past.counted_offset
+        self._past.record(len(owner.log), now_ms=int(now))
+        before, needed = self.runs, self._past.in_sync_offset
         self.runs = tuple(
             run_id
             for run_id, copy in sorted(self._followers.items())

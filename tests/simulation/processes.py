@@ -7,7 +7,7 @@ import attrs
 from simulation.exports import Entry, Export, Removed, find_import, written
 from simulation.measures import Counting
 
-from pycluster.bus.runner.watched import StreamPast
+from pycluster.bus.runner.watched import OffsetHistory
 from pycluster.cluster.charter.charter import ClusterMap, Incarnation, ShardRecord
 from pycluster.cluster.messages.runs import ExportDirective, ExportReport, NodeDirective, ProbeReport, RunData
 from pycluster.cluster.view import SlotImport
@@ -73,7 +73,7 @@ class Process:
     is_probing: bool = False
     probe: ProbeReport | None = None
     counting: Counting = attrs.field(factory=Counting)
-    past: StreamPast = attrs.field(factory=StreamPast)
+    past: OffsetHistory = attrs.field(factory=OffsetHistory)
 
     @property
     def is_running(self) -> bool:

@@ -8,7 +8,7 @@ from simulation.hosts import SimulatedHost
 from simulation.world import World
 
 from pycluster.bus.peers.handshake import MAC_BYTES
-from pycluster.bus.peers.links import FrameMaker
+from pycluster.bus.peers.links import CachingEncoder
 from pycluster.cluster.charter.charter import HostId, Incarnation
 from pycluster.cluster.view import Health
 
@@ -31,13 +31,13 @@ class MeteredWorld(World):
         self.sent: Counter[HostId] = Counter()
         self.received: Counter[HostId] = Counter()
         self.kinds: Counter[str] = Counter()
-        self._frames = FrameMaker()
+        self._frames = CachingEncoder()
         # Clients' writes are no matter here.
         super().__init__(seed, hosts=hosts, shards=max(nodes // 2, 1), replicas=1, pace=1e6)
 
     def send(self, sender: SimulatedHost, receiver: HostId, message: object) -> None:
         """A message between buses."""
-        size = len(self._frames.frame_of(message)) + MAC_BYTES + PACKET_BYTES
+        size = len(self._frames.encode_message(message)) + MAC_BYTES + PACKET_BYTES
         self.sent[sender.host_id] += size
         self.received[receiver] += size
         self.kinds[type(message).__name__] += size

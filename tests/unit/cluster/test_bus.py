@@ -180,7 +180,7 @@ async def test_the_status_has_what_the_nodes_say_of_themselves(spec: BusSpec) ->
 async def test_until_clients_are_sent_on_only_the_two_owners_hear_that_slots_have_moved(
     spec: BusSpec, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(host_runner, "SENDING_ON_S", 60)
+    monkeypatch.setattr(host_runner, "BROADCAST_DELAY_MAX_S", 60)
     moved = (SlotRange(0, 99),)
     async with running(spec), trio.open_nursery() as tasks:
         source, target, other = [(await join(spec, index))[0] for index in range(3)]

@@ -9,7 +9,7 @@ import trio.testing
 from unit.cluster.bus_clients import FIGURES, connect, join, next_of, receive, running
 from unit.cluster.plans import hello, run_id
 
-from pycluster.bus.requests.conversations import OLDER_BUS
+from pycluster.bus.requests.conversations import UNSUPPORTED_REQUEST
 from pycluster.bus.spec import BusSpec
 from pycluster.cluster.messages.local import BusStatusRequest, HelloRefused, NodeExited, encode
 from pycluster.cluster.messages.requests import RequestEnded
@@ -80,4 +80,4 @@ async def test_what_a_node_of_a_later_version_says_besides_is_passed_over_or_ref
         frames, _ = await join(spec, 0)
         await frames.send({"v": 2, "t": "NodeMood", "mood": "good"})
         await frames.send({"v": 2, "t": "NodeWish", "number": 7})
-        assert await next_of(frames, RequestEnded) == RequestEnded(number=7, problem=OLDER_BUS)
+        assert await next_of(frames, RequestEnded) == RequestEnded(number=7, problem=UNSUPPORTED_REQUEST)

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from unit.cluster.plans import CLUSTER_ID, plan
 
-from pycluster.bus.spec import BusSpec, rules_of, tls_of
+from pycluster.bus.spec import BusSpec, spec_fields_from_settings, tls_settings_of
 from pycluster.cluster.plan import PlanError, PlannedNode, assign_roles
 from pycluster.cluster.view import NODE_COUNT_MAX
 
@@ -40,12 +40,22 @@ def test_a_bus_spec_knows_two_log_formats(tmp_path: Path) -> None:
 
 
 def test_the_bus_follows_the_nodes_settings():
-    assert rules_of({}) == {"node_timeout_ms": 2_000, "ack_replicas": 0, "files_first": False}
+    assert spec_fields_from_settings({}) == {
+        "node_timeout_ms": 2_000,
+        "ack_replicas": 0,
+        "files_first": False,
+    }
     settings = {"cluster-node-timeout": "500", "consistency": "acknowledged", "ack-replicas": "2"}
-    assert rules_of(settings) == {"node_timeout_ms": 500, "ack_replicas": 2, "files_first": False}
-    assert rules_of({"appendonly": "yes", "appendfsync": "always"})["files_first"] is True
-    assert rules_of({"cluster-migration-barrier": "2"})["copies_kept"] == 2
-    assert rules_of({"cluster-allow-replica-migration": "no"})["copies_kept"] >= NODE_COUNT_MAX
+    assert spec_fields_from_settings(settings) == {
+        "node_timeout_ms": 500,
+        "ack_replicas": 2,
+        "files_first": False,
+    }
+    assert spec_fields_from_settings({"appendonly": "yes", "appendfsync": "always"})["files_first"] is True
+    assert spec_fields_from_settings({"cluster-migration-barrier": "2"})["copies_kept"] == 2
+    assert (
+        spec_fields_from_settings({"cluster-allow-replica-migration": "no"})["copies_kept"] >= NODE_COUNT_MAX
+    )
 
 
 def test_the_bus_speaks_tls_by_the_settings_of_the_nodes_if_there_is_a_certificate() -> None:
@@ -55,5 +65,5 @@ def test_the_bus_speaks_tls_by_the_settings_of_the_nodes_if_there_is_a_certifica
         "tls-auth-clients": "no",
         "maxmemory": "1gb",
     }
-    assert tls_of(settings) == {"tls-cert-file": "/host.crt", "tls-cluster": "no"}
-    assert tls_of({"tls-cluster": "yes"}) == {}
+    assert tls_settings_of(settings) == {"tls-cert-file": "/host.crt", "tls-cluster": "no"}
+    assert tls_settings_of({"tls-cluster": "yes"}) == {}

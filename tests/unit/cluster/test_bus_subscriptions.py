@@ -29,7 +29,7 @@ async def test_nodes_hear_what_the_others_have_subscribers_for(
     spec: BusSpec, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # The plan has more nodes, which do not connect.
-    monkeypatch.setattr(pubsub_hub, "EXPECTED_WITHIN_MS", 1)
+    monkeypatch.setattr(pubsub_hub, "RECONNECT_GRACE_MS", 1)
     async with running(spec):
         publisher, _ = await join(spec, 0)
         subscriber, _ = await join(spec, 1)

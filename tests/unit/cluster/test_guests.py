@@ -7,28 +7,30 @@ import pytest
 from pycluster.bus.peers.handshake import (
     NONCE_BYTES,
     WRONG_SECRET,
-    Callee,
-    Caller,
+    ClientHandshake,
     PeerError,
     PeerIdentity,
+    ServerHandshake,
 )
 from pycluster.bus.peers.password_exchange import PasswordExchange
 
 GUEST, HOST = PeerIdentity(host_id="b" * 40), PeerIdentity(host_id="a" * 40, cluster_id="c" * 40)
 
 
-def meet(ours: str, theirs: str) -> tuple[Caller, Callee, bytes]:
+def meet(ours: str, theirs: str) -> tuple[ClientHandshake, ServerHandshake, bytes]:
     """Both ends after the caller has proved itself, and all that was sent."""
     rng = random.Random(1)
-    caller = Caller(GUEST, "", rng.randbytes(NONCE_BYTES), PasswordExchange(ours))
-    callee = Callee(HOST, "the cluster's secret", rng.randbytes(NONCE_BYTES))
+    caller = ClientHandshake(GUEST, "", rng.randbytes(NONCE_BYTES), PasswordExchange(ours))
+    callee = ServerHandshake(HOST, "the cluster's secret", rng.randbytes(NONCE_BYTES))
     sent = [caller.begin()]
     assert callee.feed(sent[0]) == b""
-    assert callee.guest_share is not None
-    assert callee.caller is None
+    assert callee.password_share is not None
+    assert callee.client is None
     exchange = PasswordExchange(theirs)
-    sent.append(callee.admit_guest(exchange.share, exchange.secret_with(callee.guest_share)))
-    while callee.caller is None:
+    sent.append(
+        callee.finish_password_exchange(exchange.share, exchange.derive_secret(callee.password_share))
+    )
+    while callee.client is None:
         sent.append(caller.feed(sent[-1]))
         sent.append(callee.feed(sent[-1]))
     sent.append(callee.welcome())
@@ -39,14 +41,14 @@ def meet(ours: str, theirs: str) -> tuple[Caller, Callee, bytes]:
 @pytest.mark.parametrize("password", ["", "a password"])
 def test_who_knows_the_password_is_a_guest_and_is_told_what_nobody_else_can_read(password: str) -> None:
     caller, callee, sent = meet(password, password)
-    assert callee.is_guest
+    assert callee.uses_password
     assert caller.peer == HOST
-    hidden = callee.hide("the cluster's secret")
-    assert caller.reveal(hidden) == "the cluster's secret"
+    hidden = callee.encrypt("the cluster's secret")
+    assert caller.decrypt(hidden) == "the cluster's secret"
     assert b"secret" not in sent + hidden
     other, _callee, _sent = meet(password, password)
     with pytest.raises(PeerError):
-        other.reveal(hidden)
+        other.decrypt(hidden)
 
 
 def test_who_knows_another_password_is_no_guest() -> None:
@@ -57,4 +59,4 @@ def test_who_knows_another_password_is_no_guest() -> None:
 def test_a_guest_does_not_believe_who_sends_its_own_share_back() -> None:
     exchange = PasswordExchange("a password")
     with pytest.raises(PeerError):
-        exchange.secret_with(exchange.share)
+        exchange.derive_secret(exchange.share)

@@ -7,7 +7,7 @@ import attrs
 from unit.cluster.one_host import OneHost
 from unit.cluster.plans import run_id
 
-from pycluster.bus.runner.runner import reason_of_change
+from pycluster.bus.runner.runner import primary_change_reason
 from pycluster.cluster.charter.charter import HostRecord
 from pycluster.files.history import (
     EARLIER_NAME,
@@ -84,16 +84,16 @@ def test_a_cluster_that_was_stopped_as_a_whole_has_started():
     assert len(changes) == 3
     for change in changes:
         assert change.before is not None
-        assert reason_of_change(change, None, again.host.cluster_map) == "started"
+        assert primary_change_reason(change, None, again.host.cluster_map) == "started"
         other = attrs.evolve(change, before=attrs.evolve(change.before, node_id="f" * 40))
-        assert reason_of_change(other, None, again.host.cluster_map) == "stopped"
+        assert primary_change_reason(other, None, again.host.cluster_map) == "stopped"
 
 
 def test_an_owner_whose_host_is_silent_is_not_said_to_have_exited():
     change, cluster_map = promoted()
-    assert reason_of_change(change, None, cluster_map) == "exited"
+    assert primary_change_reason(change, None, cluster_map) == "exited"
     silent = attrs.evolve(cluster_map, hosts=(attrs.evolve(cluster_map.hosts[0], is_out=True),))
-    assert reason_of_change(change, None, silent) == "not heard"
+    assert primary_change_reason(change, None, silent) == "not heard"
 
 
 def test_one_host_writes_what_the_first_version_reads(tmp_path):

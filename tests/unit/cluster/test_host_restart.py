@@ -6,7 +6,7 @@ from pathlib import Path
 
 from support.waiting import wait_until
 
-from pycluster.bus.requests.host_restart import HostRestarts, RestartRecord, state_of_restart
+from pycluster.bus.requests.host_restart import HostRestarter, RestartRecord, read_restart_progress
 from pycluster.cluster.messages.questions import HostRestart
 from pycluster.runtime.processes import ProcessIdentity
 
@@ -15,20 +15,20 @@ def test_who_asks_while_it_is_under_way_joins(tmp_path: Path) -> None:
     identity = ProcessIdentity.of(os.getpid())
     assert identity is not None
     record = RestartRecord(tmp_path, identity)
-    record.say("bus restarted")
-    restarts = HostRestarts(tmp_path, ["false"])
+    record.add_line("bus restarted")
+    restarts = HostRestarter(tmp_path, ["false"])
     assert restarts.begin() == restarts.state() == HostRestart(lines=("bus restarted",))
-    record.end()
+    record.finish()
     assert restarts.state() == HostRestart(lines=("bus restarted",), is_over=True)
 
 
 def test_one_that_ends_early_is_told_with_its_last_words(tmp_path: Path) -> None:
-    restarts = HostRestarts(tmp_path, [sys.executable, "-c", "raise SystemExit('no such module')"])
+    restarts = HostRestarter(tmp_path, [sys.executable, "-c", "raise SystemExit('no such module')"])
     assert restarts.begin() == HostRestart()
     wait_until(lambda: restarts.state().is_over, "its end")
     assert restarts.state().problem == "the restart has ended early: no such module"
 
 
 def test_a_host_that_nobody_has_told_to_restart_says_so(tmp_path: Path) -> None:
-    assert state_of_restart(tmp_path) is None
-    assert HostRestarts(tmp_path).state().is_over
+    assert read_restart_progress(tmp_path) is None
+    assert HostRestarter(tmp_path).state().is_over

@@ -8,12 +8,12 @@ from hypothesis import strategies as st
 from unit.cluster.plans import CLUSTER_ID, HOST_ID
 
 from pycluster.bus.peers.handshake import (
-    STRANGER_BYTES_MAX,
+    UNAUTHENTICATED_FRAME_BYTES_MAX,
     WRONG_SECRET,
-    Callee,
-    Caller,
+    ClientHandshake,
     PeerError,
     PeerIdentity,
+    ServerHandshake,
 )
 from pycluster.runtime.frames import FrameError, encode_frame
 
@@ -22,12 +22,14 @@ CALLER = PeerIdentity(host_id="b" * 40, cluster_id=CLUSTER_ID, bus_host="10.0.0.
 CALLEE = PeerIdentity(host_id=HOST_ID, cluster_id=CLUSTER_ID)
 
 
-def ends(caller_secret: str = SECRET, seed: int = 1) -> tuple[Caller, Callee]:
+def ends(caller_secret: str = SECRET, seed: int = 1) -> tuple[ClientHandshake, ServerHandshake]:
     rng = random.Random(seed)
-    return Caller(CALLER, caller_secret, rng.randbytes(32)), Callee(CALLEE, SECRET, rng.randbytes(32))
+    return ClientHandshake(CALLER, caller_secret, rng.randbytes(32)), ServerHandshake(
+        CALLEE, SECRET, rng.randbytes(32)
+    )
 
 
-def introduce(caller: Caller, callee: Callee) -> list[bytes]:
+def introduce(caller: ClientHandshake, callee: ServerHandshake) -> list[bytes]:
     """Let them talk until both know each other; returns what the caller has said."""
     said = [caller.begin()]
     said.append(caller.feed(callee.feed(said[0])))
@@ -47,7 +49,7 @@ def test_frames_go_both_ways_in_pieces_of_any_size() -> None:
     introduce(caller, callee)
     for sender, receiver in ((caller, callee), (callee, caller)):
         frames = [{"number": number} for number in range(3)]
-        for byte in b"".join(sender.seal(encode_frame(frame)) for frame in frames):
+        for byte in b"".join(sender.sign(encode_frame(frame)) for frame in frames):
             receiver.receive(bytes([byte]))
         assert [receiver.next_frame() for _ in frames] == frames
         assert receiver.next_frame() is None
@@ -63,9 +65,9 @@ def test_who_does_not_know_the_secret_is_told_nothing_but_a_number() -> None:
 
 def test_a_caller_takes_nobody_for_its_peer_who_does_not_know_the_secret() -> None:
     caller, _ = ends()
-    impostor = Callee(CALLEE, "another", b"n" * 32)
+    impostor = ServerHandshake(CALLEE, "another", b"n" * 32)
     caller.feed(impostor.feed(caller.begin()))
-    impostor.caller = CALLER
+    impostor.client = CALLER
     with pytest.raises(PeerError, match=WRONG_SECRET):
         caller.feed(impostor.welcome())
 
@@ -81,7 +83,7 @@ def test_a_recorded_conversation_opens_no_second_one() -> None:
 def test_a_frame_counts_once_and_in_its_place() -> None:
     caller, callee = ends()
     introduce(caller, callee)
-    first, second = (caller.seal(encode_frame({"number": number})) for number in (1, 2))
+    first, second = (caller.sign(encode_frame({"number": number})) for number in (1, 2))
     callee.receive(first)
     assert callee.next_frame() == {"number": 1}
     callee.receive(first)
@@ -125,14 +127,14 @@ def test_whatever_comes_it_is_an_error_of_the_peer_or_waits_for_more(data: bytes
     except PeerError:
         return
     # Either it is what the caller has said, or not yet whole: a stranger's frame is short.
-    assert other.caller == CALLER or other.buffered_bytes <= STRANGER_BYTES_MAX + 4
+    assert other.client == CALLER or other.buffered_bytes <= UNAUTHENTICATED_FRAME_BYTES_MAX + 4
 
 
 @given(data=st.binary(min_size=1, max_size=64), at=st.integers(0, 60))
 def test_no_changed_frame_is_taken_for_one_of_the_peer(data: bytes, at: int) -> None:
     caller, callee = ends()
     introduce(caller, callee)
-    sealed = caller.seal(encode_frame({"text": "x" * 40}))
+    sealed = caller.sign(encode_frame({"text": "x" * 40}))
     changed = sealed[:at] + data + sealed[at + len(data) :]
     callee.receive(changed)
     try:

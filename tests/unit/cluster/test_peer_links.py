@@ -2,15 +2,15 @@
 
 from unit.cluster.plans import planned_cluster_map
 
-from pycluster.bus.peers.links import FrameMaker
+from pycluster.bus.peers.links import CachingEncoder
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.peers import CharterNews, Recall
 from pycluster.runtime.frames import encode_frame
 
 
 def test_a_charter_that_goes_to_all_hosts_is_encoded_once():
-    frames, news = FrameMaker(), CharterNews(cluster_map=planned_cluster_map())
-    first = frames.frame_of(news)
+    frames, news = CachingEncoder(), CharterNews(cluster_map=planned_cluster_map())
+    first = frames.encode_message(news)
     assert first == encode_frame(encode(news))
-    assert frames.frame_of(Recall()) == encode_frame(encode(Recall()))
-    assert frames.frame_of(news) is first
+    assert frames.encode_message(Recall()) == encode_frame(encode(Recall()))
+    assert frames.encode_message(news) is first

@@ -14,7 +14,7 @@ from support.waiting import WAIT_TIMEOUT_S
 
 from pycluster.bus.peers import stream as peer_stream
 from pycluster.bus.peers.handshake import WRONG_SECRET, PeerError, PeerIdentity
-from pycluster.bus.peers.stream import PeerStream, answer, call
+from pycluster.bus.peers.stream import PeerStream, accept_peer, call
 from pycluster.bus.peers.tls import NO_TLS, ONLY_TLS, UNEXPECTED_TLS, HostTls, TlsStream
 
 SECRET = "of all hosts"
@@ -43,7 +43,7 @@ async def host(settings: dict[str, str], secret: str = SECRET) -> AsyncIterator[
     async def serve(stream: trio.SocketStream) -> None:
         async with stream:
             try:
-                peer = await answer(stream, CALLEE, secret, tls, lambda _: "")
+                peer = await accept_peer(stream, CALLEE, secret, tls, lambda _: "")
                 while (frame := await peer.receive()) is not None:
                     await peer.send(frame)
             except (PeerError, trio.BrokenResourceError) as exc:
@@ -84,7 +84,7 @@ async def test_frames_of_any_size_go_both_ways_and_the_wire_shows_nothing_of_the
             wire.extend(data := self._outgoing.read())
             await self._stream.send_all(data)
 
-        async def _take(self) -> None:
+        async def _fill_incoming(self) -> None:
             wire.extend(data := await self._stream.receive_some(65_536))
             self._incoming.write(data) if data else self._incoming.write_eof()
 
@@ -157,7 +157,7 @@ async def test_a_new_certificate_counts_from_the_next_connection_on(
 async def test_who_is_silent_within_tls_is_given_up(
     settings: dict[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(peer_stream, "HANDSHAKE_S", 0.1)
+    monkeypatch.setattr(peer_stream, "HANDSHAKE_TIMEOUT_S", 0.1)
     async with host(settings) as (port, refused), await trio.open_tcp_stream("127.0.0.1", port) as silent:
         await silent.send_all(b"\x16\x03\x01")
         assert "has not proved itself within" in await until_refused(refused)

@@ -157,7 +157,7 @@ async def test_who_is_no_host_of_the_cluster_hears_why(
 async def test_strangers_who_say_nothing_or_nonsense_hold_nobody_up(
     specs: tuple[BusSpec, ...], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("pycluster.bus.peers.reception.STRANGERS_MAX", 4)
+    monkeypatch.setattr("pycluster.bus.peers.reception.UNAUTHENTICATED_MAX", 4)
     async with running(specs[0]), AsyncExitStack() as strangers:
         for number in range(20):
             stream = await trio.open_tcp_stream("127.0.0.1", specs[0].bus_port)

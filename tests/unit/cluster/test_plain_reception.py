@@ -9,7 +9,7 @@ from support.waiting import WAIT_TIMEOUT_S
 from unit.cluster.plans import planned_view
 
 from pycluster.bus.plain import reception as plain_reception
-from pycluster.bus.plain.reception import ANSWER, ANSWER_TO_MEMCACHED, PlainReception
+from pycluster.bus.plain.reception import LOADING_REPLY, MEMCACHED_LOADING_REPLY, LoadingResponder
 
 
 class Cluster:
@@ -35,18 +35,18 @@ async def talk(port, words=b"PING\r\n"):
 
 
 async def test_clients_are_told_while_there_is_no_owner_and_left_to_it_afterwards(monkeypatch, nursery):
-    monkeypatch.setattr(plain_reception, "PATIENCE_S", 0.01)
+    monkeypatch.setattr(plain_reception, "GRACE_PERIOD_S", 0.01)
     with socket.create_server(("127.0.0.1", 0)) as server:
         server.setblocking(False)
         port = server.getsockname()[1]
         cluster = Cluster(port)
-        reception = PlainReception([server.dup().detach()], lambda: cluster.view, lambda: cluster.changed)
+        reception = LoadingResponder([server.dup().detach()], lambda: cluster.view, lambda: cluster.changed)
         nursery.start_soon(reception.run)
         with trio.fail_after(WAIT_TIMEOUT_S):
             # Who says nothing holds nobody up.
             async with await trio.open_tcp_stream("127.0.0.1", port):
-                assert await talk(port) == ANSWER
-                assert await talk(port, b"SET k " + b"v" * 100_000) == ANSWER
+                assert await talk(port) == LOADING_REPLY
+                assert await talk(port, b"SET k " + b"v" * 100_000) == LOADING_REPLY
             cluster.set(waits_for="")
             while reception._served:
                 await trio.lowlevel.checkpoint()
@@ -57,17 +57,17 @@ async def test_clients_are_told_while_there_is_no_owner_and_left_to_it_afterward
 
 
 async def test_memcacheds_clients_are_told_in_their_own_words(monkeypatch, nursery):
-    monkeypatch.setattr(plain_reception, "PATIENCE_S", 0.01)
+    monkeypatch.setattr(plain_reception, "GRACE_PERIOD_S", 0.01)
     with socket.create_server(("127.0.0.1", 0)) as server:
         server.setblocking(False)
         port, plain_port = server.getsockname()[1], 6379
         cluster = Cluster(plain_port)
-        reception = PlainReception(
+        reception = LoadingResponder(
             [server.dup().detach()], lambda: cluster.view, lambda: cluster.changed, {port: plain_port}
         )
         nursery.start_soon(reception.run)
         with trio.fail_after(WAIT_TIMEOUT_S):
-            assert await talk(port, b"get key\r\n") == ANSWER_TO_MEMCACHED
+            assert await talk(port, b"get key\r\n") == MEMCACHED_LOADING_REPLY
             response = await talk(port, b"\x80\x0a" + bytes(10) + b"opaq" + bytes(8))
             header = b"\x81\x0a\0\0\0\0\0\x86\0\0\0\x18opaq" + bytes(8)
             assert response == header + b"the data is being loaded"

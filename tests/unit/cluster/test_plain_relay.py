@@ -8,7 +8,7 @@ import trio
 from support.waiting import WAIT_TIMEOUT_S
 from unit.cluster.plans import HOST_ID, planned_cluster_map, planned_view
 
-from pycluster.bus.plain.relay import CONTROL_NAME, RelayGuide, relay_token
+from pycluster.bus.plain.relay import CONTROL_NAME, RelayRouteSender, relay_token
 from pycluster.cluster.charter.charter import HostRecord
 
 ELSEWHERE, RUN = "c" * 40, "f" * 40
@@ -47,7 +47,7 @@ def test_a_relay_says_to_each_run_what_only_the_cluster_knows() -> None:
 async def test_the_relay_hears_at_once_where_the_owner_is(tmp_path: Path, nursery: trio.Nursery) -> None:
     cluster = Cluster()
     cluster.set_owner(HOST_ID)
-    guide = RelayGuide(
+    guide = RelayRouteSender(
         tmp_path,
         "secret",
         HOST_ID,

@@ -10,7 +10,7 @@ import trio
 import trio.testing
 
 from pycluster.bus.peers.stream import PeerStream
-from pycluster.bus.pubsub.hosts import AGAIN_FIRST_S, PubSubHosts, SubscriptionsWanted
+from pycluster.bus.pubsub.hosts import RECONNECT_FIRST_S, PubSubBridge, SubscriptionsRequest
 from pycluster.bus.pubsub.hub import PubSubHub
 from pycluster.bus.pubsub.relay import RELAY_NAME
 from pycluster.cluster.messages.local import encode
@@ -75,13 +75,13 @@ async def test_a_host_that_could_not_be_reached_is_called_at_once_when_it_connec
         raise ConnectionRefusedError
 
     runner: Any = Runner(OLD_NODE)
-    hosts = PubSubHosts(PubSubHub(()), runner, tmp_path, call, random.Random(1))
+    hosts = PubSubBridge(PubSubHub(()), runner, tmp_path, call, random.Random(1))
     nursery.start_soon(hosts.run)
     called_at_s = [await called.receive() for _ in range(10)]
-    assert called_at_s[-1] - called_at_s[-2] > 5 * AGAIN_FIRST_S
+    assert called_at_s[-1] - called_at_s[-2] > 5 * RECONNECT_FIRST_S
     caller: Any = FarHost()
-    nursery.start_soon(hosts.serve, caller, SubscriptionsWanted())
-    assert await called.receive() - called_at_s[-1] <= AGAIN_FIRST_S
+    nursery.start_soon(hosts.serve, caller, SubscriptionsRequest())
+    assert await called.receive() - called_at_s[-1] <= RECONNECT_FIRST_S
     nursery.cancel_scope.cancel()
 
 
@@ -98,7 +98,7 @@ async def test_a_connection_lasts_while_nodes_come_before_the_charter_and_go_aft
 
     runner: Any = Runner(OLD_NODE)
     hub = PubSubHub(())
-    nursery.start_soon(PubSubHosts(hub, runner, tmp_path, call, random.Random(1)).run)
+    nursery.start_soon(PubSubBridge(hub, runner, tmp_path, call, random.Random(1)).run)
     await far.say(PeerBegins(node_id=OLD_NODE, link="node-1.sock"))
     await far.say(PeerBegins(node_id=NEW_NODE, link="node-2.sock"))
     assert (hub.link_of(OLD_NODE), hub.link_of(NEW_NODE)) == (RELAY_NAME, None)

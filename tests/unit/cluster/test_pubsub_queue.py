@@ -4,14 +4,14 @@ import pytest
 import trio
 import trio.testing
 
-from pycluster.bus.pubsub.queue import PORTION_BYTES, QUEUE_BYTES_MAX, MessageQueue
+from pycluster.bus.pubsub.queue import CHUNK_BYTES, QUEUE_BYTES_MAX, MessageQueue
 
 A, B = ("a",), ("b",)
 
 
 async def test_what_waits_for_the_same_nodes_is_taken_together_up_to_a_portion() -> None:
     queue = MessageQueue("host a")
-    half = b"x" * (PORTION_BYTES // 2)
+    half = b"x" * (CHUNK_BYTES // 2)
     for node_ids, messages in ((A, b"1"), (A, b"2"), (B, b"3"), (A, half), (A, half), (A, b"4")):
         queue.put(node_ids, messages)
     taken = [await queue.take() for _ in range(4)]

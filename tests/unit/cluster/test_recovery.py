@@ -6,7 +6,7 @@ import attrs
 from unit.cluster.one_host import OneHost
 from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map, run_of
 
-from pycluster.bus.hosts import FROM_STRANGERS
+from pycluster.bus.hosts import ACCEPTED_FROM_NON_MEMBERS
 from pycluster.cluster.charter.changes import Change, SetHostOut, amend
 from pycluster.cluster.charter.charter import ClusterMap, HostRecord
 from pycluster.cluster.charter.host_changes import RemoveHost
@@ -84,7 +84,7 @@ def test_a_lost_host_that_comes_back_decides_nothing_any_more() -> None:
             host.handle_time(now_ms=now_ms)
             while (step := host.poll_step()) is not None:
                 for envelope in (*step.send, *step.then_send):
-                    if other is back or isinstance(envelope.message, FROM_STRANGERS):
+                    if other is back or isinstance(envelope.message, ACCEPTED_FROM_NON_MEMBERS):
                         other.handle_message(host.host_id, envelope.message, now_ms=now_ms)
                 if step.save is not None:
                     host.handle_saved(now_ms=now_ms)

@@ -98,7 +98,7 @@ async def test_a_full_disk_is_named_where_it_keeps_a_change_from_counting(
 
     node, _ = await join(spec, 0)
     monkeypatch.setattr(StateFile, "save", save)
-    monkeypatch.setattr(request_handler, "DECISION_S", 1.0)
+    monkeypatch.setattr(request_handler, "COMMIT_TIMEOUT_S", 1.0)
     problem = await ask(node, ChangeSlots(number=3, unassign=(UnassignSlots(slots=MOVED),)))
     path = spec.directory / STATE_NAME
     assert problem == f"the cluster could not decide: cannot write {path}: No space left on device"

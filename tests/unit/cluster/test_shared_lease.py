@@ -10,7 +10,7 @@ import pytest
 from unit.cluster.one_host import TIMEOUT_MS
 from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map, run_of
 
-from pycluster.bus.runner.shared_lease import SETTLE_MS, SharedLease, isolation_text
+from pycluster.bus.runner.shared_lease import SETTLE_MS, SharedLease, lease_expired_message
 from pycluster.cluster.care.health import NodeHealth
 from pycluster.cluster.charter.changes import PromotePrimary, amend
 from pycluster.cluster.charter.charter import ClusterMap, HostRecord, Incarnation
@@ -98,13 +98,13 @@ def test_a_page_stays_as_it_was_when_another_bus_opens_it(tmp_path: Path) -> Non
 
 
 def test_who_is_cut_off_says_from_whom_since_when_and_what_would_help() -> None:
-    assert isolation_text(cluster_map_of(VOTER), HOST_ID, 3_600_000) == (
+    assert lease_expired_message(cluster_map_of(VOTER), HOST_ID, 3_600_000) == (
         "The cluster is down since 01:00:00 UTC: this host does not hear host bbbbbbbb at 10.0.0.b:17000, "
         "which decides who may write. Writes go on when it does. If it is lost for good, "
         "run `pycluster recover --lost bbbbbbbb`"
     )
-    assert "belongs to the cluster no more" in isolation_text(cluster_map_of(VOTER), "e" * 40, None)
-    text = isolation_text(cluster_map_of(HOST_ID, VOTER, "c" * 40), HOST_ID, None)
+    assert "belongs to the cluster no more" in lease_expired_message(cluster_map_of(VOTER), "e" * 40, None)
+    text = lease_expired_message(cluster_map_of(HOST_ID, VOTER, "c" * 40), HOST_ID, None)
     assert "hears fewer than 2 of the 3 hosts that decide who may write (the others are bbbbbbbb at" in text
 
 

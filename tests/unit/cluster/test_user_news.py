@@ -2,7 +2,7 @@
 
 from unit.cluster.plans import node_id, planned_cluster_map
 
-from pycluster.bus.requests.user_news import EXPECTED_MS, TriedChanges
+from pycluster.bus.requests.user_news import COMMIT_WINDOW_MS, ValidatedChanges
 from pycluster.cluster.charter.changes import amend
 from pycluster.cluster.charter.setting_changes import ChangeSettings
 
@@ -13,20 +13,20 @@ AFTER, _ = amend(BEFORE, [CHANGE])
 
 def test_other_settings_are_no_news_of_users() -> None:
     later, _ = amend(AFTER, [ChangeSettings(since=AFTER.common.version, given={"hz": "20"})])
-    assert TriedChanges().news(None, BEFORE, node_id(0), now_ms=0) is None
-    assert TriedChanges().news(AFTER.common, later, node_id(0), now_ms=0) is None
+    assert ValidatedChanges().user_update(None, BEFORE, node_id(0), now_ms=0) is None
+    assert ValidatedChanges().user_update(AFTER.common, later, node_id(0), now_ms=0) is None
 
 
 def test_news_are_late_unless_the_host_was_asked_about_this_change_just_now() -> None:
     def is_late(change: ChangeSettings, *, now_ms: int = 0, is_new_node: bool = False) -> bool:
-        tried = TriedChanges()
-        tried.note(change, now_ms=0)
-        news = tried.news(None if is_new_node else BEFORE.common, AFTER, node_id(0), now_ms=now_ms)
+        tried = ValidatedChanges()
+        tried.record(change, now_ms=0)
+        news = tried.user_update(None if is_new_node else BEFORE.common, AFTER, node_id(0), now_ms=now_ms)
         assert news is not None
         return news.is_late
 
     assert not is_late(CHANGE)
-    assert is_late(CHANGE, now_ms=EXPECTED_MS + 1)
+    assert is_late(CHANGE, now_ms=COMMIT_WINDOW_MS + 1)
     assert is_late(CHANGE, is_new_node=True)
     assert is_late(ChangeSettings(since=0, given={"user ada": "on"}))
     assert is_late(ChangeSettings(since=1, given=CHANGE.given))

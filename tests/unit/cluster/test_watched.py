@@ -59,22 +59,22 @@ def computing():
 
 def test_who_sleeps_because_nothing_is_to_be_done_gets_on(sleeping):
     sleeping.sign(4, 0)
-    assert [sleeping.watched.gets_on() for _ in range(3)] == [True] * 3
+    assert [sleeping.watched.is_responsive() for _ in range(3)] == [True] * 3
 
 
 def test_a_stopped_process_does_not_get_on(sleeping):
     sleeping.process.send_signal(signal.SIGSTOP)
     os.waitpid(sleeping.process.pid, os.WUNTRACED)
-    assert not sleeping.watched.gets_on()
+    assert not sleeping.watched.is_responsive()
 
 
 def test_who_hangs_in_a_turn_does_not_get_on(sleeping):
     sleeping.sign(5, 1)
-    assert sleeping.watched.gets_on()
-    sleeping.watched.gets_on()
-    assert not sleeping.watched.gets_on()
+    assert sleeping.watched.is_responsive()
+    sleeping.watched.is_responsive()
+    assert not sleeping.watched.is_responsive()
     sleeping.sign(7, 1)
-    assert sleeping.watched.gets_on()
+    assert sleeping.watched.is_responsive()
 
 
 def test_a_slow_command_that_uses_the_processor_is_no_hang(computing):
@@ -82,19 +82,19 @@ def test_a_slow_command_that_uses_the_processor_is_no_hang(computing):
     for _ in range(3):
         ticks = computing.watched.process.cpu_ticks()
         wait_until(lambda: computing.watched.process.cpu_ticks() > ticks, "a clock tick")  # noqa: B023
-        assert computing.watched.gets_on()
+        assert computing.watched.is_responsive()
 
 
 def test_the_command_and_the_stream_can_be_read_when_the_process_has_ended(sleeping):
     sleeping.sign(5, 3, 99, 90)
     sleeping.process.kill()
     sleeping.process.wait()
-    signs = sleeping.watched.last_signs()
+    signs = sleeping.watched.read_heartbeat()
     assert (signs.command, signs.stream_end, signs.counted_end) == ("debug", 99, 90)
 
 
 def test_a_page_that_was_given_back_is_read_no_more(sleeping):
     sleeping.sign(turns=2, command=0)
-    assert sleeping.watched.last_signs() is not None
+    assert sleeping.watched.read_heartbeat() is not None
     sleeping.watched.close()
-    assert sleeping.watched.last_signs() is None
+    assert sleeping.watched.read_heartbeat() is None

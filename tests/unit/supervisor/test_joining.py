@@ -8,7 +8,7 @@ import pytest
 from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map
 
 from pycluster.bus.peers.handshake import PeerIdentity
-from pycluster.bus.runner.runner import UNDECIDED
+from pycluster.bus.runner.runner import NO_QUORUM
 from pycluster.cluster.charter.charter import HostRecord
 from pycluster.cluster.messages.hosts import ClusterAnswer, JoinAnswer, JoinRequest
 from pycluster.supervisor.errors import InputError
@@ -214,7 +214,7 @@ def test_a_host_asks_again_when_the_others_have_chosen_a_coordinator_meanwhile(
         if not isinstance(request, JoinRequest):
             return attrs.evolve(visitor.cluster, coordinator=other), None, ""
         asked.append(there.host)
-        return JoinAnswer(problem=UNDECIDED), None, ""
+        return JoinAnswer(problem=NO_QUORUM), None, ""
 
     monkeypatch.setattr("pycluster.supervisor.plan.joining._ask", ask)
     with pytest.raises(InputError, match="could not decide"):
