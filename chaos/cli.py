@@ -15,10 +15,10 @@ from pycluster.chaos import host_faults, host_scenarios, scenarios, stale_reads
 from pycluster.chaos.counterexample import format_counterexample
 from pycluster.chaos.history import NEVER, write_history
 from pycluster.chaos.picture import to_html
-from pycluster.chaos.play import HOST_PROBE_FAULTS, HOST_PROBE_SCENARIOS, play_on_hosts, play_on_one_host
+from pycluster.chaos.play import HOST_PROBE_FAULTS, HOST_PROBE_SCENARIOS, run_on_hosts, run_on_one_host
 from pycluster.chaos.run import Outcome, Plan
 from pycluster.chaos.scenarios import SkippedError, UnexpectedError
-from pycluster.chaos.timeline import Event, HealError
+from pycluster.chaos.timeline import Event, RecoveryTimeoutError
 from pycluster.chaos.verdict import Verdict
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.commands.quantities import Seconds
@@ -104,7 +104,7 @@ def chaos(
       pycluster chaos --hosts 3 --scenario host_cut_off
     """
     plan = Plan(
-        kinds=_kinds(faults, HOST_KINDS if hosts else KINDS),
+        kinds=_parse_faults(faults, HOST_KINDS if hosts else KINDS),
         seconds=seconds,
         seed=random.randrange(1_000_000) if seed is None else seed,
         clients=clients,
@@ -120,18 +120,18 @@ def chaos(
     click.echo(f"seed {plan.seed}")
     begin = time.monotonic()
 
-    def tell(event: Event) -> None:
+    def print_event(event: Event) -> None:
         click.echo(f"{event.at - begin:8.2f} s  {event.text}")
 
     try:
         if hosts:
-            outcome = play_on_hosts(hosts, plan, scenario, tell)
+            outcome = run_on_hosts(hosts, plan, scenario, print_event)
         else:
-            outcome = play_on_one_host(path, plan, scenario, tell)
+            outcome = run_on_one_host(path, plan, scenario, print_event)
     except SkippedError as exc:
         click.echo(f"skipped: {exc}")
         return
-    except (HealError, UnexpectedError) as exc:
+    except (RecoveryTimeoutError, UnexpectedError) as exc:
         raise SupervisorError(f"{exc} (seed {plan.seed})") from exc
     summary = describe(outcome.verdict)
     if html is not None:
@@ -161,7 +161,7 @@ def _describe_coverage(outcome: Outcome) -> str:
     return f"operations of direct clients: {', '.join([*parts, f'{indeterminate} indeterminate'])}"
 
 
-def _kinds(faults: str, known: Sequence[str]) -> Sequence[str]:
+def _parse_faults(faults: str, known: Sequence[str]) -> Sequence[str]:
     """Parse a comma-separated list of faults; empty means all. Raises `InputError` for an unknown fault."""
     kinds = [name.strip() for name in faults.split(",") if name.strip()]
     if unknown := [name for name in kinds if name not in known]:
@@ -176,10 +176,10 @@ def describe(verdict: Verdict) -> str:
         f"{verdict.failures} errors",
         f"{len(verdict.lost)} keys lost an acknowledged write",
     ]
-    if verdict.not_linearizable is None and verdict.untimely:
-        parts.append(f"{len(verdict.untimely)} of them with no fault to explain it")
-    if verdict.invented:
-        parts.append(f"{len(verdict.invented)} keys held values that were never written")
+    if verdict.not_linearizable is None and verdict.unexplained:
+        parts.append(f"{len(verdict.unexplained)} of them with no fault to explain it")
+    if verdict.phantom:
+        parts.append(f"{len(verdict.phantom)} keys held values that were never written")
     if verdict.not_linearizable is not None:
         parts.append(f"{len(verdict.not_linearizable)} histories are not linearizable")
     if verdict.unknown:

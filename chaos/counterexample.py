@@ -19,21 +19,21 @@ def shrink(history: Sequence[Transaction], *, timeout_s: float = TIMEOUT_S) -> l
     ``timeout_s`` the smallest history found so far is returned.
     """
     deadline = time.monotonic() + timeout_s
-    kept = sorted(history, key=lambda each: each.begin)
-    size = len(kept)
+    smallest = sorted(history, key=lambda each: each.begin)
+    size = len(smallest)
     while True:
         size = (size + 1) // 2
-        count_before, start = len(kept), 0
-        while start < len(kept):
-            if (left_s := deadline - time.monotonic()) <= 0:
-                return kept
-            candidate = _without(kept, start, start + size)
-            if check(candidate, timeout_s=left_s) is Result.NOT_LINEARIZABLE:
-                kept = candidate
+        count_before, start = len(smallest), 0
+        while start < len(smallest):
+            if (remaining_s := deadline - time.monotonic()) <= 0:
+                return smallest
+            candidate = _without(smallest, start, start + size)
+            if check(candidate, timeout_s=remaining_s) is Result.NOT_LINEARIZABLE:
+                smallest = candidate
             else:
                 start += size
-        if size <= 1 and len(kept) == count_before:
-            return kept
+        if size <= 1 and len(smallest) == count_before:
+            return smallest
 
 
 def format_counterexample(history: Sequence[Transaction], *, origin: float) -> str:

@@ -61,7 +61,7 @@ class DirectClient(ABC):
         self._recorder = recorder
 
     @staticmethod
-    def to(endpoint: Endpoint, recorder: Recorder, timeout_s: float) -> "DirectClient":
+    def for_endpoint(endpoint: Endpoint, recorder: Recorder, timeout_s: float) -> "DirectClient":
         """Create a client for the endpoint's protocol."""
         kind = MemcachedClient if endpoint.kind is PortKind.MEMCACHED else RespClient
         return kind(endpoint, recorder, timeout_s)

@@ -58,7 +58,7 @@ class DirectWorkload:
 
     def client(self, endpoint: Endpoint, timeout_s: float = OPERATION_TIMEOUT_S) -> DirectClient:
         """Create a client that records into this history."""
-        return DirectClient.to(endpoint, self._recorder, timeout_s)
+        return DirectClient.for_endpoint(endpoint, self._recorder, timeout_s)
 
     def new_group(self, shard: ShardRecord, tag_index: int = 0) -> Keys:
         """Return unused keys in one slot of ``shard``. Groups with the same ``tag_index`` share that slot."""

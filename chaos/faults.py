@@ -19,7 +19,7 @@ from pycluster.supervisor.report.report import SERVING, ClusterReport, NodeRepor
 KINDS = ("kill-primary", "kill-replica", "stop", "kill-bus", "kill-bus-and-primary", "restart", "failover")
 
 
-class Faults(Timeline):
+class ProcessFaults(Timeline):
     """Injects faults into a running cluster.
 
     Args:
@@ -27,7 +27,7 @@ class Faults(Timeline):
         config: The cluster's configuration.
         connect: Creates a client.
         seed: Determines which node each fault hits.
-        tell: Called with each event.
+        on_event: Called with each event.
     """
 
     def __init__(
@@ -36,13 +36,13 @@ class Faults(Timeline):
         config: ClusterConfig,
         connect: Callable[[], Cluster[str]],
         seed: int,
-        tell: Callable[[Event], None],
+        on_event: Callable[[Event], None],
     ) -> None:
         self._directory = directory
         self._config = config
         self._connect = connect
         self._rng = random.Random(seed)
-        super().__init__(tell)
+        super().__init__(on_event)
 
     @property
     def kinds(self) -> Mapping[str, Callable[[], str]]:
@@ -54,13 +54,13 @@ class Faults(Timeline):
             "kill-bus": self.kill_bus,
             "kill-bus-and-primary": self.kill_bus_and_primary,
             "restart": self.restart_node,
-            "failover": self.fail_over,
+            "failover": self.switch_over,
         }
 
-    def happen(self, name: str) -> None:
+    def inject(self, name: str) -> None:
         """Inject the named fault and record it."""
         begin = time.monotonic()
-        self.note(self.kinds[name](), at=begin)
+        self.record(self.kinds[name](), at=begin)
 
     def kill_primary(self) -> str:
         """Kill a primary with SIGKILL, as the OOM killer would."""
@@ -88,12 +88,12 @@ class Faults(Timeline):
 
     def restart_node(self) -> str:
         """Gracefully restart a random node."""
-        node = self._rng.choice(self.look().nodes)
+        node = self._rng.choice(self.cluster_report().nodes)
         with suppress(SupervisorError):
             control.request(self._directory.control_socket, {"t": "Restart", "node": node.node_id})
         return f"restarted {node.name}"
 
-    def fail_over(self) -> str:
+    def switch_over(self) -> str:
         """Request a switchover to a random replica."""
         node = self._choose("replica")
         if node is None:
@@ -106,29 +106,29 @@ class Faults(Timeline):
         return f"switched over to {node.name}"
 
     def _choose(self, role: str) -> NodeReport | None:
-        nodes = [node for node in self.look().nodes if node.role == role and node.pid is not None]
+        nodes = [node for node in self.cluster_report().nodes if node.role == role and node.pid is not None]
         return self._rng.choice(nodes) if nodes else None
 
-    def _signal(self, node: NodeReport | None, number: signal.Signals, what: str) -> str:
+    def _signal(self, node: NodeReport | None, signum: signal.Signals, description: str) -> str:
         process = ProcessIdentity.of(node.pid) if node is not None and node.pid is not None else None
-        if node is None or process is None or not process.send_signal(number):
-            return f"{what}: skipped, no such node is running"
-        return f"{what} {node.name}"
+        if node is None or process is None or not process.send_signal(signum):
+            return f"{description}: skipped, no such node is running"
+        return f"{description} {node.name}"
 
-    def look(self) -> ClusterReport:
+    def cluster_report(self) -> ClusterReport:
         """Return the current state of the cluster."""
         return control.request_report(self._directory.control_socket)
 
-    def missing(self) -> str:
+    def health_problems(self) -> str:
         """Describe why the cluster is not healthy, or return an empty string if it is."""
         try:
-            nodes = self.look().nodes
+            nodes = self.cluster_report().nodes
         except SupervisorError as exc:
             return str(exc)
-        late = [
+        unhealthy = [
             f"{node.name} is {node.state}{f', link {node.link}' if node.link else ''}"
             for node in nodes
             if node.state != SERVING or (node.role == "replica" and node.link != "up")
         ]
         slots = sum(end - start + 1 for node in nodes for start, end in node.slots)
-        return ", ".join(late) or ("" if slots == 16_384 else f"only {slots} slots are assigned")
+        return ", ".join(unhealthy) or ("" if slots == 16_384 else f"only {slots} slots are assigned")

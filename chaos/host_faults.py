@@ -20,22 +20,22 @@ class HostFaults(Timeline):
     Args:
         cluster: The cluster's hosts.
         seed: Determines which host each fault hits, and for how long.
-        tell: Called with each event.
+        on_event: Called with each event.
     """
 
-    def __init__(self, cluster: HostCluster, seed: int, tell: Callable[[Event], None]) -> None:
-        super().__init__(tell)
+    def __init__(self, cluster: HostCluster, seed: int, on_event: Callable[[Event], None]) -> None:
+        super().__init__(on_event)
         self._cluster = cluster
         self._rng = random.Random(seed)
 
-    def happen(self, name: str) -> None:
+    def inject(self, name: str) -> None:
         """Inject the named fault into a random host for a random duration, and record it."""
         lan = self._cluster.lan
         delay_ms = self._rng.randint(1, DELAY_MS_MAX)
-        harms: dict[str, tuple[str, Callable[[Host], AbstractContextManager[None]]]] = {
+        faults: dict[str, tuple[str, Callable[[Host], AbstractContextManager[None]]]] = {
             "cut-off": ("is cut off", lambda host: lan.cut_off(host.machine)),
-            "mute": ("cannot send packets", lambda host: lan.muted(host.machine)),
-            "deafen": ("cannot receive packets", lambda host: lan.deafened(host.machine)),
+            "mute": ("cannot send packets", lambda host: lan.outbound_dropped(host.machine)),
+            "deafen": ("cannot receive packets", lambda host: lan.inbound_dropped(host.machine)),
             "split": ("is partitioned from the other hosts, but not from clients,", self.split),
             "delay": (
                 f"has {delay_ms} ms of added latency",
@@ -44,21 +44,21 @@ class HostFaults(Timeline):
             "freeze": ("is paused", Host.frozen),
             "kill-host": ("is powered off", _killed),
         }
-        text, harm = harms[name]
+        text, fault = faults[name]
         host, seconds = self._rng.choice(self._cluster.hosts), self._rng.uniform(FAULT_S_MIN, FAULT_S_MAX)
-        with harm(host):
-            self.note(f"host {host.name} {text} for {seconds:.1f} s")
+        with fault(host):
+            self.record(f"host {host.name} {text} for {seconds:.1f} s")
             time.sleep(seconds)
 
-    def missing(self) -> str:
+    def health_problems(self) -> str:
         """Describe why the cluster is not healthy, or return an empty string if it is."""
-        return self._cluster.missing()
+        return self._cluster.health_problems()
 
     @contextmanager
     def split(self, host: Host) -> Iterator[None]:
         """Partition ``host`` from the other hosts, while clients can still reach all of them."""
-        alone, others = [host.machine], [each.machine for each in self._cluster.hosts if each != host]
-        with self._cluster.lan.cut(alone, others), self._cluster.lan.cut(others, alone):
+        isolated, others = [host.machine], [each.machine for each in self._cluster.hosts if each != host]
+        with self._cluster.lan.cut(isolated, others), self._cluster.lan.cut(others, isolated):
             yield
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Self
 
 from pycluster.chaos.namespaces import Lan, Machine
-from pycluster.chaos.timeline import looks
+from pycluster.chaos.timeline import poll_until_timeout
 from pycluster.cluster.charter.charter import ClusterMap, MemberRecord
 from pycluster.cluster.charter.voters import wanted_count
 from pycluster.cluster.votes.memory import Memory
@@ -32,12 +32,12 @@ START_TIMEOUT_S = 150
 """Longer than a host's own startup timeout, so that the host can report why it failed."""
 
 
-def memory_in(directory: Path) -> Memory:
+def load_persistent_state(directory: Path) -> Memory:
     """Load the persistent state of a host's bus. Raises `FileNotFoundError` before the host's first start."""
     return memory_of(load(directory / STATE_NAME)[1], lambda: "")
 
 
-def leading_in(cluster_map: ClusterMap) -> set[str]:
+def primary_host_ids(cluster_map: ClusterMap) -> set[str]:
     """Return the ids of the hosts that run a primary."""
     return {cluster_map.members_by_id[shard.primary_id].host_id for shard in cluster_map.shards}
 
@@ -59,12 +59,12 @@ class Host:
     @property
     def cluster_map(self) -> ClusterMap:
         """The cluster map that this host's bus has persisted."""
-        return self._memory().known
+        return self._persistent_state().known
 
     @property
     def host_id(self) -> str:
         """The host's id in the cluster map."""
-        return self._memory().host_id
+        return self._persistent_state().host_id
 
     def start(self, *options: str) -> None:
         """Start this host and wait until it serves. The host exits when this process does.
@@ -72,10 +72,16 @@ class Host:
         Raises:
             StartError: The host failed to start. The message gives the reason.
         """
-        place = ("--bind", self.machine.address, "--port", str(PORT), "--bus-port", str(BUS_PORT))
+        address_options = ("--bind", self.machine.address, "--port", str(PORT), "--bus-port", str(BUS_PORT))
         with self.machine.entered():
             self._supervisor, self._lifeline = start_tied(
-                lambda lifeline: [*self._module_args("up"), *place, *options, "--lifeline", lifeline],
+                lambda lifeline: [
+                    *self._module_args("up"),
+                    *address_options,
+                    *options,
+                    "--lifeline",
+                    lifeline,
+                ],
                 {},
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.PIPE,
@@ -124,7 +130,7 @@ class Host:
                 start_new_session=True,
             )
 
-    def missing(self) -> str:
+    def health_problems(self) -> str:
         """Describe the host's unhealthy nodes, or return an empty string if there are none."""
         try:
             nodes = control.request_report(self.directory.control_socket).nodes
@@ -136,8 +142,8 @@ class Host:
             if node.state != SERVING or (node.role == "replica" and node.link != "up")
         )
 
-    def _memory(self) -> Memory:
-        return memory_in(self.directory.path)
+    def _persistent_state(self) -> Memory:
+        return load_persistent_state(self.directory.path)
 
     def _module_args(self, command: str) -> list[str]:
         return ["pycluster.supervisor", command, "--dir", str(self.directory.path)]
@@ -160,32 +166,32 @@ class HostCluster:
     def __init__(self, count: int, options: Sequence[str]) -> None:
         self._count = count
         self._options = options
-        self._ending = ExitStack()
+        self._exit_stack = ExitStack()
 
     def __enter__(self) -> Self:
-        with ExitStack() as ending:
-            self.lan = ending.enter_context(_make_lan(self._count + 1))
+        with ExitStack() as stack:
+            self.lan = stack.enter_context(_make_lan(self._count + 1))
             *machines, self.outside = self.lan.machines
             folder = tempfile.mkdtemp(prefix="pycluster-")
-            ending.callback(shutil.rmtree, folder, ignore_errors=True)
+            stack.callback(shutil.rmtree, folder, ignore_errors=True)
             self.hosts = [
                 Host(machine, Path(folder) / str(number)) for number, machine in enumerate(machines, 1)
             ]
             for host in self.hosts:
-                ending.callback(host.kill)
+                stack.callback(host.kill)
             first, *others = self.hosts
             first.start("--nodes", str(SHARDS), "--replicas", "0", "--save", "", *self._options)
             for host in others:
                 host.join(first)
-            ending.enter_context(self.outside.entered())
-            self._wait_whole()
-            self.spread()
-            self._wait_whole()
-            self._ending = ending.pop_all()
+            stack.enter_context(self.outside.entered())
+            self._wait_healthy()
+            self.spread_primaries()
+            self._wait_healthy()
+            self._exit_stack = stack.pop_all()
         return self
 
     def __exit__(self, *exc_info: object) -> None:
-        self._ending.close()
+        self._exit_stack.close()
 
     @property
     def addresses(self) -> list[tuple[str, int]]:
@@ -197,7 +203,7 @@ class HostCluster:
         """The newest cluster map that any host has persisted."""
         return max((host.cluster_map for host in self.hosts), key=lambda each: each.version)
 
-    def spread(self) -> None:
+    def spread_primaries(self) -> None:
         """Rebalance the cluster so that each shard has its share of the slots and a primary on a different
         host.
 
@@ -208,7 +214,7 @@ class HostCluster:
         problem = last_complaint(rebalance)
         if rebalance.returncode:
             raise StartError(problem)
-        for _ in looks(START_TIMEOUT_S):
+        for _ in poll_until_timeout(START_TIMEOUT_S):
             cluster_map = self.cluster_map
             primaries = (
                 cluster_map.members_by_id[shard.primary_id] for shard in cluster_map.shards if shard.slots
@@ -222,17 +228,17 @@ class HostCluster:
         cluster_map = self.cluster_map
         return [cluster_map.members_by_id[shard.primary_id] for shard in cluster_map.shards]
 
-    def leading(self) -> list[Host]:
+    def primary_hosts(self) -> list[Host]:
         """Return the hosts that run a primary."""
-        ids = leading_in(self.cluster_map)
+        ids = primary_host_ids(self.cluster_map)
         return [host for host in self.hosts if host.host_id in ids]
 
-    def missing(self) -> str:
+    def health_problems(self) -> str:
         """Describe why the cluster is not healthy, or return an empty string if it is."""
         with suppress(FileNotFoundError):
             cluster_map = self.cluster_map
-            behind = [host for host in self.hosts if host.cluster_map != cluster_map]
-            parts = [f"host {host.name} has an outdated cluster map" for host in behind]
+            outdated = [host for host in self.hosts if host.cluster_map != cluster_map]
+            parts = [f"host {host.name} has an outdated cluster map" for host in outdated]
             parts += [f"host {host.bus_host} is fenced" for host in cluster_map.hosts if host.is_out]
             if len(cluster_map.voters_before) < wanted_count(len(self.hosts)):
                 parts.append(f"only {len(cluster_map.voters_before)} hosts are voters")
@@ -242,16 +248,18 @@ class HostCluster:
                     parts.append(
                         f"slots {shard.title} have {len(shard.in_sync_set)} of {replica_count} replicas in sync"
                     )
-            return ", ".join(parts) or ", ".join(filter(None, (host.missing() for host in self.hosts)))
+            return ", ".join(parts) or ", ".join(
+                filter(None, (host.health_problems() for host in self.hosts))
+            )
         return "a host has no cluster map yet"
 
-    def _wait_whole(self) -> None:
-        missing = ""
-        for _ in looks(START_TIMEOUT_S):
-            missing = self.missing()
-            if not missing:
+    def _wait_healthy(self) -> None:
+        problems = ""
+        for _ in poll_until_timeout(START_TIMEOUT_S):
+            problems = self.health_problems()
+            if not problems:
                 return
-        raise StartError(f"the cluster is not healthy after {START_TIMEOUT_S} s: {missing}")
+        raise StartError(f"the cluster is not healthy after {START_TIMEOUT_S} s: {problems}")
 
 
 def _make_lan(count: int) -> Lan:

@@ -49,7 +49,7 @@ class Operation:
     is_write: bool
     value: str | None
 
-    def on(self, key: str) -> Transaction:
+    def to_transaction(self, key: str) -> Transaction:
         """Convert this operation to a transaction on ``key``."""
         items = ((key, self.value),)
         if self.is_write:
@@ -59,7 +59,7 @@ class Operation:
 
 def is_linearizable(operations: Sequence[Operation]) -> bool:
     """Return whether :func:`check` proves the history of one register linearizable."""
-    return check([each.on("") for each in operations]) is Result.LINEARIZABLE
+    return check([each.to_transaction("") for each in operations]) is Result.LINEARIZABLE
 
 
 def check(

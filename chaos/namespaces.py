@@ -27,8 +27,8 @@ T = TypeVar("T")
 
 SUBNET = "10.77.0"
 CLONE_NEWNET = 0x40000000
-END_TIMEOUT_MS = 10_000
-NOBODY = "02:00:00:00:00:00"
+EXIT_TIMEOUT_MS = 10_000
+BLACKHOLE_MAC = "02:00:00:00:00:00"
 """A MAC address that no machine has, used to drop packets."""
 
 
@@ -40,7 +40,7 @@ class Machine:
     namespace: int
 
     @property
-    def enter(self) -> list[str]:
+    def command_prefix(self) -> list[str]:
         """The command prefix that runs a command on this machine."""
         return ["nsenter", f"--net=/proc/{os.getpid()}/fd/{self.namespace}"]
 
@@ -59,10 +59,10 @@ class Machine:
         finally:
             os.close(before)
 
-    def run(self, work: Callable[[], T]) -> T:
+    def run(self, function: Callable[[], T]) -> T:
         """Call a function inside this machine's namespace."""
         with self.entered():
-            return work()
+            return function()
 
     def processes(self) -> list[ProcessIdentity]:
         """Return all processes in this machine's namespace, except the current process."""
@@ -70,7 +70,7 @@ class Machine:
         for pid in psutil.pids():
             process = ProcessIdentity.of(pid)
             with suppress(OSError):
-                if process is not None and pid != os.getpid() and self._has(pid):
+                if process is not None and pid != os.getpid() and self._contains(pid):
                     found.append(process)
         return found
 
@@ -80,9 +80,9 @@ class Machine:
         while processes := self.processes():
             for process in processes:
                 process.send_signal(signal.SIGKILL)
-            wait_ended(processes, timeout_ms=END_TIMEOUT_MS)
+            wait_ended(processes, timeout_ms=EXIT_TIMEOUT_MS)
 
-    def _has(self, pid: int) -> bool:
+    def _contains(self, pid: int) -> bool:
         return os.path.samestat(Path(f"/proc/{pid}/ns/net").stat(), os.fstat(self.namespace))
 
 
@@ -133,15 +133,15 @@ class Lan:
     @contextmanager
     def cut(self, sources: Iterable[Machine], targets: Iterable[Machine]) -> Iterator[None]:
         """Drop all packets from ``sources`` to ``targets``. The opposite direction keeps working."""
-        ways = [(source, [each for each in targets if each != source]) for source in sources]
-        for source, others in ways:
+        routes = [(source, [each for each in targets if each != source]) for source in sources]
+        for source, others in routes:
             # The source keeps sending, but to a MAC address that no machine has.
-            to_nobody = f"lladdr {NOBODY} nud permanent dev eth0"
-            self._ip(source, *(f"neighbour replace {each.address} {to_nobody}" for each in others))
+            blackhole = f"lladdr {BLACKHOLE_MAC} nud permanent dev eth0"
+            self._ip(source, *(f"neighbour replace {each.address} {blackhole}" for each in others))
         try:
             yield
         finally:
-            for source, others in ways:
+            for source, others in routes:
                 self._ip(source, *(f"neighbour del {each.address} dev eth0" for each in others))
 
     @contextmanager
@@ -165,17 +165,17 @@ class Lan:
     @contextmanager
     def cut_off(self, machine: Machine) -> Iterator[None]:
         """Drop all packets to and from ``machine``."""
-        with self.muted(machine), self.deafened(machine):
+        with self.outbound_dropped(machine), self.inbound_dropped(machine):
             yield
 
     @contextmanager
-    def muted(self, machine: Machine) -> Iterator[None]:
+    def outbound_dropped(self, machine: Machine) -> Iterator[None]:
         """Drop all packets from ``machine``. It can still receive."""
         with self.cut([machine], self.machines):
             yield
 
     @contextmanager
-    def deafened(self, machine: Machine) -> Iterator[None]:
+    def inbound_dropped(self, machine: Machine) -> Iterator[None]:
         """Drop all packets to ``machine``. It can still send."""
         with self.cut([each for each in self.machines if each != machine], [machine]):
             yield
@@ -203,9 +203,9 @@ class Lan:
         """Run a batch of ``ip`` commands on a machine."""
         argv, lines = ["ip", "-batch", "-"], "\n".join(commands)
         with machine.entered():
-            done = subprocess.run(argv, input=lines, capture_output=True, text=True, check=False)
-        if done.returncode:
-            raise OSError(f"ip {lines!r}: {done.stderr.strip()}")
+            completed = subprocess.run(argv, input=lines, capture_output=True, text=True, check=False)
+        if completed.returncode:
+            raise OSError(f"ip {lines!r}: {completed.stderr.strip()}")
 
 
 def enter_network(namespace: int) -> None:
@@ -224,7 +224,7 @@ def _new_machine(address: str, is_linked: threading.Event) -> tuple[Machine, int
     """
     results: queue.SimpleQueue[tuple[int, int] | OSError] = queue.SimpleQueue()
 
-    def there() -> None:
+    def hold_namespace() -> None:
         try:
             _check(_libc.unshare(CLONE_NEWNET))
             namespace = os.open(_OWN_NAMESPACE, os.O_RDONLY)
@@ -234,7 +234,7 @@ def _new_machine(address: str, is_linked: threading.Event) -> tuple[Machine, int
         results.put((namespace, threading.get_native_id()))
         is_linked.wait()
 
-    threading.Thread(target=there, daemon=True).start()
+    threading.Thread(target=hold_namespace, daemon=True).start()
     result = results.get()
     if isinstance(result, OSError):
         raise result

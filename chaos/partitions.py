@@ -15,9 +15,9 @@ from pycluster.chaos import planned_steps
 from pycluster.chaos.direct_clients import DirectClient, Keys, RespClient
 from pycluster.chaos.host_faults import FAULT_S_MIN
 from pycluster.chaos.hosts import BUS_PORT, Host, HostCluster
-from pycluster.chaos.scenarios import GIVE_UP_S, UnexpectedError
-from pycluster.chaos.stale_reads import ProbeStage, initialise
-from pycluster.chaos.timeline import looks
+from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, UnexpectedError
+from pycluster.chaos.stale_reads import ProbeContext, initialise
+from pycluster.chaos.timeline import poll_until_timeout
 from pycluster.cluster.charter.charter import ShardRecord
 from pycluster.cluster.slots import key_slot
 
@@ -32,7 +32,7 @@ POLL_S = 0.005
 
 
 @attrs.frozen(kw_only=True)
-class PartitionStage(ProbeStage):
+class PartitionContext(ProbeContext):
     """The context of a probe on a multi-host cluster."""
 
     cluster: HostCluster
@@ -45,79 +45,87 @@ class PartitionStage(ProbeStage):
     @contextmanager
     def partition(self, kind: str, host: Host) -> Iterator[None]:
         """Partition ``host`` from the other hosts. ``kind`` is one of ``PARTITIONS``."""
-        lan, alone = self.cluster.lan, [host.machine]
+        lan, isolated = self.cluster.lan, [host.machine]
         others = [each.machine for each in self.cluster.hosts if each is not host]
         peer = self.rng.choice(others)
         cuts: dict[str, tuple[str, list[AbstractContextManager[None]]]] = {
-            "outbound": ("cannot send to other hosts", [lan.cut(alone, others)]),
-            "inbound": ("receives nothing from other hosts", [lan.cut(others, alone)]),
-            "both": ("is partitioned from other hosts", [lan.cut(alone, others), lan.cut(others, alone)]),
-            "one-link": (f"cannot send to host {peer.address}", [lan.cut(alone, [peer])]),
+            "outbound": ("cannot send to other hosts", [lan.cut(isolated, others)]),
+            "inbound": ("receives nothing from other hosts", [lan.cut(others, isolated)]),
+            "both": (
+                "is partitioned from other hosts",
+                [lan.cut(isolated, others), lan.cut(others, isolated)],
+            ),
+            "one-link": (f"cannot send to host {peer.address}", [lan.cut(isolated, [peer])]),
             "node-ports": (
                 "is connected to other hosts by its bus only",
-                [lan.cut_except(alone, others, BUS_PORT), lan.cut_except(others, alone, BUS_PORT)],
+                [lan.cut_except(isolated, others, BUS_PORT), lan.cut_except(others, isolated, BUS_PORT)],
             ),
         }
         text, contexts = cuts[kind]
         with ExitStack() as stack:
-            for context in contexts:
-                stack.enter_context(context)
-            self.timeline.note(f"host {host.name} {text}")
+            for cut in contexts:
+                stack.enter_context(cut)
+            self.timeline.record(f"host {host.name} {text}")
             yield
-        self.timeline.note("the partition ends", is_fault=False)
+        self.timeline.record("the partition ends", is_fault=False)
 
-    def wait_replaced(self, shard: ShardRecord) -> str:
+    def wait_for_failover(self, shard: ShardRecord) -> str:
         """Wait until a shard has a new primary and return its id. Raises `UnexpectedError` on timeout."""
-        for _ in looks(GIVE_UP_S):
+        for _ in poll_until_timeout(RECOVERY_TIMEOUT_S):
             current = self.topology.cluster_map.shards_by_id[shard.shard_id]
             if current.primary_id != shard.primary_id and current.primary_run_id is not None:
                 return current.primary_id
-        raise UnexpectedError(f"{self.topology.name(shard.primary_id)} was not replaced in {GIVE_UP_S:.0f} s")
+        raise UnexpectedError(
+            f"{self.topology.name(shard.primary_id)} was not replaced in {RECOVERY_TIMEOUT_S:.0f} s"
+        )
 
 
-def timed_partition(stage: PartitionStage, kinds: Sequence[str]) -> None:
+def timed_partition(context: PartitionContext, kinds: Sequence[str]) -> None:
     """Partition a primary's host for a random time, which may or may not cause a failover."""
-    with stage.partition(stage.rng.choice(kinds), stage.host_of(stage.choose_shard().primary_id)):
-        time.sleep(stage.rng.uniform(FAULT_S_MIN, PARTITION_S_MAX))
+    with context.partition(context.rng.choice(kinds), context.host_of(context.choose_shard().primary_id)):
+        time.sleep(context.rng.uniform(FAULT_S_MIN, PARTITION_S_MAX))
 
 
-def step_in_partition(stage: PartitionStage, kind: str = "", step: str = "") -> None:
+def step_in_partition(context: PartitionContext, kind: str = "", step: str = "") -> None:
     """Start a planned operation while its source or target is partitioned. ``kind`` and ``step`` default to
     random.
     """
-    topology, rng = stage.topology, stage.rng
+    topology, rng = context.topology, context.rng
     kind, step = kind or rng.choice(PARTITIONS), step or rng.choice(STEPS)
-    shard = stage.choose_shard(plain=None if step == "restart" else False)
+    shard = context.choose_shard(plain=None if step == "restart" else False)
     partner, slot = rng.choice(shard.in_sync_set).node_id, None
     if step == "slot-move":
-        target, slot = stage.choose_other_shard(shard), key_slot(stage.workload.new_group(shard)[0].encode())
+        target, slot = (
+            context.choose_other_shard(shard),
+            key_slot(context.workload.new_group(shard)[0].encode()),
+        )
         partner, start = target.primary_id, partial(planned_steps.move_slot, topology, slot, target)
     elif step == "failover":
-        start = partial(planned_steps.fail_over, topology, partner)
+        start = partial(planned_steps.switch_over, topology, partner)
     else:
         start = partial(planned_steps.restart, topology, shard.primary_id)
     with ThreadPoolExecutor(1) as threads:
-        with stage.partition(kind, stage.host_of(rng.choice((shard.primary_id, partner)))):
+        with context.partition(kind, context.host_of(rng.choice((shard.primary_id, partner)))):
             time.sleep(rng.choice((0, rng.uniform(0, STEP_DELAY_S_MAX))))
             result = threads.submit(start)
             time.sleep(rng.uniform(FAULT_S_MIN, PARTITION_S_MAX / 2))
-        stage.timeline.note(str(result.result()))
+        context.timeline.record(str(result.result()))
     if slot is not None:
         planned_steps.return_slot(topology, slot, shard)
 
 
-def planned_steps_during_partitions(stage: PartitionStage) -> None:
+def planned_steps_during_partitions(context: PartitionContext) -> None:
     """Combine every kind of partition with every planned operation."""
     for kind, step in itertools.product(PARTITIONS, STEPS):
-        stage.timeline.wait_healed()
-        step_in_partition(stage, kind, step)
+        context.timeline.wait_healed()
+        step_in_partition(context, kind, step)
 
 
-def dirty_read(stage: PartitionStage, *, plain: bool | None = None, command: str = "") -> None:
+def dirty_read(context: PartitionContext, *, plain: bool | None = None, command: str = "") -> None:
     """Read a write that cannot be replicated, before the primary's lease expires and after the failover."""
-    topology, workload = stage.topology, stage.workload
-    shard = stage.choose_shard(plain=plain)
-    command = command or stage.rng.choice(("SET", "MULTI", "EVAL"))
+    topology, workload = context.topology, context.workload
+    shard = context.choose_shard(plain=plain)
+    command = command or context.rng.choice(("SET", "MULTI", "EVAL"))
     keys, endpoints = workload.new_group(shard), topology.primary_endpoints(shard)
     with ExitStack() as stack, ThreadPoolExecutor(1 + len(endpoints)) as threads:
         writer = stack.enter_context(closing(workload.client(endpoints[0])))
@@ -130,60 +138,60 @@ def dirty_read(stage: PartitionStage, *, plain: bool | None = None, command: str
             pause.enter_context(workload.paused())
             for client in (writer, *readers):
                 initialise(client, keys)
-            with stage.partition("outbound", stage.host_of(shard.primary_id)):
+            with context.partition("outbound", context.host_of(shard.primary_id)):
                 written = threads.submit(writes[command], keys)
                 for reads in [threads.submit(_read_until, each, keys, written) for each in readers]:
                     reads.result()
                 written.result()
                 pause.close()
-                stage.timeline.note(f"read during an unacknowledged {command}", is_fault=False)
-                _read_at(stage, stage.wait_replaced(shard), keys)
+                context.timeline.record(f"read during an unacknowledged {command}", is_fault=False)
+                _read_at(context, context.wait_for_failover(shard), keys)
 
 
-def dirty_read_at_plain_port(stage: PartitionStage) -> None:
+def dirty_read_at_plain_port(context: PartitionContext) -> None:
     """Read an unacknowledged SET at a plain port and at a memcached port."""
-    dirty_read(stage, plain=True, command="SET")
+    dirty_read(context, plain=True, command="SET")
 
 
-def dirty_read_after_transaction(stage: PartitionStage) -> None:
+def dirty_read_after_transaction(context: PartitionContext) -> None:
     """Read the unacknowledged writes of a MULTI block, and then of a script, at a cluster port."""
     for command in ("MULTI", "EVAL"):
-        stage.timeline.wait_healed()
-        dirty_read(stage, plain=False, command=command)
+        context.timeline.wait_healed()
+        dirty_read(context, plain=False, command=command)
 
 
-def write_at_deposed_primary(stage: PartitionStage) -> None:
+def write_at_deposed_primary(context: PartitionContext) -> None:
     """A write waits for its replicas while its primary is replaced, resynchronised and promoted again."""
-    topology, workload = stage.topology, stage.workload
-    shard = stage.choose_shard(plain=False)
+    topology, workload = context.topology, context.workload
+    shard = context.choose_shard(plain=False)
     keys, other_keys = workload.new_group(shard), workload.new_group(shard)
     with (
-        _ack_timeout(stage, shard.primary_id, LONG_ACK_TIMEOUT_MS),
+        _ack_timeout(context, shard.primary_id, LONG_ACK_TIMEOUT_MS),
         closing(workload.client(topology.node(shard.primary_id), LONG_ACK_TIMEOUT_MS / 1_000)) as writer,
         ThreadPoolExecutor(1) as threads,
     ):
         initialise(writer, keys)
-        with stage.partition("outbound", stage.host_of(shard.primary_id)):
+        with context.partition("outbound", context.host_of(shard.primary_id)):
             written = threads.submit(writer.set, keys)
             # The new replication history must grow beyond the offset of the waiting write.
-            _write_at(stage, stage.wait_replaced(shard), other_keys, OVERTAKING_WRITES)
-        stage.timeline.wait_healed()
-        stage.timeline.note(str(planned_steps.fail_over(topology, shard.primary_id)))
+            _write_at(context, context.wait_for_failover(shard), other_keys, OVERTAKING_WRITES)
+        context.timeline.wait_healed()
+        context.timeline.record(str(planned_steps.switch_over(topology, shard.primary_id)))
         primary = topology.cluster_map.shards_by_id[shard.shard_id].primary_id
-        _write_at(stage, primary, other_keys, 1)
+        _write_at(context, primary, other_keys, 1)
         reply = "OK" if written.result() else writer.last_error
-        stage.timeline.note(f"the reply to the waiting write: {reply}", is_fault=False)
-        _read_at(stage, primary, keys)
+        context.timeline.record(f"the reply to the waiting write: {reply}", is_fault=False)
+        _read_at(context, primary, keys)
 
 
-FAULTS: Mapping[str, Callable[[PartitionStage], None]] = {
+FAULTS: Mapping[str, Callable[[PartitionContext], None]] = {
     "one-way": partial(timed_partition, kinds=("outbound", "inbound", "one-link")),
     "cut-node-ports": partial(timed_partition, kinds=("node-ports",)),
     "step-in-partition": step_in_partition,
     "dirty-read": dirty_read,
     "depose": write_at_deposed_primary,
 }
-SCENARIOS: Mapping[str, Callable[[PartitionStage], None]] = {
+SCENARIOS: Mapping[str, Callable[[PartitionContext], None]] = {
     each.__name__: each
     for each in (
         write_at_deposed_primary,
@@ -199,25 +207,27 @@ def _read_until(reader: DirectClient, keys: Keys, written: Future[object]) -> No
         time.sleep(POLL_S)
 
 
-def _read_at(stage: PartitionStage, node_id: str, keys: Keys) -> None:
-    with closing(stage.workload.client(stage.topology.node(node_id))) as client:
-        if not any(client.get(keys) for _ in looks(GIVE_UP_S)):
-            raise UnexpectedError(f"no read at {client.endpoint} in {GIVE_UP_S:.0f} s: {client.last_error}")
+def _read_at(context: PartitionContext, node_id: str, keys: Keys) -> None:
+    with closing(context.workload.client(context.topology.node(node_id))) as client:
+        if not any(client.get(keys) for _ in poll_until_timeout(RECOVERY_TIMEOUT_S)):
+            raise UnexpectedError(
+                f"no read at {client.endpoint} in {RECOVERY_TIMEOUT_S:.0f} s: {client.last_error}"
+            )
 
 
-def _write_at(stage: PartitionStage, node_id: str, keys: Keys, count: int) -> None:
-    with closing(stage.workload.client(stage.topology.node(node_id))) as client:
+def _write_at(context: PartitionContext, node_id: str, keys: Keys, count: int) -> None:
+    with closing(context.workload.client(context.topology.node(node_id))) as client:
         for _ in range(count):
             initialise(client, keys)
 
 
 @contextmanager
-def _ack_timeout(stage: PartitionStage, node_id: str, timeout_ms: int) -> Iterator[None]:
+def _ack_timeout(context: PartitionContext, node_id: str, timeout_ms: int) -> Iterator[None]:
     """Change ``ack-timeout`` of one node temporarily."""
-    config = partial(planned_steps.send, stage.topology, node_id, "CONFIG")
+    config = partial(planned_steps.send, context.topology, node_id, "CONFIG")
     before = config("GET", "ack-timeout")
     if not isinstance(before, list) or config("SET", "ack-timeout", str(timeout_ms)) != "OK":
-        raise UnexpectedError(f"cannot change ack-timeout of {stage.topology.name(node_id)}: {before}")
+        raise UnexpectedError(f"cannot change ack-timeout of {context.topology.name(node_id)}: {before}")
     try:
         yield
     finally:

@@ -51,25 +51,25 @@ def to_html(outcome: Outcome, title: str, summary: str) -> str:
 def _draw(outcome: Outcome) -> str:
     seconds = max(outcome.end - outcome.begin, BIN_S)
 
-    def across(at: float) -> float:
+    def x_of(at: float) -> float:
         return MARGIN + (at - outcome.begin) / seconds * (WIDTH - 2 * MARGIN)
 
-    writes = _per_bin(outcome.begin, (end for record in outcome.records for end in record.ends))
+    writes = _per_bin(outcome.begin, (end for record in outcome.records for end in record.ack_times))
     errors = _per_bin(outcome.begin, (each.at for record in outcome.records for each in record.failures))
     highest = max([*writes.values(), 1])
 
-    def up(count: int) -> float:
+    def y_of(count: int) -> float:
         return HEIGHT - MARGIN - count / highest * (HEIGHT - 2 * MARGIN)
 
     bins = range(int(seconds / BIN_S) + 1)
-    line = " ".join(f"{across(outcome.begin + index * BIN_S):.1f},{up(writes[index]):.1f}" for index in bins)
+    line = " ".join(f"{x_of(outcome.begin + index * BIN_S):.1f},{y_of(writes[index]):.1f}" for index in bins)
     parts = [f'<polyline class="writes" points="{line}"/>']
     for index, count in errors.items():
-        x, y = across(outcome.begin + index * BIN_S), HEIGHT - MARGIN
+        x, y = x_of(outcome.begin + index * BIN_S), HEIGHT - MARGIN
         title = f"<title>{count} errors</title>"
         parts.append(f'<circle class="errors" cx="{x:.1f}" cy="{y}" r="3">{title}</circle>')
     for number, event in _numbered(outcome):
-        x, style = across(event.at), "fault" if event.is_fault else "whole"
+        x, style = x_of(event.at), "fault" if event.is_fault else "whole"
         parts.append(
             f'<line class="{style}" x1="{x:.1f}" x2="{x:.1f}" y1="{MARGIN}" y2="{HEIGHT - MARGIN}"/>'
         )

@@ -5,7 +5,7 @@ import time
 import hiredis
 
 from pycluster.chaos.hosts import Host
-from pycluster.chaos.scenarios import GIVE_UP_S, UnexpectedError
+from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, UnexpectedError
 from pycluster.supervisor.links.probe import Target, execute
 
 PLAIN_PORT = 6379
@@ -22,24 +22,26 @@ def add_plain_port(hosts: list[Host]) -> None:
             raise UnexpectedError(f"cannot add a plain port to host {host.name}: {problem}")
 
 
-def count_on(host: Host, before: int) -> int:
+def increment_via(host: Host, previous: int) -> int:
     """Increment a counter through ``host``, retrying until it succeeds, and return the new value.
 
     Raises:
-        UnexpectedError: An acknowledged increment was lost, or none succeeded within ``GIVE_UP_S``.
+        UnexpectedError: An acknowledged increment was lost, or none succeeded within ``RECOVERY_TIMEOUT_S``.
     """
     begin = time.monotonic()
-    while time.monotonic() - begin < GIVE_UP_S:
+    while time.monotonic() - begin < RECOVERY_TIMEOUT_S:
         try:
             [reply] = execute(Target.of(host.name, PLAIN_PORT), [("INCR", KEY)])
         except OSError:
             continue
         if isinstance(reply, int):
-            if reply <= before:
-                raise UnexpectedError(f"{before - reply + 1} acknowledged writes to the plain port were lost")
+            if reply <= previous:
+                raise UnexpectedError(
+                    f"{previous - reply + 1} acknowledged writes to the plain port were lost"
+                )
             return reply
         if not isinstance(reply, hiredis.ReplyError):
             raise UnexpectedError(f"unexpected reply from the plain port of host {host.name}: {reply!r}")
     raise UnexpectedError(
-        f"no write to the plain port of host {host.name} succeeded within {GIVE_UP_S:.0f} s"
+        f"no write to the plain port of host {host.name} succeeded within {RECOVERY_TIMEOUT_S:.0f} s"
     )

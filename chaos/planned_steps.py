@@ -5,8 +5,8 @@ An operation may be rejected or time out, especially during a partition. That is
 
 import attrs
 
-from pycluster.chaos.scenarios import GIVE_UP_S, UnexpectedError
-from pycluster.chaos.timeline import looks
+from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, UnexpectedError
+from pycluster.chaos.timeline import poll_until_timeout
 from pycluster.chaos.topology import Topology
 from pycluster.cluster.charter.charter import ShardRecord
 from pycluster.supervisor.errors import SupervisorError
@@ -32,7 +32,7 @@ class StepResult:
         return f"{self.step}: {self.reply}"
 
 
-def fail_over(topology: Topology, replica: str) -> StepResult:
+def switch_over(topology: Topology, replica: str) -> StepResult:
     """Send ``CLUSTER FAILOVER`` to a replica."""
     reply = send(topology, replica, "CLUSTER", "FAILOVER")
     return StepResult(f"CLUSTER FAILOVER at {topology.name(replica)}", reply)
@@ -50,12 +50,14 @@ def restart(topology: Topology, node_id: str) -> StepResult:
 
 def move_slot(topology: Topology, slot: int, target: ShardRecord) -> StepResult:
     """Start the migration of a slot to the current primary of ``target``."""
-    source, taker = (
+    source, target_primary = (
         shard_of_slot(topology, slot).primary_id,
         topology.cluster_map.shards_by_id[target.shard_id].primary_id,
     )
-    args = ("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", str(slot), str(slot), "NODE", taker)
-    return StepResult(f"migration of slot {slot} to {topology.name(taker)}", send(topology, source, *args))
+    args = ("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", str(slot), str(slot), "NODE", target_primary)
+    return StepResult(
+        f"migration of slot {slot} to {topology.name(target_primary)}", send(topology, source, *args)
+    )
 
 
 def return_slot(topology: Topology, slot: int, shard: ShardRecord) -> None:
@@ -63,13 +65,13 @@ def return_slot(topology: Topology, slot: int, shard: ShardRecord) -> None:
     timeout.
     """
     result = "a migration is still running"
-    for _ in looks(GIVE_UP_S):
+    for _ in poll_until_timeout(RECOVERY_TIMEOUT_S):
         cluster_map = topology.cluster_map
         if not any(each.imports for each in cluster_map.shards):
             if any(slot in slots for slots in cluster_map.shards_by_id[shard.shard_id].slots):
                 return
             result = str(move_slot(topology, slot, shard))
-    raise UnexpectedError(f"slot {slot} is not back in its shard after {GIVE_UP_S:.0f} s: {result}")
+    raise UnexpectedError(f"slot {slot} is not back in its shard after {RECOVERY_TIMEOUT_S:.0f} s: {result}")
 
 
 def shard_of_slot(topology: Topology, slot: int) -> ShardRecord:

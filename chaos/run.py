@@ -11,13 +11,13 @@ from pycluster.chaos.direct_workload import DirectWorkload
 from pycluster.chaos.history import Transaction
 from pycluster.chaos.scenarios import SkippedError
 from pycluster.chaos.timeline import Event, Timeline
-from pycluster.chaos.verdict import Verdict, as_transactions, judge
-from pycluster.chaos.workload import Place, Record, Workload
+from pycluster.chaos.verdict import Verdict, as_transactions, check_run
+from pycluster.chaos.workload import ClientRecord, NamespaceContext, Workload
 from pycluster.client import Cluster
 
 SETTLE_S = 1.0
 """Clients run undisturbed for this long before the first fault and after the last."""
-CALM_MAX_S = 3.0
+FAULT_INTERVAL_MAX_S = 3.0
 
 
 @attrs.frozen(kw_only=True)
@@ -27,7 +27,7 @@ class Outcome:
     begin: float
     end: float
     events: tuple[Event, ...]
-    records: tuple[Record, ...]
+    records: tuple[ClientRecord, ...]
     verdict: Verdict
     transactions: Sequence[Transaction] = ()
     """The operations of the direct clients."""
@@ -49,7 +49,7 @@ class Plan:
         clients: Number of clients that read and write.
         keys: Number of keys that the clients use in acknowledged mode.
         acknowledged: Whether the cluster guarantees that no acknowledged write is lost.
-        places: Network namespaces, assigned to the clients round-robin. Defaults to the current one.
+        namespaces: Network namespaces, assigned to the clients round-robin. Defaults to the current one.
     """
 
     kinds: Sequence[str]
@@ -58,7 +58,7 @@ class Plan:
     clients: int
     keys: int
     acknowledged: bool
-    places: Sequence[Place] = (nullcontext,)
+    namespaces: Sequence[NamespaceContext] = (nullcontext,)
 
 
 def run(
@@ -78,40 +78,40 @@ def run(
         probes: Additional faults by name, which use the ``direct`` workload.
 
     Raises:
-        HealError: The cluster did not recover.
+        RecoveryTimeoutError: The cluster did not recover.
     """
     rng = random.Random(plan.seed)
 
-    def harm(begin: float) -> None:
+    def inject_faults(begin: float) -> None:
         while time.monotonic() - begin < plan.seconds:
             kind = rng.choice(plan.kinds)
             try:
                 if probes and kind in probes:
                     probes[kind]()
                 else:
-                    faults.happen(kind)
+                    faults.inject(kind)
             except SkippedError as exc:
-                faults.note(f"{kind} is skipped: {exc}", is_fault=False)
+                faults.record(f"{kind} is skipped: {exc}", is_fault=False)
             faults.wait_healed()
-            time.sleep(rng.uniform(0, CALM_MAX_S))
+            time.sleep(rng.uniform(0, FAULT_INTERVAL_MAX_S))
 
-    return watch(plan, faults, connect, harm, direct)
+    return run_with_workload(plan, faults, connect, inject_faults, direct)
 
 
-def watch(
+def run_with_workload(
     plan: Plan,
     faults: Timeline,
     connect: Callable[[], Cluster[str]],
-    harm: Callable[[float], None],
+    inject_faults: Callable[[float], None],
     direct: DirectWorkload | None = None,
 ) -> Outcome:
-    """Run ``harm`` while clients read and write, then check their history.
+    """Run ``inject_faults`` while clients read and write, then check their history.
 
     Args:
         plan: Provides the number of clients and keys.
         faults: Holds the timeline of events.
         connect: Creates a client.
-        harm: Injects the faults. Receives the start time and returns once the cluster is healthy again.
+        inject_faults: Injects the faults. Receives the start time and returns once the cluster is healthy again.
         direct: The additional workload of acknowledged mode.
     """
     workload = Workload(
@@ -121,7 +121,7 @@ def watch(
         keys=plan.keys if plan.acknowledged else 0,
         pause_s=0.002,
         seed=plan.seed,
-        places=plan.places,
+        namespaces=plan.namespaces,
         gate=direct.gate if direct else None,
     )
     begin = time.monotonic()
@@ -129,15 +129,15 @@ def watch(
     try:
         with direct.running() if direct else nullcontext():
             time.sleep(SETTLE_S)
-            harm(begin)
+            inject_faults(begin)
             time.sleep(SETTLE_S)
     finally:
         workload.stop()
-    last = workload.read_all()
+    final_values = workload.read_all()
     end, transactions = time.monotonic(), direct.history if direct else ()
-    verdict = judge(
+    verdict = check_run(
         workload.histories(),
-        last,
+        final_values,
         workload.records,
         [event.at for event in faults.events if event.is_fault],
         acknowledged=plan.acknowledged,

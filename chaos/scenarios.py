@@ -19,7 +19,7 @@ import attrs
 import psutil
 
 from pycluster.bus.spec import spec_fields_from_settings
-from pycluster.chaos.faults import Faults
+from pycluster.chaos.faults import ProcessFaults
 from pycluster.client import Cluster, ClusterError
 from pycluster.cluster.slots import key_slot
 from pycluster.runtime.processes import ProcessIdentity
@@ -32,7 +32,7 @@ OUTAGE_MS_MAX = 500
 """Maximum time that slots may be unavailable after a crash, with some allowance for a busy machine."""
 RESTART_MS_MAX = 5_000
 """Extra allowance if writes need every replica, because the victim must first rejoin as a replica."""
-GIVE_UP_S = 60.0
+RECOVERY_TIMEOUT_S = 60.0
 LARGE_BYTES = 4 * 1024**3
 VALUE_BYTES = 16 * 1024
 BATCH = 256
@@ -51,12 +51,12 @@ class UnexpectedError(Exception):
 
 
 @attrs.frozen(kw_only=True)
-class Stage:
+class ScenarioContext:
     """The context of a scenario: a running cluster that starts out healthy."""
 
     directory: ClusterDirectory
     config: ClusterConfig
-    faults: Faults
+    faults: ProcessFaults
     connect: Callable[[], Cluster[str]]
 
     @property
@@ -64,32 +64,34 @@ class Stage:
         """Whether writes block while a single replica is down."""
         return self.config.replicas <= int(spec_fields_from_settings(self.config.settings)["ack_replicas"])
 
-    def play(self, name: str) -> None:
+    def run(self, name: str) -> None:
         """Run the named scenario and wait until the cluster is healthy again."""
         SCENARIOS[name](self)
         self.faults.wait_healed()
 
-    def say(self, text: str, *, is_fault: bool = False) -> None:
+    def log(self, text: str, *, is_fault: bool = False) -> None:
         """Record an event in the timeline."""
-        self.faults.note(text, is_fault=is_fault)
+        self.faults.record(text, is_fault=is_fault)
 
     def primaries(self) -> list[NodeReport]:
         """Return the nodes that own slots."""
-        return [node for node in self.faults.look().nodes if node.slots]
+        return [node for node in self.faults.cluster_report().nodes if node.slots]
 
-    def strike(self, victim: NodeReport, number: signal.Signals, *, within_ms: int = OUTAGE_MS_MAX) -> None:
+    def signal_and_check_failover(
+        self, victim: NodeReport, signum: signal.Signals, *, within_ms: int = OUTAGE_MS_MAX
+    ) -> None:
         """Send a signal to a primary, and check that writes to its slots resume within ``within_ms``."""
         key = next(keys_in(victim.slots))
         with self.connect() as cluster:
             cluster.execute("SET", key, "before")
             begin = time.monotonic()
-            process_of(victim).send_signal(number)
-            self.say(f"sent {number.name} to the primary {victim.name}", is_fault=True)
+            process_of(victim).send_signal(signum)
+            self.log(f"sent {signum.name} to the primary {victim.name}", is_fault=True)
             write(cluster, key, begin)
         outage_ms = 1_000 * (time.monotonic() - begin)
         if self.needs_all_replicas:
             within_ms += RESTART_MS_MAX
-        self.say(f"writes to the slots of {victim.name} resumed after {outage_ms:.0f} ms")
+        self.log(f"writes to the slots of {victim.name} resumed after {outage_ms:.0f} ms")
         if outage_ms > within_ms:
             raise UnexpectedError(
                 f"the slots of {victim.name} were unavailable for {outage_ms:.0f} ms; the limit is "
@@ -97,89 +99,90 @@ class Stage:
             )
 
 
-def large_node_killed(stage: Stage) -> None:
+def large_node_killed(context: ScenarioContext) -> None:
     """Kill a primary that holds 4 GB. Failover must not wait the second the kernel needs to free that
     memory.
     """
-    victim = stage.primaries()[0]
-    copies = 1 + stage.config.replicas
-    if psutil.virtual_memory().available < (copies + 1) * LARGE_BYTES:
-        raise SkippedError(f"not enough memory for {copies} nodes with 4 GB each")
+    victim = context.primaries()[0]
+    node_count = 1 + context.config.replicas
+    if psutil.virtual_memory().available < (node_count + 1) * LARGE_BYTES:
+        raise SkippedError(f"not enough memory for {node_count} nodes with 4 GB each")
     tag, value = next(keys_in(victim.slots)), "x" * VALUE_BYTES
-    with stage.connect() as cluster:
+    with context.connect() as cluster:
         for first in range(0, LARGE_BYTES // VALUE_BYTES, BATCH):
             with cluster.pipeline() as pipeline:
                 for number in range(first, first + BATCH):
                     pipeline.set(f"{{{tag}}}:{number}", value)
                 pipeline.execute()
-    stage.faults.wait_healed()
-    stage.strike(victim, signal.SIGKILL)
+    context.faults.wait_healed()
+    context.signal_and_check_failover(victim, signal.SIGKILL)
 
 
-def stopped_past_its_timeout(stage: Stage) -> None:
+def stopped_past_its_timeout(context: ScenarioContext) -> None:
     """Pause a primary until it fails over. The old incarnation must never serve again."""
-    victim = stage.primaries()[0]
+    victim = context.primaries()[0]
     process = process_of(victim)
-    timeout_ms = int(spec_fields_from_settings(stage.config.settings)["node_timeout_ms"])
-    stage.strike(victim, signal.SIGSTOP, within_ms=timeout_ms + 2 * OUTAGE_MS_MAX)
+    timeout_ms = int(spec_fields_from_settings(context.config.settings)["node_timeout_ms"])
+    context.signal_and_check_failover(victim, signal.SIGSTOP, within_ms=timeout_ms + 2 * OUTAGE_MS_MAX)
     if process.send_signal(signal.SIGCONT):
         raise UnexpectedError(f"the old process of {victim.name} is still running after the failover")
-    stage.say("the old process has exited")
+    context.log("the old process has exited")
 
 
-def disk_full(stage: Stage) -> None:
+def disk_full(context: ScenarioContext) -> None:
     """A failover must commit a new cluster map even though the disk is full."""
-    path = stage.directory.path
-    place = os.statvfs(path)
-    if place.f_frsize * place.f_blocks > DISK_BYTES_MAX:
+    path = context.directory.path
+    fs_stats = os.statvfs(path)
+    if fs_stats.f_frsize * fs_stats.f_blocks > DISK_BYTES_MAX:
         raise SkippedError(f"{path} is not on a small, dedicated file system")
     filler = path / "chaos.filler"
     try:
-        _fill(filler)
-        stage.say("the disk is full", is_fault=True)
-        stage.strike(stage.primaries()[0], signal.SIGKILL)
+        _fill_disk(filler)
+        context.log("the disk is full", is_fault=True)
+        context.signal_and_check_failover(context.primaries()[0], signal.SIGKILL)
     finally:
         filler.unlink(missing_ok=True)
-        stage.say("the disk has free space again")
+        context.log("the disk has free space again")
 
 
-def disk_slow(stage: Stage) -> None:
+def disk_slow(context: ScenarioContext) -> None:
     """Fail over while the disk is saturated. The new primary may wait for only one small write."""
-    with _busy_disk(stage.directory.path):
-        stage.say("the disk is slow", is_fault=True)
-        stage.strike(stage.primaries()[0], signal.SIGKILL, within_ms=4 * OUTAGE_MS_MAX)
+    with _busy_disk(context.directory.path):
+        context.log("the disk is slow", is_fault=True)
+        context.signal_and_check_failover(context.primaries()[0], signal.SIGKILL, within_ms=4 * OUTAGE_MS_MAX)
 
 
-def everything_at_once(stage: Stage) -> None:
+def everything_at_once(context: ScenarioContext) -> None:
     """Kill the bus, a primary and a replica simultaneously, and pause another primary."""
-    first, second, *_others = stage.primaries()
+    first, second, *_others = context.primaries()
     replica = next(
-        (n for n in stage.faults.look().nodes if n.role == "replica" and n.primary != first.name), None
+        (n for n in context.faults.cluster_report().nodes if n.role == "replica" and n.primary != first.name),
+        None,
     )
-    timeout_ms = int(spec_fields_from_settings(stage.config.settings)["node_timeout_ms"])
-    stage.say(stage.faults.kill_bus(), is_fault=True)
+    timeout_ms = int(spec_fields_from_settings(context.config.settings)["node_timeout_ms"])
+    context.log(context.faults.kill_bus(), is_fault=True)
     process_of(second).send_signal(signal.SIGSTOP)
-    stage.say(f"paused the primary {second.name}", is_fault=True)
+    context.log(f"paused the primary {second.name}", is_fault=True)
     if replica is not None:
         process_of(replica).send_signal(signal.SIGKILL)
-        stage.say(f"killed the replica {replica.name}", is_fault=True)
-    stage.strike(first, signal.SIGKILL, within_ms=timeout_ms + 4 * OUTAGE_MS_MAX)
+        context.log(f"killed the replica {replica.name}", is_fault=True)
+    context.signal_and_check_failover(first, signal.SIGKILL, within_ms=timeout_ms + 4 * OUTAGE_MS_MAX)
 
 
-def supervisor_killed(stage: Stage) -> None:
+def supervisor_killed(context: ScenarioContext) -> None:
     """Failover works without a supervisor, and a new supervisor restarts the nodes that died in the
     meantime.
     """
-    if stage.needs_all_replicas:
+    if context.needs_all_replicas:
         raise SkippedError(
             "writes need every replica, and without a supervisor a killed node is not restarted"
         )
-    supervisor = adoption.living_supervisor(stage.directory)
-    victim = stage.primaries()[0]
+    supervisor = adoption.living_supervisor(context.directory)
+    victim = context.primaries()[0]
     if supervisor is None or not supervisor.send_signal(signal.SIGKILL):
         raise SkippedError("there is no supervisor")
-    stage.say("killed the supervisor", is_fault=True)
-    stage.strike(victim, signal.SIGKILL)
+    context.log("killed the supervisor", is_fault=True)
+    context.signal_and_check_failover(victim, signal.SIGKILL)
     argv = [
         sys.executable,
         "-m",
@@ -187,13 +190,13 @@ def supervisor_killed(stage: Stage) -> None:
         "up",
         "--detach",
         "--dir",
-        str(stage.directory.path),
+        str(context.directory.path),
     ]
     subprocess.run(argv, check=True, stdout=subprocess.DEVNULL)
-    stage.say("started a new supervisor")
+    context.log("started a new supervisor")
 
 
-SCENARIOS: Mapping[str, Callable[[Stage], None]] = {
+SCENARIOS: Mapping[str, Callable[[ScenarioContext], None]] = {
     each.__name__: each
     for each in (
         large_node_killed,
@@ -221,18 +224,18 @@ def keys_in(ranges: Iterable[tuple[int, int]], name: str = "chaos-probe") -> Ite
 
 
 def write(cluster: Cluster[str], key: str, begin: float) -> None:
-    """Retry a write until it is acknowledged. Raises `UnexpectedError` ``GIVE_UP_S`` after ``begin``."""
+    """Retry a write until it is acknowledged. Raises `UnexpectedError` ``RECOVERY_TIMEOUT_S`` after ``begin``."""
     while True:
         try:
             cluster.execute("SET", key, "after")
         except ClusterError as exc:
-            if time.monotonic() - begin > GIVE_UP_S:
-                raise UnexpectedError(f"no write succeeded within {GIVE_UP_S:.0f} s: {exc}") from exc
+            if time.monotonic() - begin > RECOVERY_TIMEOUT_S:
+                raise UnexpectedError(f"no write succeeded within {RECOVERY_TIMEOUT_S:.0f} s: {exc}") from exc
         else:
             return
 
 
-def _fill(filler: Path) -> None:
+def _fill_disk(filler: Path) -> None:
     """Write until the disk is full."""
     with filler.open("wb", buffering=0) as file:
         for size in (1024 * 1024, 4_096, 1):
@@ -247,11 +250,11 @@ def _fill(filler: Path) -> None:
 @contextmanager
 def _busy_disk(directory: Path) -> Iterator[None]:
     """Saturate the file system with several threads that write and fsync for the duration of the block."""
-    is_over = threading.Event()
+    stop_event = threading.Event()
 
     def write(path: Path) -> None:
         with path.open("wb", buffering=0) as file:
-            while not is_over.is_set():
+            while not stop_event.is_set():
                 file.seek(0)
                 file.write(os.urandom(SLOW_CHUNK_BYTES))
                 os.fsync(file.fileno())
@@ -263,7 +266,7 @@ def _busy_disk(directory: Path) -> Iterator[None]:
     try:
         yield
     finally:
-        is_over.set()
+        stop_event.set()
         for thread in threads:
             thread.join()
         for path in paths:

@@ -52,17 +52,17 @@ class SlowLink:
 
     def _run(self) -> None:
         first, second = self._ends
-        others = {first: second, second: first}
+        opposite = {first: second, second: first}
         while True:
             wait_s = max(self._frames[0][0] - time.monotonic(), 0) if self._frames else None
             ready, _, _ = select.select([*self._ends, self._closing], [], [], wait_s)
             if self._closing in ready:
                 return
             for end in ready:
-                self._take(end, others[end])
-            self._pass_on()
+                self._receive(end, opposite[end])
+            self._forward_due()
 
-    def _take(self, source: socket.socket, target: socket.socket) -> None:
+    def _receive(self, source: socket.socket, target: socket.socket) -> None:
         for _ in range(BATCH_MAX):
             try:
                 frame, sender = source.recvfrom(FRAME_BYTES_MAX)
@@ -72,7 +72,7 @@ class SlowLink:
             if sender[2] != socket.PACKET_OUTGOING and len(self._frames) < FRAMES_MAX:
                 self._frames.append((time.monotonic() + self._delay_s, target, frame))
 
-    def _pass_on(self) -> None:
+    def _forward_due(self) -> None:
         while self._frames and self._frames[0][0] <= time.monotonic():
             _, target, frame = self._frames.popleft()
             try:
@@ -92,7 +92,7 @@ def _open(interface: str) -> socket.socket:
     for buffer in (SO_SNDBUFFORCE, SO_RCVBUFFORCE):
         end.setsockopt(socket.SOL_SOCKET, buffer, BUFFER_BYTES)
     end.setsockopt(SOL_PACKET, PACKET_VNET_HDR, 1)
-    everything = struct.pack("iHH8s", socket.if_nametoindex(interface), PACKET_MR_PROMISC, 0, b"")
-    end.setsockopt(SOL_PACKET, PACKET_ADD_MEMBERSHIP, everything)
+    promiscuous = struct.pack("iHH8s", socket.if_nametoindex(interface), PACKET_MR_PROMISC, 0, b"")
+    end.setsockopt(SOL_PACKET, PACKET_ADD_MEMBERSHIP, promiscuous)
     end.bind((interface, ETH_P_ALL))
     return end

@@ -17,8 +17,8 @@ from pycluster.chaos.direct_clients import DirectClient, Keys
 from pycluster.chaos.direct_workload import DirectWorkload
 from pycluster.chaos.history import Transaction
 from pycluster.chaos.planned_steps import StepResult
-from pycluster.chaos.scenarios import GIVE_UP_S, SkippedError, UnexpectedError
-from pycluster.chaos.timeline import Timeline, looks
+from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, SkippedError, UnexpectedError
+from pycluster.chaos.timeline import Timeline, poll_until_timeout
 from pycluster.chaos.topology import Topology
 from pycluster.cluster.charter.charter import ShardRecord
 from pycluster.cluster.slots import key_slot
@@ -32,14 +32,14 @@ RUNNING_GROWTH = 1.15
 SLOW_S_MAX = 5.0
 SEND_S = 0.01
 """Time allowed for a reader thread to send its request."""
-SUCCESSOR_TIMEOUT_S = 0.25
+NEW_PRIMARY_TIMEOUT_S = 0.25
 """Shorter than any node timeout, because the new primary's write may wait for the paused node as its
 replica.
 """
 
 
 @attrs.frozen(kw_only=True)
-class ProbeStage:
+class ProbeContext:
     """The context of a probe, which is a fault plus requests timed to expose an anomaly.
 
     A probe asserts nothing itself. Its requests become part of the history, which is checked after the run.
@@ -73,71 +73,71 @@ class ProbeStage:
 
 def initialise(client: DirectClient, keys: Keys) -> None:
     """Write an initial value, which also opens the connection. Raises `UnexpectedError` on timeout."""
-    if not any(client.set(keys) for _ in looks(GIVE_UP_S)):
+    if not any(client.set(keys) for _ in poll_until_timeout(RECOVERY_TIMEOUT_S)):
         raise UnexpectedError(
-            f"no write to {client.endpoint} succeeded within {GIVE_UP_S:.0f} s: {client.last_error}"
+            f"no write to {client.endpoint} succeeded within {RECOVERY_TIMEOUT_S:.0f} s: {client.last_error}"
         )
 
 
-def slow_switchover(stage: ProbeStage, *, plain: bool | None = None) -> None:
+def slow_switchover(context: ProbeContext, *, plain: bool | None = None) -> None:
     """Replace a slow primary by ``CLUSTER FAILOVER``, or by a restart if it is behind a plain port."""
-    shard = stage.choose_shard(plain=plain)
-    replicas = [run.node_id for run in shard.in_sync_set]
+    shard = context.choose_shard(plain=plain)
+    replicas = [replica.node_id for replica in shard.in_sync_set]
     if shard.plain_port:
-        step = partial(planned_steps.restart, stage.topology, shard.primary_id)
+        step = partial(planned_steps.restart, context.topology, shard.primary_id)
     else:
-        replicas = [stage.rng.choice(replicas)]
-        step = partial(planned_steps.fail_over, stage.topology, replicas[0])
-    _read_after_step(stage, shard, stage.workload.new_group(shard), replicas, step)
+        replicas = [context.rng.choice(replicas)]
+        step = partial(planned_steps.switch_over, context.topology, replicas[0])
+    _read_after_step(context, shard, context.workload.new_group(shard), replicas, step)
 
 
-def slow_slot_move(stage: ProbeStage) -> None:
+def slow_slot_move(context: ProbeContext) -> None:
     """Move a slot away from a slow primary, and then back."""
-    shard = stage.choose_shard(plain=False)
-    target, keys = stage.choose_other_shard(shard), stage.workload.new_group(shard)
+    shard = context.choose_shard(plain=False)
+    target, keys = context.choose_other_shard(shard), context.workload.new_group(shard)
     slot = key_slot(keys[0].encode())
-    step = partial(planned_steps.move_slot, stage.topology, slot, target)
-    _read_after_step(stage, shard, keys, [target.primary_id], step)
-    planned_steps.return_slot(stage.topology, slot, shard)
+    step = partial(planned_steps.move_slot, context.topology, slot, target)
+    _read_after_step(context, shard, keys, [target.primary_id], step)
+    planned_steps.return_slot(context.topology, slot, shard)
 
 
-def stale_read_after_switchover(stage: ProbeStage) -> None:
+def stale_read_after_switchover(context: ProbeContext) -> None:
     """Probe repeated failovers, and a restart behind a plain port if there is one."""
     for _ in range(FAILOVER_ROUNDS):
-        stage.timeline.wait_healed()
-        slow_switchover(stage, plain=False)
-    if stage.shards(plain=True):
-        stage.timeline.wait_healed()
-        slow_switchover(stage, plain=True)
+        context.timeline.wait_healed()
+        slow_switchover(context, plain=False)
+    if context.shards(plain=True):
+        context.timeline.wait_healed()
+        slow_switchover(context, plain=True)
 
 
-def stale_read_after_slot_move(stage: ProbeStage) -> None:
+def stale_read_after_slot_move(context: ProbeContext) -> None:
     """Probe repeated slot moves."""
     for _ in range(SLOT_MOVE_ROUNDS):
-        stage.timeline.wait_healed()
-        slow_slot_move(stage)
+        context.timeline.wait_healed()
+        slow_slot_move(context)
 
 
-FAULTS: Mapping[str, Callable[[ProbeStage], None]] = {
+FAULTS: Mapping[str, Callable[[ProbeContext], None]] = {
     "slow-failover": slow_switchover,
     "slow-slot-move": slow_slot_move,
 }
-SCENARIOS: Mapping[str, Callable[[ProbeStage], None]] = {
+SCENARIOS: Mapping[str, Callable[[ProbeContext], None]] = {
     each.__name__: each for each in (stale_read_after_switchover, stale_read_after_slot_move)
 }
 
 
 def _read_after_step(
-    stage: ProbeStage,
+    context: ProbeContext,
     shard: ShardRecord,
     keys: Keys,
-    successors: Sequence[str],
+    candidates: Sequence[str],
     step: Callable[[], StepResult],
 ) -> None:
     """Run the primary in short bursts until a new primary acknowledges a write, then read from the old
     one.
     """
-    topology, workload = stage.topology, stage.workload
+    topology, workload = context.topology, context.workload
     process = topology.process(shard.primary_id)
     # New primaries are reached on their own ports, where clients use database 0.
     endpoints = [each for each in topology.primary_endpoints(shard) if each in workload.endpoints]
@@ -147,12 +147,12 @@ def _read_after_step(
     with ExitStack() as stack, ThreadPoolExecutor(1 + len(endpoints)) as threads:
         readers = [stack.enter_context(closing(workload.client(each))) for each in endpoints]
         writers = [
-            stack.enter_context(closing(workload.client(topology.node(each), SUCCESSOR_TIMEOUT_S)))
-            for each in successors
+            stack.enter_context(closing(workload.client(topology.node(each), NEW_PRIMARY_TIMEOUT_S)))
+            for each in candidates
         ]
         for reader in readers:
             initialise(reader, keys)
-        stage.timeline.note(f"the primary {topology.name(shard.primary_id)} is slow")
+        context.timeline.record(f"the primary {topology.name(shard.primary_id)} is slow")
         result = threads.submit(step)
         deadline = time.monotonic() + SLOW_S_MAX
         reads: list[Future[Transaction | None]] = []
@@ -170,7 +170,7 @@ def _read_after_step(
         for read in reads:
             read.result()
         outcome = "read at the old primary" if reads else "no new primary acknowledged a write"
-        stage.timeline.note(f"{result.result()}; {outcome}", is_fault=False)
+        context.timeline.record(f"{result.result()}; {outcome}", is_fault=False)
 
 
 @contextmanager

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 import attrs
 
 HEALED_TIMEOUT_S = 120.0
-LOOK_S = 0.05
+POLL_INTERVAL_S = 0.05
 
 
 @attrs.frozen
@@ -19,7 +19,7 @@ class Event:
     is_fault: bool = True
 
 
-class HealError(Exception):
+class RecoveryTimeoutError(Exception):
     """The cluster did not recover in time. The message lists the remaining problems."""
 
 
@@ -27,46 +27,46 @@ class Timeline(ABC):
     """Base class of fault injectors, which also records the events of a run.
 
     Args:
-        tell: Called with each event.
+        on_event: Called with each event.
     """
 
-    def __init__(self, tell: Callable[[Event], None]) -> None:
-        self._tell = tell
+    def __init__(self, on_event: Callable[[Event], None]) -> None:
+        self._on_event = on_event
         self.events: list[Event] = []
 
     @abstractmethod
-    def happen(self, name: str) -> None:
+    def inject(self, name: str) -> None:
         """Inject the named fault and record it."""
 
     @abstractmethod
-    def missing(self) -> str:
+    def health_problems(self) -> str:
         """Describe why the cluster is not healthy, or return an empty string if it is."""
 
-    def note(self, text: str, *, at: float | None = None, is_fault: bool = True) -> None:
+    def record(self, text: str, *, at: float | None = None, is_fault: bool = True) -> None:
         """Record an event at time ``at``, which defaults to now."""
         event = Event(time.monotonic() if at is None else at, text, is_fault=is_fault)
         self.events.append(event)
-        self._tell(event)
+        self._on_event(event)
 
     def wait_healed(self) -> float:
         """Wait until every node serves and every replica is in sync, and return the seconds that took.
 
         Raises:
-            HealError: Recovery took longer than two minutes.
+            RecoveryTimeoutError: Recovery took longer than two minutes.
         """
         begin = time.monotonic()
-        missing = ""
-        for now in looks(HEALED_TIMEOUT_S):
-            missing = self.missing()
-            if not missing:
-                self.note("healthy again", is_fault=False)
+        problems = ""
+        for now in poll_until_timeout(HEALED_TIMEOUT_S):
+            problems = self.health_problems()
+            if not problems:
+                self.record("healthy again", is_fault=False)
                 return now - begin
-        raise HealError(f"the cluster is not healthy after {HEALED_TIMEOUT_S:.0f} s: {missing}")
+        raise RecoveryTimeoutError(f"the cluster is not healthy after {HEALED_TIMEOUT_S:.0f} s: {problems}")
 
 
-def looks(timeout_s: float) -> Iterator[float]:
+def poll_until_timeout(timeout_s: float) -> Iterator[float]:
     """Yield the current time at every poll interval until ``timeout_s`` has elapsed."""
     end = time.monotonic() + timeout_s
     while (now := time.monotonic()) < end:
         yield now
-        time.sleep(LOOK_S)
+        time.sleep(POLL_INTERVAL_S)

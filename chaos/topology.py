@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 import attrs
 
-from pycluster.chaos.hosts import memory_in
+from pycluster.chaos.hosts import load_persistent_state
 from pycluster.cluster.charter.charter import ClusterMap, ShardRecord
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -39,13 +39,13 @@ class Topology:
     """A view of a running cluster, read from the directories of the hosts on this machine."""
 
     def __init__(self, directories: Sequence[ClusterDirectory]) -> None:
-        self._directories = {memory_in(each.path).host_id: each for each in directories}
+        self._directories = {load_persistent_state(each.path).host_id: each for each in directories}
         self._configs = {host_id: open_cluster(each.path)[1] for host_id, each in self._directories.items()}
 
     @property
     def cluster_map(self) -> ClusterMap:
         """The newest cluster map that any of the hosts has on disk."""
-        cluster_maps = (memory_in(each.path).known for each in self._directories.values())
+        cluster_maps = (load_persistent_state(each.path).known for each in self._directories.values())
         return max(cluster_maps, key=lambda each: each.version)
 
     def local_shards(self) -> list[ShardRecord]:
@@ -61,13 +61,15 @@ class Topology:
     def endpoints(self) -> list[Endpoint]:
         """Return the ports of all sharded nodes, and the plain and memcached ports of each local host."""
         cluster_map = self.cluster_map
-        found = []
+        endpoints = []
         for shard in cluster_map.shards:
             if not shard.plain_port:
-                found += [self.node(each.node_id) for each in cluster_map.members_by_shard[shard.shard_id]]
+                endpoints += [
+                    self.node(each.node_id) for each in cluster_map.members_by_shard[shard.shard_id]
+                ]
         for host_id in self._configs:
-            found += self._shared_ports(host_id)
-        return found
+            endpoints += self._shared_ports(host_id)
+        return endpoints
 
     def primary_endpoints(self, shard: ShardRecord) -> list[Endpoint]:
         """Return the ports on which clients reach the primary of a local shard without a relay."""
@@ -107,11 +109,11 @@ class Topology:
 
     def _shared_ports(self, host_id: str) -> list[Endpoint]:
         config = self._configs[host_id]
-        found = [
+        endpoints = [
             Endpoint(PortKind.PLAIN, Target.anywhere(config, config.host, port), port)
             for port in config.open_plain_ports
         ]
         for each in config.open_to_memcached:
             target = Target.anywhere(config, config.host, each.port)
-            found.append(Endpoint(PortKind.MEMCACHED, target, each.plain_port, each.database))
-        return found
+            endpoints.append(Endpoint(PortKind.MEMCACHED, target, each.plain_port, each.database))
+        return endpoints

@@ -9,9 +9,9 @@ import attrs
 from pycluster.chaos.counterexample import shrink
 from pycluster.chaos.history import NEVER, Transaction, partition
 from pycluster.chaos.linearizability import Operation, Result, check
-from pycluster.chaos.workload import Record
+from pycluster.chaos.workload import ClientRecord
 
-UNCOPIED_S = 2.0
+REPLICATION_LAG_MAX_S = 2.0
 """The node timeout. A replica that lags for longer than this is no longer eligible for promotion."""
 LEASE_S = 1.0
 """Maximum time for which a primary accepts writes after its host is cut off."""
@@ -28,8 +28,8 @@ class Verdict:
     Attributes:
         writes: Number of acknowledged writes.
         lost: Keys whose final value is older than an acknowledged write.
-        invented: Keys that held a value that no client wrote.
-        untimely: The ``lost`` keys whose writes were not close in time to any fault.
+        phantom: Keys that held a value that no client wrote.
+        unexplained: The ``lost`` keys whose writes were not close in time to any fault.
         not_linearizable: Key groups whose history is not linearizable; None if that is not guaranteed.
         longest_gap_ms: Longest interval between two acknowledged writes, over all clients.
         failures: Number of errors that clients received.
@@ -39,8 +39,8 @@ class Verdict:
 
     writes: int
     lost: tuple[str, ...]
-    untimely: tuple[str, ...]
-    invented: tuple[str, ...]
+    unexplained: tuple[str, ...]
+    phantom: tuple[str, ...]
     not_linearizable: tuple[str, ...] | None
     longest_gap_ms: float
     failures: int
@@ -48,7 +48,7 @@ class Verdict:
     counterexamples: Mapping[str, Sequence[Transaction]] = attrs.field(factory=dict)
 
     @property
-    def is_good(self) -> bool:
+    def passed(self) -> bool:
         """Whether the check completed and found no violation."""
         return not self.has_violation and not self.unknown
 
@@ -56,14 +56,14 @@ class Verdict:
     def has_violation(self) -> bool:
         """Whether the check found a violation of the cluster's guarantees."""
         if self.not_linearizable is None:
-            return bool(self.invented or self.untimely)
-        return bool(self.invented or self.lost or self.not_linearizable)
+            return bool(self.phantom or self.unexplained)
+        return bool(self.phantom or self.lost or self.not_linearizable)
 
 
-def judge(
+def check_run(
     histories: Mapping[str, Sequence[Operation]],
     last: Mapping[str, str | None],
-    records: Iterable[Record],
+    records: Iterable[ClientRecord],
     faults: Iterable[float],
     *,
     acknowledged: bool,
@@ -82,15 +82,15 @@ def judge(
     groups = partition([*as_transactions(histories), *transactions]) if acknowledged else {}
     results = _check_all(groups)
     rejected = tuple(name for name, result in results.items() if result is Result.NOT_LINEARIZABLE)
-    ends = sorted(end for record in records for end in record.ends)
+    ends = sorted(end for record in records for end in record.ack_times)
     gaps = (later - earlier for earlier, later in pairwise(ends))
     lost = tuple(key for key, operations in histories.items() if _lost_writes(operations, last[key]))
     times = tuple(faults)
     return Verdict(
         writes=len(ends),
         lost=lost,
-        untimely=tuple(key for key in lost if not _is_explained(histories[key], last[key], times)),
-        invented=tuple(key for key, operations in histories.items() if _has_invented(operations)),
+        unexplained=tuple(key for key in lost if not _is_explained(histories[key], last[key], times)),
+        phantom=tuple(key for key, operations in histories.items() if _has_phantom_value(operations)),
         not_linearizable=rejected if acknowledged else None,
         longest_gap_ms=1_000 * max(gaps, default=0.0),
         failures=sum(len(record.failures) for record in records),
@@ -101,7 +101,7 @@ def judge(
 
 def as_transactions(histories: Mapping[str, Sequence[Operation]]) -> Iterator[Transaction]:
     """Convert register operations to transactions."""
-    return (each.on(key) for key, operations in histories.items() for each in operations)
+    return (each.to_transaction(key) for key, operations in histories.items() for each in operations)
 
 
 def _check_all(groups: Mapping[str, Sequence[Transaction]]) -> dict[str, Result]:
@@ -115,8 +115,10 @@ def _check_all(groups: Mapping[str, Sequence[Transaction]]) -> dict[str, Result]
 def _lost_writes(operations: Sequence[Operation], last: str | None) -> list[Operation]:
     """Return the acknowledged writes that began after the write of the final value had ended."""
     writes = [each for each in operations if each.is_write]
-    kept = next((each for each in writes if each.value == last), None)
-    return [each for each in writes if each.end != NEVER and (kept is None or each.begin > kept.end)]
+    surviving = next((each for each in writes if each.value == last), None)
+    return [
+        each for each in writes if each.end != NEVER and (surviving is None or each.begin > surviving.end)
+    ]
 
 
 def _is_explained(operations: Sequence[Operation], last: str | None, faults: Sequence[float]) -> bool:
@@ -124,12 +126,12 @@ def _is_explained(operations: Sequence[Operation], last: str | None, faults: Seq
     began.
     """
     return all(
-        any(at - UNCOPIED_S <= each.end and each.begin <= at + LEASE_S for at in faults)
+        any(at - REPLICATION_LAG_MAX_S <= each.end and each.begin <= at + LEASE_S for at in faults)
         for each in _lost_writes(operations, last)
     )
 
 
-def _has_invented(operations: Sequence[Operation]) -> bool:
+def _has_phantom_value(operations: Sequence[Operation]) -> bool:
     written = {each.value for each in operations if each.is_write}
     return any(
         each.value is not None and each.value not in written for each in operations if each.end != NEVER

@@ -16,11 +16,11 @@ from pycluster.chaos.linearizability import NEVER, Operation
 from pycluster.client import Cluster, ClusterError
 
 T = TypeVar("T")
-Place = Callable[[], AbstractContextManager[None]]
+NamespaceContext = Callable[[], AbstractContextManager[None]]
 """Returns a context manager that moves the current thread into a client's network namespace."""
 OPERATION_TIMEOUT_S = 2.0
-READ_AT_ONCE = 500
-INSIST_S = 30.0
+READ_BATCH_SIZE = 500
+RETRY_TIMEOUT_S = 30.0
 OPERATIONS_MAX = 2_000_000
 """The workload stops after recording this many operations."""
 
@@ -34,11 +34,11 @@ class Failure:
 
 
 @attrs.define
-class Record:
+class ClientRecord:
     """The operations and errors recorded by one client."""
 
     by_key: dict[str, list[Operation]] = attrs.field(factory=dict)
-    ends: list[float] = attrs.field(factory=list)
+    ack_times: list[float] = attrs.field(factory=list)
     """The time at which each write was acknowledged."""
     failures: list[Failure] = attrs.field(factory=list)
 
@@ -66,7 +66,7 @@ class Workload:
             that an overwrite cannot hide a lost write.
         pause_s: Pause between a client's operations, which keeps histories short enough to check.
         seed: Determines the operations, but not their timing.
-        places: Network namespaces, assigned to the clients round-robin.
+        namespaces: Network namespaces, assigned to the clients round-robin.
         gate: If given, clients send requests only while it is set.
     """
 
@@ -78,7 +78,7 @@ class Workload:
         keys: int,
         pause_s: float,
         seed: int,
-        places: Sequence[Place] = (nullcontext,),
+        namespaces: Sequence[NamespaceContext] = (nullcontext,),
         gate: threading.Event | None = None,
     ) -> None:
         self._connect = connect
@@ -88,12 +88,12 @@ class Workload:
         self._prefix = f"chaos:{seed}:{uuid.uuid4().hex[:8]}"
         self._keys_count = keys
         self._numbers = itertools.count(1)
-        self._over = threading.Event()
-        self.records = [Record() for _ in range(clients)]
+        self._stop_event = threading.Event()
+        self.records = [ClientRecord() for _ in range(clients)]
         self._threads = [
             threading.Thread(
                 target=self._run,
-                args=(record, random.Random(seed * 1_000 + index), places[index % len(places)]),
+                args=(record, random.Random(seed * 1_000 + index), namespaces[index % len(namespaces)]),
                 daemon=True,
             )
             for index, record in enumerate(self.records)
@@ -106,7 +106,7 @@ class Workload:
 
     def stop(self) -> None:
         """Stop the clients and wait for their current operations to complete or time out."""
-        self._over.set()
+        self._stop_event.set()
         for thread in self._threads:
             thread.join()
 
@@ -119,10 +119,10 @@ class Workload:
         by_key = self.records[0].by_key
         keys, last = list(self.histories()), {}
         with self._connect() as cluster:
-            for first in range(0, len(keys), READ_AT_ONCE):
-                some = keys[first : first + READ_AT_ONCE]
-                begin, values = time.monotonic(), insist(partial(_read, cluster, some))
-                for key, value in zip(some, values, strict=True):
+            for first in range(0, len(keys), READ_BATCH_SIZE):
+                batch = keys[first : first + READ_BATCH_SIZE]
+                begin, values = time.monotonic(), retry(partial(_read, cluster, batch))
+                for key, value in zip(batch, values, strict=True):
                     last[key] = value
                     read = Operation(begin=begin, end=time.monotonic(), is_write=False, value=value)
                     by_key.setdefault(key, []).append(read)
@@ -136,9 +136,9 @@ class Workload:
                 merged.setdefault(key, []).extend(operations)
         return merged
 
-    def _run(self, record: Record, rng: random.Random, place: Place) -> None:
-        with place(), self._connect() as cluster:
-            while not self._over.wait(self._pause_s) and len(record.ends) < OPERATIONS_MAX:
+    def _run(self, record: ClientRecord, rng: random.Random, enter_namespace: NamespaceContext) -> None:
+        with enter_namespace(), self._connect() as cluster:
+            while not self._stop_event.wait(self._pause_s) and len(record.ack_times) < OPERATIONS_MAX:
                 if self._gate is not None:
                     self._gate.wait()
                 number = next(self._numbers)
@@ -149,12 +149,12 @@ class Workload:
                     name = rng.randint(1, number) if value is None else number
                 self._operate(cluster, record, f"{self._prefix}:{name}", value)
 
-    def _operate(self, cluster: Cluster[str], record: Record, key: str, value: str | None) -> None:
+    def _operate(self, cluster: Cluster[str], record: ClientRecord, key: str, value: str | None) -> None:
         """Write ``value`` to ``key``, or read the key if ``value`` is None."""
-        begin, end, seen = time.monotonic(), NEVER, value
+        begin, end, observed = time.monotonic(), NEVER, value
         try:
             if value is None:
-                seen = cluster.execute("GET", key)
+                observed = cluster.execute("GET", key)
             else:
                 # Never retry after a lost reply: the write could be applied twice, with another write in
                 # between.
@@ -162,13 +162,13 @@ class Workload:
             end = time.monotonic()
         except ClusterError as exc:
             record.failures.append(Failure(time.monotonic(), f"{type(exc).__name__}: {exc}"))
-        operation = Operation(begin=begin, end=end, is_write=value is not None, value=seen)
+        operation = Operation(begin=begin, end=end, is_write=value is not None, value=observed)
         record.by_key.setdefault(key, []).append(operation)
         if value is not None and end != NEVER:
-            record.ends.append(end)
+            record.ack_times.append(end)
 
 
-def insist(attempt: Callable[[], T]) -> T:
+def retry(attempt: Callable[[], T]) -> T:
     """Retry ``attempt`` until it succeeds, since a recovering cluster may fail a few times.
 
     Raises:
@@ -179,7 +179,7 @@ def insist(attempt: Callable[[], T]) -> T:
         try:
             return attempt()
         except ClusterError:
-            if time.monotonic() - begin > INSIST_S:
+            if time.monotonic() - begin > RETRY_TIMEOUT_S:
                 raise
 
 

@@ -25,7 +25,7 @@ def lan() -> Iterator[Lan]:
 def hosts(lan: Lan, tmp_path: Path) -> Iterator[tuple[Host, ...]]:
     """Three hosts that are yet to be started; what they leave running is killed."""
     yield tuple(
-        Host(machine, CommandLine(tmp_path / f"host-{number}", tuple(machine.enter)))
+        Host(machine, CommandLine(tmp_path / f"host-{number}", tuple(machine.command_prefix)))
         for number, machine in enumerate(lan.machines[:3])
     )
     for machine in lan.machines[:3]:

@@ -11,7 +11,7 @@ import redis
 from support.command_line import CommandLine, pycluster
 from support.waiting import wait_until
 
-from pycluster.chaos.hosts import memory_in
+from pycluster.chaos.hosts import load_persistent_state
 from pycluster.chaos.namespaces import Machine
 from pycluster.cluster.charter.charter import ClusterMap
 
@@ -38,12 +38,12 @@ class Host:
     @property
     def cluster_map(self) -> ClusterMap:
         """What its bus has on disk."""
-        return memory_in(self.line.path).known
+        return load_persistent_state(self.line.path).known
 
     @property
     def host_id(self) -> str:
         """Who it is in the charter."""
-        return memory_in(self.line.path).host_id
+        return load_persistent_state(self.line.path).host_id
 
     def node(self, index: int = 0) -> Any:
         """A client of one of its nodes, from its own machine."""
@@ -88,7 +88,7 @@ def blocked_replication(clients: Iterable[Host], server: Host) -> Iterator[None]
     rule = f"to {server.machine.address} ipproto tcp dport {PORT}-{PORT + 99} blackhole".split()
     with ExitStack() as stack:
         for client in clients:
-            command = [*client.machine.enter, "ip", "rule"]
+            command = [*client.machine.command_prefix, "ip", "rule"]
             subprocess.run([*command, "add", *rule], check=True)
             stack.callback(subprocess.run, [*command, "del", *rule], check=True)
         yield

@@ -109,7 +109,7 @@ class Container:
         """Words that run others on its machine, where pods are found by their names."""
         with_names = 'mount --bind "$0" /etc/hosts && exec "$@"'
         inside = ["unshare", "--mount", "sh", "-c", with_names, str(self.names_file)]
-        return [*self.machine.enter, *inside, *map(self.translate, words)]
+        return [*self.machine.command_prefix, *inside, *map(self.translate, words)]
 
 
 def values_of(objects: Objects, secret: str) -> dict[str, str]:

@@ -22,7 +22,7 @@ DUMPS = [f"port-{PLAIN_PORT}.rdb", "slots-0-16383.rdb"]
 def outside(lan: Lan, tmp_path: Path) -> Iterator[Host]:
     """The fourth machine, which is not part of the cluster and reaches all hosts."""
     machine = lan.machines[3]
-    host = Host(machine, CommandLine(tmp_path / "outside", tuple(machine.enter)))
+    host = Host(machine, CommandLine(tmp_path / "outside", tuple(machine.command_prefix)))
     yield host
     host.line.run("down")
 

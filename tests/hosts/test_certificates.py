@@ -42,10 +42,10 @@ def recorded(lan: Lan, machine: Machine, monkeypatch: pytest.MonkeyPatch) -> Ite
     wire = bytearray()
 
     class Recorder(SlowLink):
-        def _pass_on(self) -> None:
+        def _forward_due(self) -> None:
             for _, _, frame in self._frames:
                 wire.extend(frame)
-            super()._pass_on()
+            super()._forward_due()
 
     with monkeypatch.context() as patch:
         patch.setattr(namespaces, "SlowLink", Recorder)

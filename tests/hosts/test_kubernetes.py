@@ -14,7 +14,7 @@ from support.certificates import Authority
 from support.chart import Objects, render
 from support.waiting import wait_until
 
-from pycluster.chaos.hosts import memory_in
+from pycluster.chaos.hosts import load_persistent_state
 from pycluster.chaos.namespaces import Lan, Machine
 
 PORT, NODE_PORT = 6379, 7000
@@ -85,7 +85,9 @@ def test_pods_with_certificates_go_on_when_all_have_moved_and_the_first_has_lost
     with pytest.raises(redis.ResponseError, match="TLS connections only"):
         pods[2].machine.run(lambda: connect(pods[0].machine.address, NODE_PORT))
     back_up_and_restore(objects, place / "pods", machines[3], client(pods[1], "secret", **tls))
-    wait_until(lambda: len(memory_in(directory(pods[1])).known.voters_before) == 3, "all of them vote")
+    wait_until(
+        lambda: len(load_persistent_state(directory(pods[1])).known.voters_before) == 3, "all of them vote"
+    )
     stop(*processes)
     shutil.rmtree(directory(pods[0]))
     moved = make_pods(release, place / "pods", machines[1:])

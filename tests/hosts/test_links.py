@@ -58,10 +58,10 @@ def _is_cut(sender: socket.socket, receiver: socket.socket) -> bool:
 def test_a_link_is_cut_in_one_direction_or_both(lan: Lan, ends: tuple[socket.socket, socket.socket]) -> None:
     one, other = ends
     _hear(one, other)
-    with lan.muted(lan.machines[0]):
+    with lan.outbound_dropped(lan.machines[0]):
         assert _is_cut(one, other)
         _hear(other, one)
-    with lan.deafened(lan.machines[0]):
+    with lan.inbound_dropped(lan.machines[0]):
         assert _is_cut(other, one)
         _hear(one, other)
     with lan.cut_off(lan.machines[0]):

@@ -10,7 +10,7 @@ from hosts.clients import Writer
 from hosts.machines import PORT, Host, wait_for_copies, wait_for_voters
 from support.waiting import wait_until
 
-from pycluster.chaos.hosts import leading_in
+from pycluster.chaos.hosts import primary_host_ids
 from pycluster.chaos.namespaces import Lan
 from pycluster.supervisor.directory import adoption
 
@@ -36,7 +36,7 @@ def _cut_off(lan: Lan, host: Host) -> AbstractContextManager[None]:
 
 
 def _mute(lan: Lan, host: Host) -> AbstractContextManager[None]:
-    return lan.muted(host.machine)
+    return lan.outbound_dropped(host.machine)
 
 
 @contextmanager
@@ -60,7 +60,7 @@ def test_writes_go_on_elsewhere_when_a_host_is_lost(
     with Writer(lan.machines[3], addresses, KEYS).running() as writer:
         writer.wait_for_all()
         with fault(lan, lost):
-            wait_until(lambda: lost.host_id not in leading_in(others[0].cluster_map), "others lead")
+            wait_until(lambda: lost.host_id not in primary_host_ids(others[0].cluster_map), "others lead")
             writer.wait_for_all()
             if fault is not _killed:
                 assert "hears fewer than 2 of the 3 hosts" in lost.set(KEYS[0], "lost")

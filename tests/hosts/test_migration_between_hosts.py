@@ -67,7 +67,9 @@ def test_slots_move_to_another_host_and_stay_whole_when_that_is_lost_meanwhile(
     third.line.succeed("move-slots", str(SLOT), "--to", f"{target[0]}:{target[1]}")
     assert (owner_of(hosts, SLOT), count(hosts)) == (target, KEYS)
     words = ("move-slots", str(SLOT), "--to", f"{source[0]}:{source[1]}", "--dir", str(third.line.path))
-    with subprocess.Popen([*third.machine.enter, *pycluster(), *words], stderr=subprocess.DEVNULL) as moving:
+    with subprocess.Popen(
+        [*third.machine.command_prefix, *pycluster(), *words], stderr=subprocess.DEVNULL
+    ) as moving:
         with lan.cut_off(first.machine):
             wait_until(lambda: is_whole((second, third)), "those who are left serve the slot")
         moving.terminate()

@@ -67,7 +67,9 @@ def _subscribe(machine: Machine, subscribe: Any) -> None:
 def _sent_bytes(machine: Machine) -> int:
     """What has left a machine."""
     shown = subprocess.run(
-        [*machine.enter, "ip", "-s", "-j", "link", "show", "dev", "eth0"], capture_output=True, check=True
+        [*machine.command_prefix, "ip", "-s", "-j", "link", "show", "dev", "eth0"],
+        capture_output=True,
+        check=True,
     )
     return int(json.loads(shown.stdout)[0]["stats64"]["tx"]["bytes"])
 
@@ -75,7 +77,7 @@ def _sent_bytes(machine: Machine) -> int:
 def _connections_to_buses(machine: Machine) -> int:
     """How many connections it has made to other machines' bus ports."""
     filters = ("state", "established", f"( dport = :{BUS_PORT} )")
-    shown = subprocess.run([*machine.enter, "ss", "-Htn", *filters], capture_output=True, check=True)
+    shown = subprocess.run([*machine.command_prefix, "ss", "-Htn", *filters], capture_output=True, check=True)
     return len(shown.stdout.splitlines())
 
 

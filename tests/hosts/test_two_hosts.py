@@ -80,7 +80,7 @@ def _witness(host: Host, *words: str) -> Iterator[subprocess.Popen[bytes]]:
     """A witness on a machine, until the end of the block."""
     command, *options = words or ("witness",)
     place = ("--dir", str(host.line.path))
-    with subprocess.Popen([*host.machine.enter, *pycluster(), command, *place, *options]) as process:
+    with subprocess.Popen([*host.machine.command_prefix, *pycluster(), command, *place, *options]) as process:
         try:
             yield process
         finally:

@@ -9,7 +9,7 @@ from functools import partial
 
 from support.waiting import wait_until
 
-from pycluster.chaos.workload import insist
+from pycluster.chaos.workload import retry
 from pycluster.client import Cluster, ClusterError
 
 PAUSE_S = 0.002
@@ -106,7 +106,7 @@ class Writer:
         keys = list(self._confirmed)
         for first in range(0, len(keys), READ_AT_ONCE):
             some = keys[first : first + READ_AT_ONCE]
-            yield from zip(some, insist(partial(_read, cluster, some)), strict=True)
+            yield from zip(some, retry(partial(_read, cluster, some)), strict=True)
 
     def _run(self) -> None:
         with self._connect() as cluster:

@@ -9,7 +9,7 @@ import pytest
 from unit.supervisor.test_table import PRIMARY
 
 from pycluster.chaos import scenarios
-from pycluster.chaos.scenarios import SkippedError, Stage, UnexpectedError, disk_full
+from pycluster.chaos.scenarios import ScenarioContext, SkippedError, UnexpectedError, disk_full
 from pycluster.client import ClusterError
 from pycluster.cluster.slots import key_slot
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -54,9 +54,9 @@ class FakeProcess:
         return True
 
 
-def _stage(path: Path, client: FakeClient, faults: Any) -> Stage:
+def _stage(path: Path, client: FakeClient, faults: Any) -> ScenarioContext:
     config = UpOptions(nodes=2, replicas=1).new_config()
-    return Stage(
+    return ScenarioContext(
         directory=ClusterDirectory(path),
         config=config,
         faults=faults,
@@ -70,11 +70,13 @@ def test_a_write_that_comes_too_late_is_not_what_was_expected(
     monkeypatch.setattr(scenarios, "process_of", lambda _node: FakeProcess())
     faults, client = FakeFaults(), FakeClient(failures=2)
     stage = _stage(tmp_path, client, faults)
-    stage.strike(PRIMARY, signal.SIGKILL, within_ms=60_000)
+    stage.signal_and_check_failover(PRIMARY, signal.SIGKILL, within_ms=60_000)
     assert faults.texts[0] == "SIGKILL to the primary 7000!"
     assert all(a <= key_slot(key.encode()) <= b for key in client.keys for a, b in PRIMARY.slots)
     with pytest.raises(UnexpectedError, match="nobody wrote to 7000's slots for"):
-        _stage(tmp_path, FakeClient(failures=1), faults).strike(PRIMARY, signal.SIGKILL, within_ms=1)
+        _stage(tmp_path, FakeClient(failures=1), faults).signal_and_check_failover(
+            PRIMARY, signal.SIGKILL, within_ms=1
+        )
 
 
 def test_a_disk_that_is_shared_is_not_filled(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -98,8 +98,8 @@ def test_a_search_that_reaches_a_limit_is_unknown(limit):
 
 def test_an_unknown_result_is_neither_a_pass_nor_a_violation(monkeypatch):
     monkeypatch.setattr(verdict, "CHECK_TIMEOUT_S", -1.0)
-    result = verdict.judge({}, {}, [], [], acknowledged=True, transactions=[op(0, 1, writes={"a": "1"})])
-    assert (result.unknown, result.is_good, result.has_violation) == (("a",), False, False)
+    result = verdict.check_run({}, {}, [], [], acknowledged=True, transactions=[op(0, 1, writes={"a": "1"})])
+    assert (result.unknown, result.passed, result.has_violation) == (("a",), False, False)
 
 
 def test_keys_that_share_a_transaction_form_one_group():

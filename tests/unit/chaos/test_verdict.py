@@ -3,7 +3,7 @@
 import pytest
 
 from pycluster.chaos.linearizability import Operation
-from pycluster.chaos.verdict import Verdict, judge
+from pycluster.chaos.verdict import Verdict, check_run
 
 FAULT_S = 100.0
 
@@ -11,7 +11,7 @@ FAULT_S = 100.0
 def _judge_lost(begin: float, end: float, *, acknowledged: bool) -> Verdict:
     """The verdict on a run in which one write was confirmed and is gone."""
     write = Operation(begin=begin, end=end, is_write=True, value="1")
-    return judge({"key": [write]}, {"key": None}, [], [FAULT_S], acknowledged=acknowledged)
+    return check_run({"key": [write]}, {"key": None}, [], [FAULT_S], acknowledged=acknowledged)
 
 
 @pytest.mark.parametrize(
@@ -23,8 +23,8 @@ def test_in_eventual_mode_a_write_may_be_lost_shortly_before_a_fault_and_during_
 ) -> None:
     verdict = _judge_lost(begin, end, acknowledged=False)
     assert verdict.lost == ("key",)
-    assert verdict.is_good == is_good
+    assert verdict.passed == is_good
 
 
 def test_in_acknowledged_mode_no_fault_explains_a_lost_write() -> None:
-    assert not _judge_lost(99.9, 100.0, acknowledged=True).is_good
+    assert not _judge_lost(99.9, 100.0, acknowledged=True).passed
